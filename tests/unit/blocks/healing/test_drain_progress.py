@@ -3,22 +3,28 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from itertools import combinations
 from pathlib import Path
 from random import Random  # noqa: TID251 - seeded, in a test
 from typing import Any
 
 import pytest
 
-from dwd.base.blocks import Handoff, StoredBlock
+from dwd.base.blocks import Handoff, Owner, StoredBlock
 from dwd.base.ids import BlockId, DeviceId, GroupId, LayoutEpoch, NodeId, stamp_of
+from dwd.base.policy import Policy
 from dwd.blocks.healing.drain_progress import Remaining, remaining_on
+from dwd.blocks.healing.rebuildable import RebuildCheck, RebuildChecker
+from dwd.blocks.healing.recount import Recount
 from dwd.blocks.placement.core.layout import LayoutDevice
 from dwd.blocks.placement.core.placement import plan_layout
 from dwd.blocks.placement.core.profiles import parse_scheme
 from dwd.blocks.reader import locations
+from dwd.meta.core.migrations.commands import SetVersion
 from dwd.meta.core.shard.commands import AdvanceBlocks, PutObject
 from dwd.meta.core.shard.queries import GetCounts
-from tests.fakes.memory_blocks import MemoryTopology, NodeTopology
+from dwd.meta.core.versions import NEWEST
+from tests.fakes.memory_blocks import MemoryCluster, MemoryTopology, NodeTopology
 from tests.fakes.meta_group import EPOCH_MS, Group
 
 SCHEMES = ("rs-4-2", "replica-3", "none", "rs-6-3")
@@ -109,3 +115,41 @@ async def test_nothing_remains_when_all_rows_name_a_layout_without_the_device(
     assert moved.count == len(whole)
     assert await remaining_on(OneShard(shard), topology, gone, deadline=1e9) == Remaining()
     assert shard.send(AdvanceBlocks(blocks=tuple(whole), layout_epoch=LayoutEpoch(2))).count == 0
+
+
+def shard_with(directory, stored):
+    shard = Group(directory)
+    for version in range(shard.machine.version(), NEWEST):
+        shard.send(SetVersion(version=version + 1))
+    size = sum(row.length for row in stored)
+    shard.send(PutObject(bucket="b", key="k", bucket_epoch=1, size=size, etag="e", blocks=tuple(stored)))
+    return shard
+
+
+@pytest.mark.parametrize("degraded", [False, True])
+async def test_rebuild_check_agrees_with_a_look_at_every_row(tmp_path, topology, degraded):
+    stored = [row for row in rows(40) if row.needs_repair == degraded and row.profile in {"none", "replica-3"}][:3]
+    shard, devices, verdicts = shard_with(tmp_path, stored), set(range(1, 7)), set()
+    places = [set(locations(topology, row).values()) for row in stored]
+    for absent, *down in (*combinations(devices, 1), *combinations(devices, 3)):
+        usable = devices - {absent, *down}
+        check = RebuildCheck(shards=OneShard(shard), topology=topology, absent={absent}, usable=usable, deadline=0)
+        expected = all(holders & usable for holders in places if absent in holders)
+        assert await check.passes() == expected
+        verdicts.add(expected)
+    assert verdicts == {False, True}
+    shard.close()
+
+
+async def test_device_is_no_source_for_a_rebuild_when_it_is_listed_as_up_but_does_not_answer(tmp_path):
+    async with MemoryCluster(tmp_path, nodes=2) as cluster:
+        policy, owner = Policy(profile="replica-2"), Owner(bucket="b", key="k")
+        row = await cluster.stores[1].write(b"x", policy=policy, owner=owner, deadline=cluster.soon)
+        shard = shard_with(tmp_path / "shard", [replace(row, block=rows(1)[0].block)])
+        common = {"topology": NodeTopology(cluster.topology, NodeId(1)), "clock": cluster.clock}
+        recount = Recount(**common, fragments=cluster.router(NodeId(1)))
+        checker, absent = RebuildChecker(**common, shards=OneShard(shard), recount=recount), {*cluster.devices_of(1)}
+        assert await checker.can_rebuild(absent)
+        cluster.kill(NodeId(2), noticed=False)
+        assert not await checker.can_rebuild(absent)
+        shard.close()

@@ -1,0 +1,118 @@
+"""Decides whether all that some devices held can be rebuilt from the others.
+
+Usually the layouts and the stored profiles prove it. A shard's rows are scanned only if some partition could have a
+block that cannot be rebuilt.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Set
+
+from dwd.base import backoff
+from dwd.base.clock import Clock
+from dwd.base.errors import Unavailable
+from dwd.base.frozen import frozen
+from dwd.base.ids import BLOCK_ID_BYTES, BlockId, DeviceId, GroupId, LayoutEpoch
+from dwd.blocks.healing.drain_progress import NOWHERE, PAGE, Shards
+from dwd.blocks.healing.recount import Recount
+from dwd.blocks.placement.core.profiles import parse_scheme
+from dwd.blocks.placement.core.remote_tiers import is_remote_tier
+from dwd.blocks.placement.topology import Topology
+from dwd.blocks.reader import locations
+from dwd.meta.core.shard.queries import EVERY_BUCKET, FROM_THE_START, CountPlaced, GetHoldings, RepairPage
+
+PROBE_SECONDS = 3.0
+CHECK_SECONDS = 120.0
+RETRY_SECONDS_MIN = 2.0
+RETRY_SECONDS_MAX = 3_600.0
+_NO_BLOCK = BlockId(bytes(BLOCK_ID_BYTES))
+
+
+class RebuildChecker:
+    """Runs checks against the devices that answer now. While no device changes, it repeats a failed check rarely."""
+
+    def __init__(self, *, shards: Shards, topology: Topology, recount: Recount, clock: Clock) -> None:
+        self._shards, self._topology, self._recount, self._clock = shards, topology, recount, clock
+        self._devices: object = None
+        self._failed: dict[frozenset[DeviceId], tuple[float, float]] = {}
+        """When each check failed last, and the pause before the next one."""
+
+    async def can_rebuild(self, absent: Set[DeviceId]) -> bool:
+        """Raises what `RebuildCheck.passes` raises."""
+        devices, now = dict(self._topology.devices()), self._clock.monotonic()
+        if devices != self._devices:
+            self._devices, self._failed = devices, {}
+        failed_at, pause = self._failed.get(frozenset(absent), (now, 0.0))
+        if now < failed_at + pause:
+            return False
+        probes = {device: [_NO_BLOCK] for device in devices if device not in absent}
+        answers = await self._recount.ask(probes, verify=False, deadline=now + PROBE_SECONDS)
+        usable = {device for device, answer in answers.items() if answer is not None}
+        check = RebuildCheck(
+            shards=self._shards, topology=self._topology, absent=absent, usable=usable, deadline=now + CHECK_SECONDS
+        )
+        if await check.passes():
+            return True
+        pause = backoff.doubled(pause, RETRY_SECONDS_MIN, RETRY_SECONDS_MAX)
+        self._failed[frozenset(absent)] = (self._clock.monotonic(), pause)
+        return False
+
+
+@frozen
+class RebuildCheck:
+    """One check of the `absent` devices. Only fragments on `usable` devices count as sources."""
+
+    shards: Shards
+    topology: Topology
+    absent: Set[DeviceId]
+    usable: Set[DeviceId]
+    deadline: float
+
+    async def passes(self) -> bool:
+        """Raises Unavailable or DeadlineExceeded if a shard cannot tell."""
+        for group in self.shards.shards():
+            counts = await self.shards.counts(group, deadline=self.deadline)
+            answer = await self.shards.read_group(group, GetHoldings(bucket=EVERY_BUCKET), deadline=self.deadline)
+            if not answer.counted:
+                raise Unavailable("blocks.starting", f"shard {group} has not counted its blocks yet")
+            profiles = {holding.profile for holding in answer.holdings if not is_remote_tier(holding.profile)}
+            for epoch in (use.epoch for use in counts.epochs if use.blocks):
+                for profile in sorted(profiles):
+                    if await self._loses_placed_block(group, epoch, profile):
+                        return False
+            if counts.not_fully_redundant and await self._loses_degraded_block(group):
+                return False
+        return True
+
+    async def _loses_placed_block(self, group: GroupId, epoch: LayoutEpoch, profile: str) -> bool:
+        """Checks the blocks whose fragments are all where their layout puts them."""
+        layout = self.topology.layout_of(epoch)
+        if layout is None:
+            raise Unavailable("blocks.layout_unknown", f"this node does not have layout {epoch}")
+        slots = [index % layout.width for index in range(parse_scheme(profile).fragments)]
+        at_risk = bytes(
+            0 if self._is_lost(profile, [devices[slot] for slot in slots]) else NOWHERE
+            for devices in map(layout.device_list, range(layout.partitions))
+        )
+        if 0 not in at_risk:
+            return False
+        query = CountPlaced(epoch=epoch, partitions=layout.partitions, slots=(at_risk,))
+        answer = await self.shards.read_group(group, query, deadline=self.deadline)
+        return any(count.profile == profile for count in answer.counts)
+
+    async def _loses_degraded_block(self, group: GroupId) -> bool:
+        """Checks the blocks that have missing fragments, or fragments on substitutes."""
+        after = FROM_THE_START
+        while True:
+            page = await self.shards.read_group(group, RepairPage(after=after, limit=PAGE), deadline=self.deadline)
+            rows = [owned.stored for owned in page.blocks]
+            if any(self._is_lost(row.profile, locations(self.topology, row).values()) for row in rows):
+                return True
+            if not page.more or not rows:
+                return False
+            after = rows[-1].block
+
+    def _is_lost(self, profile: str, places: Collection[DeviceId]) -> bool:
+        if self.absent.isdisjoint(places):
+            return False
+        return sum(device in self.usable for device in places) < parse_scheme(profile).data
