@@ -50,7 +50,8 @@ from dwd.meta.workers.upkeep import UpkeepWorker
 from dwd.meta.workers.version import VersionWorker
 from dwd.net.discovery.finder import Finder
 from dwd.node.blocks.control_topology import ControlTopology
-from dwd.node.blocks.healing import follow_pace, open_healing, scrub_days
+from dwd.node.blocks.device_membership import DeviceMembership
+from dwd.node.blocks.healing import build_device_membership, follow_pace, open_healing, scrub_days
 from dwd.node.blocks.layout_workers import FenceWorker, LayoutWorker, RetireWorker
 from dwd.node.blocks.owner import MetaBlockOwner
 from dwd.node.blocks.remote_tiers import open_remotes, tiers_on
@@ -100,6 +101,7 @@ class Background:
     router: FragmentRouter
     catalogue: ClientCatalogue
     healing: HealContext
+    disks: DeviceMembership
     reports: NodeBlockReports
     objects: ObjectService
     object_context: Context
@@ -156,6 +158,7 @@ class Background:
                 router=router,
                 catalogue=catalogue,
                 healing=healing,
+                disks=build_device_membership(storage, metadata.client, topology, router, node_context.clock),
                 reports=_block_reports(node_context, storage, metadata, healing, catalogue, topology),
                 regions=regions,
                 objects=objects,
@@ -244,6 +247,7 @@ class Background:
                 devices=self.storage.devices.local,
                 believe=self.storage.devices.believe,
             ),
+            self.disks,
             certificate_worker(context, self.network, self.metadata),
             LayoutWorker(meta=meta, topology=self.topology, clock=clock, settle_seconds=blocks.layout_settle_seconds),
             FenceWorker(local=self.storage.fragments, meta=meta),

@@ -12,7 +12,8 @@ from dwd.base.frozen import frozen
 from dwd.blocks.devices.host import DEVICE_THREADS, DeviceHost
 from dwd.blocks.devices.ports import DeviceService
 from dwd.node.blocks.device_monitor import DeviceMonitor
-from dwd.node.blocks.devices import DeviceOpener, DeviceSet, DeviceSetup, open_devices
+from dwd.node.blocks.device_opener import DeviceOpener, DeviceSetup
+from dwd.node.blocks.devices import DeviceSet
 from dwd.node.context import NodeContext
 from dwd.node.device_processes.host import ProcessHost
 from dwd.node.processes.build import build_on_disk
@@ -65,12 +66,13 @@ class Storage:
                 data_is_fresh=node_context.claim.fresh,
                 starts=node_context.starts,
                 open=host.open,
+                remove=host.fragments.remove,
             )
             opener = DeviceOpener(setup, settings.devices)
-            devices = await open_devices(setup, opener)
             tasks = await stack.enter_async_context(Tasks("devices", lambda _name, error: node_context.on_fatal(error)))
             monitor = DeviceMonitor(opener=opener, tasks=tasks)
-            yield cls(log=log, devices=devices, monitor=monitor, host=host)
+            await monitor.start()
+            yield cls(log=log, devices=DeviceSet(opener.slots), monitor=monitor, host=host)
 
 
 async def _host(node_context: NodeContext) -> DeviceHost | ProcessHost:

@@ -42,9 +42,12 @@ NAMES = tuple(column.name if isinstance(column, Column) else column for column i
 @app.command("list", epilog="Example: dwctl device list")
 def list_(client: Client, sink: Output) -> None:
     """List the devices of all nodes with their state, usage and errors."""
-    found = list(client.ask(client.devices.ListDevices, client.devices_pb.ListDevicesRequest()).devices)
-    rows = [_row(device) for device in sorted(found, key=lambda d: (natural(d.node_name), d.path, d.id))]
-    sink.table(table("devices", COLUMNS, rows), {"devices": [as_document(device) for device in found]})
+    reply = client.ask(client.devices.ListDevices, client.devices_pb.ListDevicesRequest())
+    rows = [_row(device) for device in sorted(reply.devices, key=lambda d: (natural(d.node_name), d.path, d.id))]
+    document = {"devices": list(map(as_document, reply.devices)), "unused": list(map(as_document, reply.unused))}
+    sink.table(table("devices", COLUMNS, rows), document)
+    for directory in reply.unused:
+        sink.note(f"{directory.node_name} does not use {directory.path}: {directory.reason}")
 
 
 @app.command(epilog="Example: dwctl device show 5f0c1d2e")

@@ -86,6 +86,8 @@ class DeviceReport:
     """How long it has refused clients' writes for want of space; None: it does not."""
     hung: bool = False
     """Its disk does not answer; the figures are the last known ones."""
+    missing: bool = False
+    """It is out of service because its directory does not contain it."""
 
 
 @frozen
@@ -138,6 +140,10 @@ class BlockReports(Protocol):
 
     async def devices(self, *, recount: bool = True) -> tuple[DeviceReport, ...]:
         """Without `recount` nothing is written, and what each device holds is as it was counted last."""
+        ...
+
+    def list_unused_directories(self) -> dict[str, str]:
+        """Returns the configured directories that belong to none of those devices, each with the reason."""
         ...
 
     def exposure(self) -> Exposure:

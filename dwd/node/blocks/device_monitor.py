@@ -1,55 +1,90 @@
-"""Monitors this node's devices: detects those that fail, and reopens those that recover."""
+"""Monitors this node's device directories: opens them, detects failures, and takes back the disks that return."""
 
 from __future__ import annotations
 
 import asyncio
-from pathlib import Path
 
 import structlog
 
-from dwd.base.errors import DwError
+from dwd.base.errors import Conflict, DwError, VersionRefused
 from dwd.base.ids import hex_id
-from dwd.node.blocks.devices import DeviceDir, DeviceOpener
+from dwd.node.blocks.device_opener import LOST_FRAGMENTS, DeviceOpener
+from dwd.node.blocks.devices import DeviceDir, OwnDevice
 from dwd.runtime.tasks import Tasks
 from dwd.runtime.worker import Progress
+
+FIRST_DEVICE_SECONDS = 30.0
+"""How long a start waits while no device is open."""
+NEXT_DEVICE_SECONDS = 3.0
+"""How long it then waits for each further one. The rest open in the background."""
 
 _log = structlog.get_logger("dwd.node")
 
 
 class DeviceMonitor:
-    """The worker "node.devices". It checks each device's marker and file system, and rebuilds a damaged index. It
-    reopens a device whose directory is back or writable again. Slow work runs in one task per device.
+    """The worker "node.devices". It checks each device's marker and file system, and rebuilds a damaged index. Each
+    directory has a task of its own, so a hung disk blocks nothing else.
     """
 
     name = "node.devices"
     idle_seconds = 5.0
 
     def __init__(self, *, opener: DeviceOpener, tasks: Tasks) -> None:
-        self._opener, self._tasks = opener, tasks
-        self._under_way: dict[Path, asyncio.Task[None]] = {}
+        self.opener, self._tasks = opener, tasks
+        self._under_way: dict[DeviceDir, asyncio.Task[DwError | None]] = {}
+
+    async def start(self) -> None:
+        """Opens all directories, without waiting long for a slow one.
+
+        Raises Conflict or VersionRefused if the settings list only directories of other daemons or clusters.
+        """
+        opener = self.opener
+        all_are_new = all(slot.id is None for slot in opener.slots)
+        await opener.survey()
+        for slot in opener.slots:
+            self._under_way[slot] = self._tasks.spawn(opener.open(slot, at_start=True), name=str(slot.path))
+        pending = set(self._under_way.values())
+        while pending:
+            seconds = NEXT_DEVICE_SECONDS if any(slot.device for slot in opener.slots) else FIRST_DEVICE_SECONDS
+            done, pending = await asyncio.wait(pending, timeout=seconds, return_when=asyncio.FIRST_COMPLETED)
+            if not done:
+                paths = [str(slot.path) for slot, task in self._under_way.items() if task in pending]
+                _log.warning("starting without the devices that are slow to open", paths=paths)
+                return
+        errors = [task.result() for task in self._under_way.values()]
+        mistakes = [error for error in errors if isinstance(error, Conflict | VersionRefused)]
+        if all_are_new and len(mistakes) == len(errors):
+            raise mistakes[0]
 
     async def work(self) -> Progress:
-        for slot in self._opener.slots:
-            running = self._under_way.get(slot.path)
-            if running is None or running.done():
-                self._under_way[slot.path] = self._tasks.spawn(self._look_after(slot), name=str(slot.path))
+        for slot in self.opener.slots:
+            _ = self.check_soon(slot)
         return Progress.IDLE
 
-    async def _look_after(self, slot: DeviceDir) -> None:
-        """Checks one directory. A hung disk blocks only this task."""
-        try:
-            if slot.device is None:
-                await self._open(slot)
-                return
-            await slot.device.check()
-            if await slot.device.may_return():
-                await slot.device.reopen()
-                _log.info("device is back", device=hex_id(slot.device.id), path=str(slot.path))
-                if slot.device.lost_places:
-                    slot.suspect = "it lost fragments while it was offline"
-        except DwError as error:
-            _log.warning("device is still out of service", path=str(slot.path), code=error.code, error=error.message)
+    def check_soon(self, slot: DeviceDir, *, may_format: bool = False) -> asyncio.Task[DwError | None]:
+        """Returns the task that checks the directory. It starts one, with that permission, unless one is running."""
+        running = self._under_way.get(slot)
+        if running is None or running.done():
+            slot.may_format = may_format
+            running = self._under_way[slot] = self._tasks.spawn(self._check(slot), name=str(slot.path))
+        return running
 
-    async def _open(self, slot: DeviceDir) -> None:
-        if await self._opener.is_back(slot):
-            await self._opener.open(slot)
+    async def _check(self, slot: DeviceDir) -> DwError | None:
+        if slot.device is not None:
+            try:
+                await self._check_open(slot, slot.device)
+            except (DwError, OSError) as error:
+                _log.warning("device is still out of service", path=str(slot.path), error=str(error))
+        return await self.opener.open(slot) if slot.device is None else None
+
+    async def _check_open(self, slot: DeviceDir, device: OwnDevice) -> None:
+        await device.check()
+        if not device.serves:
+            await self.opener.close_if_gone(slot)
+        elif slot.has_old_token:
+            await self.opener.renew_token(slot)
+        if slot.device is not None and await device.may_return():
+            await device.reopen()
+            _log.info("device is back", device=hex_id(device.id), path=str(slot.path))
+            if device.lost_places:
+                slot.suspect = LOST_FRAGMENTS

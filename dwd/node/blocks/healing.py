@@ -14,6 +14,7 @@ from dwd.blocks.healing.core.heal_settings import PACE
 from dwd.blocks.healing.heal_queue import HealQueue
 from dwd.blocks.healing.presence import Presence
 from dwd.blocks.healing.rebuild import Rebuilder
+from dwd.blocks.healing.rebuildable import RebuildChecker
 from dwd.blocks.healing.recount import Recount
 from dwd.blocks.healing.reencode import Reencoder
 from dwd.blocks.healing.repair import Repairer
@@ -26,7 +27,9 @@ from dwd.blocks.healing.walker import Walker
 from dwd.blocks.placement.topology import Topology
 from dwd.blocks.store import ErasureBlockStore
 from dwd.meta.catalogue import BlockCatalogue
+from dwd.meta.client import MetaClient
 from dwd.meta.view import ControlView
+from dwd.node.blocks.device_membership import DeviceMembership
 from dwd.node.context import NodeContext
 from dwd.node.network import Network
 from dwd.node.storage import Storage
@@ -113,3 +116,13 @@ def follow_pace(view: ControlView, storage: Storage, node: NodeId) -> None:
 def scrub_days(view: ControlView, node: NodeId) -> float:
     topology = view.topology_or_none()
     return PERIOD_DAYS.default if topology is None else PERIOD_DAYS.of(topology, node=node)
+
+
+def build_device_membership(
+    storage: Storage, meta: MetaClient, topology: Topology, router: FragmentRouter, clock: Clock
+) -> DeviceMembership:
+    recount = Recount(topology=topology, fragments=router, clock=clock)
+    checker = RebuildChecker(shards=meta, topology=topology, recount=recount, clock=clock)
+    return DeviceMembership(
+        node=topology.local_node, meta=meta, monitor=storage.monitor, can_rebuild=checker.can_rebuild, clock=clock
+    )

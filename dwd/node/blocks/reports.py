@@ -52,6 +52,7 @@ class NodeBlockReports:
                     path=str(next(s.path for s in self._devices.slots if s.id == device.device)),
                     weight=device.weight,
                     failed=device.failed,
+                    missing=device.missing,
                     used=found.live_bytes if found is not None else 0,
                     free=found.available_bytes if found is not None else 0,
                     total=found.total_bytes if found is not None else 0,
@@ -65,6 +66,9 @@ class NodeBlockReports:
                 )
             )
         return tuple(reports)
+
+    def list_unused_directories(self) -> dict[str, str]:
+        return self._devices.list_unused()
 
     def exposure(self) -> Exposure:
         tally = self._walker.tally()

@@ -49,6 +49,11 @@ class StartTokens:
             _log.warning("directory is older than the one this node last used", path=str(directory))
         return old
 
+    def has_current_token(self, directory: Path) -> bool:
+        """Returns whether the directory is what this node last used, under this path or another."""
+        token = self._present(directory)
+        return any(token in tokens for tokens in list(self._current.values()))
+
     def renew(self, directory: Path) -> None:
         """Make the directory this node's newest: call it once whatever follows from `is_old` is durable. Raises
         StorageFailed.

@@ -81,6 +81,9 @@ class ProcessFragments:
     async def purge(self, device: DeviceId, order: int, buckets: frozenset[str], *, deadline: float) -> int:
         return await self._client.purge(self._node, device, order, buckets, deadline=deadline)
 
+    def remove(self, device: DeviceId) -> None:
+        self.processes.pop(device, None)
+
     def writable(self) -> list[DeviceId]:
         return [one.id for one in self.processes.values() if one.state is DeviceState.OPEN]
 

@@ -23,13 +23,13 @@ from dwd.runtime.worker import Progress
 IDLE_SECONDS = 2.0
 PROPOSE_SECONDS = 5.0
 REASON_CHARACTERS_MAX = 200
-NOT_CONFIGURED = "not listed in its node's settings"
+NOT_CONFIGURED = "not found in any directory that its node's settings list"
 
 
 @frozen
 class LocalDevice:
     """A device directory of this node. `failed` says why it is out of service, `suspect` why it may lack fragments
-    that it should hold; `given_up` are the ids of devices that were here before and whose data is gone.
+    that it should hold; `given_up` are the ids of devices that were here before and whose data can be rebuilt.
     """
 
     device: DeviceId
@@ -37,6 +37,8 @@ class LocalDevice:
     capacity_bytes: int
     failed: str
     given_up: tuple[DeviceId, ...] = ()
+    missing: bool = False
+    """It has failed because its directory does not contain it."""
     suspect: str = ""
     read_only: str = ""
     """Why nothing can be written, while it can be read."""
@@ -92,14 +94,14 @@ class AnnounceWorker:
             await self._announce(device, topology.device(device.device), deadline)
             for lost in device.given_up:
                 before = topology.device(lost)
-                if before is not None and before.state not in FINAL_STATES:
-                    gone = SetDeviceState(device=lost, state=DeviceState.LOST, reason="its directory was emptied")
+                if before is not None and before.node == self._node and before.state not in FINAL_STATES:
+                    gone = SetDeviceState(device=lost, state=DeviceState.LOST, reason="its disk was replaced")
                     await self._meta.control(gone, deadline=deadline)
         await self._miss(topology, {known for device in here for known in (device.device, *device.given_up)}, deadline)
         return Progress.IDLE
 
     async def _announce(self, device: LocalDevice, row: DeviceRow | None, deadline: float) -> None:
-        if device.failed and row is None:
+        if (device.failed and row is None) or (row is not None and row.node != self._node):
             return
         if row is None or (not device.failed and _facts_of_row(row) != _facts(device)):
             command = AddDevice(

@@ -1,213 +1,363 @@
-"""Which device a directory is: new, the same, replaced, or merely not mounted."""
+"""Which device a directory is: new, the same, moved, cloned, replaced, or merely not mounted."""
 
-from __future__ import annotations
-
-import json
+import asyncio
 import shutil
-from collections.abc import Iterator
+import threading
 from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
+from contextlib import AsyncExitStack
 
 import pytest
 
-from dwd.base.errors import VersionRefused
-from dwd.base.ids import ClusterId, DeviceId, hex_id
+from dwd.base.errors import Conflict, VersionRefused
+from dwd.base.ids import CONTROL_GROUP, ClusterId, hex_id
 from dwd.blocks.devices.host import DeviceHost
-from dwd.blocks.devices.marker import MARKER, format_device
+from dwd.blocks.devices.marker import MARKER, format_device, lock_directory
 from dwd.blocks.devices.service import LocalFragments
-from dwd.node.blocks import devices
-from dwd.node.blocks.devices import DeviceDir, DeviceOpener, DeviceSet, DeviceSetup, open_devices
+from dwd.meta.core.control.commands import AddNode, ReturnDevice, SetDeviceState, SetNodeLiveness, SetNodeStanding
+from dwd.meta.core.control.queries import GetTopology
+from dwd.meta.core.control.rows import DeviceState, Domain, Liveness, NodeAddresses, NodeStanding
+from dwd.meta.core.migrations.commands import SetVersion
+from dwd.meta.core.versions import NEWEST
+from dwd.node.blocks import device_inspection, device_membership, device_monitor, device_opener
+from dwd.node.blocks.device_membership import DeviceMembership
+from dwd.node.blocks.device_monitor import DeviceMonitor
+from dwd.node.blocks.device_opener import DeviceOpener, DeviceSetup
+from dwd.node.blocks.devices import DeviceSet
 from dwd.node.data_dir.starts import StartTokens
+from dwd.node.membership.announce import AnnounceWorker
 from dwd.runtime.clock import SystemClock, SystemRng
 from dwd.runtime.config.paths import Paths
 from dwd.runtime.config.sections import Device as DeviceSettings
 from dwd.runtime.os_files import OsFiles
+from dwd.runtime.tasks import Tasks
+from tests.fakes.meta_group import CLUSTER, Group
 
-CLUSTER = ClusterId("ab" * 16)
+PLACE = {"addresses": NodeAddresses(grpc="g", s3="s", admin="a"), "domain": Domain(zone="z")}
 
 
-class Machine:
-    """A node's devices through restarts. `mounted`: the paths that are file systems of their own now."""
+class Clock(SystemClock):
+    def __init__(self, group):
+        self.group = group
 
-    def __init__(self, paths: Paths, pool: ThreadPoolExecutor) -> None:
-        self.paths, self.pool, self.files = paths, pool, OsFiles()
-        self.mounted: set[Path] = set()
-        paths.identity.mkdir(parents=True, exist_ok=True)
+    def unix_ms(self):
+        return self.group.now_ms
 
-    async def start(self, *directories: Path, fresh: bool = False) -> list[DeviceDir]:
-        host = DeviceHost(LocalFragments(SystemClock()), self.files, SystemClock())
+
+class Site:
+    """A real control group, and the device workers of two nodes through restarts."""
+
+    def __init__(self, folder):
+        self.folder, self.view, self.files = folder, self, OsFiles()
+        self.group = Group(folder / "control", CONTROL_GROUP)
+        self.clock = Clock(self.group)
+        for version in range(self.group.machine.version(), NEWEST):
+            self.group.send(SetVersion(version=version + 1))
+        for node in (1, 2):
+            self.group.send(AddNode(node=node, name=f"n{node}", sealing_key=b"k", sealed_keyring=b"r", **PLACE))
+        self.mounted, self.inner_paths, self.rebuildable, self.failures = set(), {}, False, []
+        self.stack = AsyncExitStack()
+
+    def topology(self):
+        return self.group.ask(GetTopology())
+
+    async def control(self, command, *, deadline):
+        self.group.send(command)
+
+    async def refresh_view(self, *, deadline):
+        pass
+
+    async def can_rebuild(self, devices):
+        return self.rebuildable
+
+    def states(self, *devices):
+        return [self.topology().device(device).state.name.lower() for device in devices]
+
+    def paths(self, node=1):
+        return Paths(identity=self.folder / f"identity{node}", data=self.folder / f"data{node}")
+
+    async def start(self, *directories, node=1, fresh=False, settle=True):
+        await self.stop()
+        self.group.now_ms += 1_000
+        host = DeviceHost(LocalFragments(self.clock), self.files, self.clock)
         setup = DeviceSetup(
             files=self.files,
             vfs="",
-            paths=self.paths,
+            paths=self.paths(node),
             cluster=CLUSTER,
-            make_pool=lambda: self.pool,
+            make_pool=lambda: self.stack.enter_context(ThreadPoolExecutor(2)),
             rng=SystemRng(),
-            volume_bytes=1 << 24,
+            volume_bytes=1 << 20,
             reserve_share=0.0,
             data_is_fresh=fresh,
-            starts=StartTokens(self.paths, self.files, SystemRng()),
+            starts=StartTokens(self.paths(node), self.files, SystemRng()),
             open=host.open,
+            remove=host.fragments.remove,
         )
         opener = DeviceOpener(setup, [DeviceSettings(path=path) for path in directories])
-        found = await open_devices(setup, opener)
-        await host.close()
-        return found.slots
+        self.stack.push_async_callback(host.close)
+        tasks = await self.stack.enter_async_context(Tasks("devices", lambda _, error: self.failures.append(error)))
+        self.monitor, self.devices = DeviceMonitor(opener=opener, tasks=tasks), DeviceSet(opener.slots)
+        await self.monitor.start()
+        common = {"node": node, "meta": self, "clock": self.clock}
+        self.workers = (
+            DeviceMembership(**common, monitor=self.monitor, can_rebuild=self.can_rebuild),
+            AnnounceWorker(**common, **PLACE, devices=self.devices.local, believe=self.devices.believe),
+        )
+        if settle:
+            await self.settle()
+        return opener.slots
+
+    async def settle(self):
+        for _ in range(2):
+            await asyncio.gather(*map(self.monitor.check_soon, self.devices.slots))
+            for worker in self.workers:
+                await worker.work()
+
+    async def stop(self):
+        await self.stack.aclose()
+
+    async def create(self, *directories):
+        """Formats the directories, stops the node, and returns their devices."""
+        devices = [slot.device.id for slot in await self.start(*directories)]
+        await self.stop()
+        return devices
 
 
 @pytest.fixture
-def machine(paths: Paths, monkeypatch: pytest.MonkeyPatch) -> Iterator[Machine]:
-    with ThreadPoolExecutor(2) as pool:
-        made = Machine(paths, pool)
-        monkeypatch.setattr(devices, "_is_mounted", lambda path: path in made.mounted)
-        yield made
+async def site(tmp_path, monkeypatch):
+    site = Site(tmp_path)
+    monkeypatch.setattr(device_inspection, "_is_mounted", lambda path: path in site.mounted)
+    monkeypatch.setattr(device_inspection, "_find_inner_path", lambda path: site.inner_paths.get(path, "/"))
+    monkeypatch.setattr(device_opener, "SURVEY_SECONDS", 60)
+    monkeypatch.setattr(device_monitor, "NEXT_DEVICE_SECONDS", 60)
+    yield site
+    await site.stop()
+    site.group.close()
+    assert not site.failures
 
 
-async def first_start(machine: Machine, path: Path) -> DeviceId:
-    machine.files.make_directory(path)
-    (slot,) = await machine.start(path)
-    assert slot.id is not None
-    assert (slot.device is not None, slot.given_up) == (True, ())
-    return slot.id
+@pytest.fixture
+def d0(tmp_path):
+    return tmp_path / "d0"
 
 
-async def test_directory_is_the_same_device_after_a_restart(machine: Machine, tmp_path: Path) -> None:
-    device = await first_start(machine, tmp_path / "d0")
-    (slot,) = await machine.start(tmp_path / "d0")
-    assert (slot.id, slot.given_up, slot.reason) == (device, (), "")
+@pytest.fixture
+def d1(tmp_path):
+    return tmp_path / "d1"
 
 
-async def test_missing_directory_is_made_when_it_was_never_seen(machine: Machine, tmp_path: Path) -> None:
-    (slot,) = await machine.start(tmp_path / "new" / "d0")
-    assert slot.device is not None
-
-
-async def test_device_is_out_of_service_when_its_directory_is_gone(machine: Machine, tmp_path: Path) -> None:
-    device = await first_start(machine, tmp_path / "d0")
-    shutil.rmtree(tmp_path / "d0")
-    (slot,) = await machine.start(tmp_path / "d0")
-    assert (slot.id, slot.device, slot.given_up) == (device, None, ())
-    assert hex_id(device) in slot.reason
-    assert not (tmp_path / "d0").exists()
-
-
-async def test_device_is_out_of_service_when_its_disk_is_not_mounted(machine: Machine, tmp_path: Path) -> None:
-    path = tmp_path / "d0"
-    machine.mounted.add(path)
-    device = await first_start(machine, path)
-    shutil.rmtree(path)
+def unmount(path):
+    path.rename(path.with_suffix(".disk"))
     path.mkdir()
-    machine.mounted.clear()
-    (slot,) = await machine.start(path)
-    assert (slot.id, slot.device, slot.given_up) == (device, None, ())
-    assert f"file system mounted at {path}" in slot.reason
-    assert list(path.iterdir()) == []
 
 
-@pytest.mark.parametrize("fresh", [False, True])
-async def test_device_is_out_of_service_when_the_disk_above_its_directory_is_not_mounted(
-    machine: Machine, *, fresh: bool
-) -> None:
-    path = machine.paths.data / "devices" / "d0"
-    machine.mounted.add(machine.paths.data)
-    device = await first_start(machine, path)
-    shutil.rmtree(path)
-    machine.mounted.clear()
-    if not fresh:
-        path.mkdir()  # the root file system has such a directory too
-    (slot,) = await machine.start(path, fresh=fresh)
-    assert (slot.id, slot.device, slot.given_up) == (device, None, ())
-    assert str(machine.paths.data) in slot.reason
+def mount(disk, at):
+    shutil.rmtree(at)
+    disk.with_suffix(".disk").rename(at)
 
 
-async def test_new_disk_takes_the_place_of_the_old_one_when_it_is_mounted(machine: Machine, tmp_path: Path) -> None:
-    path = tmp_path / "d0"
-    machine.mounted.add(path)
-    old = await first_start(machine, path)
-    shutil.rmtree(path)
-    path.mkdir()
-    (slot,) = await machine.start(path)
-    assert slot.given_up == (old,)
-    assert slot.id not in {None, old}
+async def test_empty_directory_is_missing_until_its_disk_returns(site, d0):
+    (device,) = await site.create(d0)
+    unmount(d0)
+    await site.start(d0)
+    assert (site.states(device), list(d0.iterdir()), site.devices.local()[0].missing) == (["failed"], [], True)
+    mount(d0, d0)
+    await site.settle()
+    assert (site.states(device), site.devices.local()[0].missing) == (["active"], False)
 
 
-@pytest.mark.parametrize("left", ["", "lost+found"])
-async def test_emptied_directory_becomes_a_new_device(machine: Machine, tmp_path: Path, left: str) -> None:
-    path = tmp_path / "d0"
-    old = await first_start(machine, path)
-    shutil.rmtree(path)
-    (path / left).mkdir(parents=True)
-    (slot,) = await machine.start(path)
-    assert (slot.given_up, slot.id not in {None, old}) == ((old,), True)
-    (again,) = await machine.start(path)
-    assert (again.id, again.given_up) == (slot.id, ())
+async def test_replaced_disk_is_taken_back_when_it_returns(site, d0):
+    (old,) = await site.create(d0)
+    unmount(d0)
+    (d0 / "lost+found").mkdir()
+    site.rebuildable = True
+    new = (await site.start(d0))[0].id
+    assert site.states(old, new) == ["lost", "active"]
+    await site.stop()
+    mount(d0, d0)
+    site.rebuildable = False
+    await site.start(d0)
+    assert site.states(old, new) == ["active", "failed"], "the hidden directory has the only copy of something"
+    site.rebuildable = True
+    await site.start(d0)
+    assert site.states(old, new) == ["active", "lost"]
 
 
-async def test_directory_with_files_but_no_marker_is_left_alone(machine: Machine, tmp_path: Path) -> None:
-    path = tmp_path / "d0"
-    device = await first_start(machine, path)
-    (path / MARKER).unlink()
-    (slot,) = await machine.start(path)
-    assert (slot.id, slot.device) == (device, None)
-    assert "contains files but no" in slot.reason
-    assert not (path / MARKER).exists()
+async def test_empty_directory_is_formatted_when_its_device_is_retired(site, d0):
+    (old,) = await site.create(d0)
+    unmount(d0)
+    (slot,) = await site.start(d0)
+    site.group.send(SetDeviceState(device=old, state=DeviceState.RETIRED))
+    await site.settle()
+    assert site.states(old, slot.id) == ["retired", "active"]
 
 
-async def test_device_that_was_put_into_another_slot_keeps_its_id_there(machine: Machine, tmp_path: Path) -> None:
-    one, two = tmp_path / "d0", tmp_path / "d1"
-    first, second = await first_start(machine, one), await first_start(machine, two)
-    shutil.rmtree(one)
-    two.rename(one)
-    (slot,) = await machine.start(one)
-    assert (slot.id, slot.given_up) == (second, (first,))
+@pytest.mark.parametrize("accident", ["unmounted", "container", "absent", "no marker", "while running"])
+async def test_directory_is_not_formatted_when_it_is_no_new_disk(site, d0, accident):
+    site.mounted.add(d0)
+    site.rebuildable = True
+    (device,) = await site.create(d0)
+    if accident == "while running":
+        await site.start(d0)
+    unmount(d0)
+    match accident:
+        case "unmounted":
+            site.mounted.clear()
+        case "container":
+            site.inner_paths[d0] = "/mnt/disk0"
+        case "absent":
+            d0.rmdir()
+        case "no marker":
+            (d0 / "volumes").mkdir()
+    await (site.settle() if accident == "while running" else site.start(d0))
+    assert (site.states(device), (d0 / MARKER).exists()) == (["failed"], False)
 
 
-async def test_node_does_not_start_on_a_device_of_another_cluster(machine: Machine, tmp_path: Path) -> None:
-    format_device(machine.files, tmp_path / "d0", ClusterId("cd" * 16), SystemRng())
+async def test_bare_mount_point_is_used_only_after_retiring_and_a_restart(site, d0):
+    (device,) = await site.create(d0)
+    unmount(d0)
+    site.inner_paths[d0] = "/mnt/disk0"
+    (slot,) = await site.start(d0)
+    site.group.send(SetDeviceState(device=device, state=DeviceState.RETIRED))
+    await site.settle()
+    assert slot.device is None
+    assert (await site.start(d0))[0].device.serves
+
+
+@pytest.mark.parametrize("running", [False, True])
+async def test_disks_keep_their_ids_when_they_exchange_paths(site, d0, d1, running):
+    site.rebuildable = True
+    first, second = await site.create(d0, d1)
+    if running:
+        await site.start(d0, d1)
+    unmount(d0), unmount(d1), mount(d0, d1), mount(d1, d0)
+    await (site.settle() if running else site.start(d0, d1))
+    assert [slot.device.id for slot in site.devices.slots] == [second, first]
+    assert site.states(first, second) == ["active", "active"]
+
+
+@pytest.mark.parametrize("accident", ["shifted", "record lost", "record damaged"])
+async def test_empty_directory_waits_when_it_could_be_any_absent_disk(site, d0, d1, accident):
+    await site.create(d0, d1)
+    unmount(d0)
+    if accident == "shifted":
+        unmount(d1), mount(d0, d1)
+    elif accident == "record lost":
+        site.paths().known_devices.unlink()
+    else:
+        site.paths().known_devices.write_text("{nonsense")
+    await site.start(d0, d1)
+    empty, intact = await site.start(d0, d1)
+    assert (list(d0.iterdir()), intact.device.serves) == ([], True)
+    site.rebuildable = True
+    await site.settle()
+    assert empty.device.serves
+
+
+@pytest.mark.parametrize("clone_is_at_the_old_path", [False, True])
+async def test_clone_is_not_used_beside_its_original(site, d0, d1, clone_is_at_the_old_path):
+    (device,) = await site.create(d1)
+    shutil.copytree(d1, d0)
+    original, clone = d1, d0
+    if clone_is_at_the_old_path:
+        await site.create(d1)
+        unmount(d0), unmount(d1), mount(d0, d1), mount(d1, d0)
+        original, clone = d0, d1
+    await site.start(d0, d1)
+    assert [opened.path for opened in site.devices.open_devices()] == [original]
+    assert f"is a copy of device {hex_id(device)}" in site.devices.list_unused()[str(clone)]
+
+
+@pytest.mark.parametrize("is_clone", [False, True])
+async def test_disk_moves_to_another_node_only_when_its_own_is_down(site, d0, monkeypatch, is_clone):
+    monkeypatch.setattr(device_membership, "COPY_AFTER_SECONDS", 0 if is_clone else 600)
+    (device,) = await site.create(d0)
+    await site.start(d0, node=2)
+    assert "belongs to n1" in site.devices.list_unused()[str(d0)]
+    with pytest.raises(Conflict, match="works on another node"):
+        site.group.send(ReturnDevice(device=device, node=2))
+    site.group.send(SetNodeLiveness(node=1, liveness=Liveness.DOWN))
+    await site.settle()
+    assert site.topology().device(device).node == (1 if is_clone else 2)
+    site.group.now_ms += device_membership.COPY_WAITS_MS
+    await site.settle()
+    assert (site.topology().device(device).node, site.devices.list_unused()) == (2, {})
+    await site.stop()
+    unmount(d0)
+    site.rebuildable = True
+    await site.start(d0)
+    assert site.states(device) == ["active"], "its former node no longer speaks for it"
+
+
+async def test_lost_device_stays_lost_while_its_node_is_being_removed(site, d0):
+    (slot,) = await site.start(d0)
+    site.group.send(SetNodeStanding(node=1, standing=NodeStanding.DRAINING))
+    site.group.send(SetDeviceState(device=slot.id, state=DeviceState.LOST))
+    await site.settle()
+    assert site.states(slot.id) == ["lost"]
+    with pytest.raises(Conflict, match="leaving"):
+        site.group.send(ReturnDevice(device=slot.id, node=1))
+
+
+@pytest.mark.parametrize(("rebuildable", "state"), [(True, "retired"), (False, "draining")])
+async def test_retired_disk_returns_only_when_blocks_need_it(site, d0, rebuildable, state):
+    (device,) = await site.create(d0)
+    site.group.send(SetDeviceState(device=device, state=DeviceState.RETIRED))
+    site.rebuildable = rebuildable
+    await site.start(d0)
+    assert site.states(device) == [state]
+
+
+async def test_disk_of_another_cluster_stops_the_node_only_when_it_has_no_other(site, d0, d1):
+    format_device(site.files, d0, ClusterId("cd" * 16), SystemRng())
     with pytest.raises(VersionRefused):
-        await machine.start(tmp_path / "d0")
+        await site.start(d0)
+    assert (await site.start(d0, d1))[1].device.serves
+    assert "belongs to cluster" in site.devices.list_unused()[str(d0)]
 
 
-async def test_device_inside_a_replaced_data_directory_is_made_anew(machine: Machine) -> None:
-    path = machine.paths.data / "devices" / "d0"
-    old = await first_start(machine, path)
-    shutil.rmtree(machine.paths.data)
-    (kept,) = await machine.start(path)
-    assert (kept.device, kept.id) == (None, old), "the data directory may be unmounted too"
-    (slot,) = await machine.start(path, fresh=True)
-    assert (slot.device is not None, slot.given_up) == (True, (old,))
+async def test_node_starts_when_a_hung_process_still_locks_its_device(site, d0):
+    (device,) = await site.create(d0)
+    lock = lock_directory(d0)
+    await site.start(d0)
+    assert site.states(device) == ["failed"]
+    lock.close()
+    await site.settle()
+    assert site.states(device) == ["active"]
 
 
-async def test_other_devices_serve_when_one_cannot(machine: Machine, tmp_path: Path) -> None:
-    await first_start(machine, tmp_path / "d0")
-    shutil.rmtree(tmp_path / "d0")
-    (tmp_path / "d1").mkdir()
-    broken, sound = await machine.start(tmp_path / "d0", tmp_path / "d1")
-    assert (broken.device, sound.device is not None) == (None, True)
+async def test_node_starts_while_one_disk_hangs(site, d0, d1, monkeypatch):
+    await site.create(d0, d1)
+    thawed = threading.Event()
+    monkeypatch.setattr(device_inspection, "_is_mounted", lambda path: path == d0 and not thawed.wait(60))
+    monkeypatch.setattr(device_opener, "SURVEY_SECONDS", 0.01)
+    monkeypatch.setattr(device_monitor, "NEXT_DEVICE_SECONDS", 0.01)
+    hung, healthy = await site.start(d0, d1, settle=False)
+    assert (hung.device, healthy.device.serves) == (None, True)
+    thawed.set()
+    await site.settle()
+    assert hung.device.serves
 
 
-async def test_markers_speak_for_themselves_when_the_record_is_damaged(machine: Machine, tmp_path: Path) -> None:
-    device = await first_start(machine, tmp_path / "d0")
-    machine.paths.known_devices.write_text("{nonsense")
-    (slot,) = await machine.start(tmp_path / "d0")
-    assert (slot.id, slot.given_up) == (device, ())
-    record = json.loads(machine.paths.known_devices.read_text())
-    assert record[str(tmp_path / "d0")]["device"] == hex_id(device)
-    assert machine.paths.known_devices.stat().st_mode & 0o777 == 0o600
+async def test_device_inside_the_data_directory_is_replaced_with_it(site):
+    path = site.paths().data / "devices" / "d0"
+    (old,) = await site.create(path)
+    shutil.rmtree(site.paths().data)
+    await site.start(path)
+    assert not path.exists(), "the data directory may be unmounted"
+    await site.start(path, fresh=True)
+    site.rebuildable = True
+    (slot,) = await site.start(path)
+    assert site.states(old, slot.id) == ["lost", "active"]
 
 
-async def test_device_is_suspect_when_an_older_copy_of_its_directory_was_put_back(
-    machine: Machine, tmp_path: Path
-) -> None:
-    path = tmp_path / "d0"
-    device = await first_start(machine, path)
-    shutil.copytree(path, tmp_path / "copy")
-    assert (await machine.start(path))[0].suspect == ""
-    shutil.rmtree(path)
-    shutil.copytree(tmp_path / "copy", path)
-    (slot,) = await machine.start(path)
-    assert (slot.id, slot.suspect) == (device, "it came back with an older copy of its data")
-    assert (await machine.start(path))[0].suspect, "until the cluster knows"
-    DeviceSet([slot], StartTokens(machine.paths, machine.files, SystemRng())).believe(device)
-    assert slot.suspect == ""
-    assert (await machine.start(path))[0].suspect == ""
+async def test_older_copy_is_suspect_until_the_cluster_knows(site, d0):
+    await site.create(d0)
+    shutil.copytree(d0, d0.with_suffix(".disk"))
+    assert (await site.start(d0, settle=False))[0].suspect == ""
+    await site.stop()
+    mount(d0, d0)
+    for _ in range(2):
+        assert "older copy" in (await site.start(d0, settle=False))[0].suspect
+    await site.settle()
+    assert (await site.start(d0, settle=False))[0].suspect == ""

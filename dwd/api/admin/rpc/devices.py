@@ -46,17 +46,20 @@ async def _here(context: AdminContext) -> pb.ListDevicesReply:
     states, now_ms = context.scrub.states(), context.clock.unix_ms()
     for report in await context.blocks.devices():
         row = topology.device(report.device)
-        if row is not None:
+        if row is not None and row.node == context.node:
             info = _describe(topology, row, report, now_ms)
             if report.device in states:
                 info.scrub.CopyFrom(_scrub(*states[report.device], period, now_ms))
             reply.devices.append(info)
     me = topology.node(context.node)
+    name = me.name if me is not None else hex_id(context.node)
+    for path, reason in context.blocks.list_unused_directories().items():
+        reply.unused.append(pb.UnusedDirectory(node_name=name, path=path, reason=reason))
     for row in topology.devices:
         status = context.latencies.standing(row.device)
         if status.breaker is not BreakerState.CLOSED or status.sluggish:
             avoidance = pb.Avoidance(device=hex_id(row.device), breaker=status.breaker.value, sluggish=status.sluggish)
-            avoidance.node_name = me.name if me is not None else hex_id(context.node)
+            avoidance.node_name = name
             reply.avoided.append(avoidance)
     return reply
 
@@ -73,7 +76,8 @@ async def list_devices(context: AdminContext) -> pb.ListDevicesReply:
         for reply in replies.values():
             device.avoided.extend(one for one in reply.avoided if one.device == device.id)
     found.sort(key=lambda device: (device.node_name, device.path, device.id))
-    return pb.ListDevicesReply(devices=found, scrub_period_days=context.scrub.period_days)
+    unused = [directory for reply in replies.values() for directory in reply.unused]
+    return pb.ListDevicesReply(devices=found, unused=unused, scrub_period_days=context.scrub.period_days)
 
 
 def _describe(topology: Topology, row: DeviceRow, report: DeviceReport | None, now_ms: int = 0) -> pb.Device:
@@ -99,7 +103,7 @@ def _describe(topology: Topology, row: DeviceRow, report: DeviceReport | None, n
     info.reserve_bytes, info.fragments, info.errors = report.reserve, report.fragments, report.errors
     state, reason = state_of(report)
     if not final and reason:
-        info.state, info.reason = state, reason
+        info.state, info.reason, info.missing = state, reason, report.missing
         info.full_since_unix_ms = full_since_unix_ms(report, now_ms)
     return info
 

@@ -33,7 +33,7 @@ def reasons(snapshot: ClusterSnapshot, device: DeviceSnapshot) -> Iterator[Reaso
             yield Reason(about=about, waits_for=what, next=f"{', '.join(ways[:-1])}, or {ways[-1]}")
         case "failed":
             what = f"its disk: {device.reason or 'its node is not serving it'}"
-            after = f"mount the disk at its original path; if it is permanently lost: {retire}"
+            after = f"mount the disk; if it is permanently lost: {retire}"
             yield Reason(about=about, waits_for=what, next=after)
         case "read_only":
             what = f"its file system to become writable: {device.reason}"

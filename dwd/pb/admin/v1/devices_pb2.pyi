@@ -44,6 +44,7 @@ class ListDevicesReply(_message.Message):
     DEVICES_FIELD_NUMBER: _builtins.int
     SCRUB_PERIOD_DAYS_FIELD_NUMBER: _builtins.int
     AVOIDED_FIELD_NUMBER: _builtins.int
+    UNUSED_FIELD_NUMBER: _builtins.int
     scrub_period_days: _builtins.float
     @_builtins.property
     def devices(self) -> _containers.RepeatedCompositeFieldContainer[Global___Device]: ...
@@ -51,20 +52,50 @@ class ListDevicesReply(_message.Message):
     def avoided(self) -> _containers.RepeatedCompositeFieldContainer[Global___Avoidance]:
         """The devices, on any node, that the responding node avoids. Set only with `local`."""
 
+    @_builtins.property
+    def unused(self) -> _containers.RepeatedCompositeFieldContainer[Global___UnusedDirectory]: ...
     def __init__(
         self,
         *,
         devices: _abc.Iterable[Global___Device] | None = ...,
         scrub_period_days: _builtins.float = ...,
         avoided: _abc.Iterable[Global___Avoidance] | None = ...,
+        unused: _abc.Iterable[Global___UnusedDirectory] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["avoided", b"avoided", "devices", b"devices", "scrub_period_days", b"scrub_period_days"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["avoided", b"avoided", "devices", b"devices", "scrub_period_days", b"scrub_period_days", "unused", b"unused"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ListDevicesReply: _TypeAlias = ListDevicesReply  # noqa: Y015
+
+@_typing.final
+class UnusedDirectory(_message.Message):
+    """A configured directory that is not in use as a device, such as a cloned disk or one of another cluster."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NODE_NAME_FIELD_NUMBER: _builtins.int
+    PATH_FIELD_NUMBER: _builtins.int
+    REASON_FIELD_NUMBER: _builtins.int
+    node_name: _builtins.str
+    path: _builtins.str
+    reason: _builtins.str
+    def __init__(
+        self,
+        *,
+        node_name: _builtins.str = ...,
+        path: _builtins.str = ...,
+        reason: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["node_name", b"node_name", "path", b"path", "reason", b"reason"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___UnusedDirectory: _TypeAlias = UnusedDirectory  # noqa: Y015
 
 @_typing.final
 class Avoidance(_message.Message):
@@ -123,6 +154,7 @@ class Device(_message.Message):
     SCRUB_FIELD_NUMBER: _builtins.int
     AVOIDED_FIELD_NUMBER: _builtins.int
     FULL_SINCE_UNIX_MS_FIELD_NUMBER: _builtins.int
+    MISSING_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     node: _builtins.str
     node_name: _builtins.str
@@ -148,6 +180,8 @@ class Device(_message.Message):
     """True if the device's node responded. Otherwise the statistics are missing."""
     full_since_unix_ms: _builtins.int
     """When the device became full. 0 if it is not full or the time is unknown."""
+    missing: _builtins.bool
+    """True if the device has failed because its directory is empty, absent or unmounted."""
     @_builtins.property
     def scrub(self) -> Global___Scrub: ...
     @_builtins.property
@@ -175,10 +209,11 @@ class Device(_message.Message):
         scrub: Global___Scrub | None = ...,
         avoided: _abc.Iterable[Global___Avoidance] | None = ...,
         full_since_unix_ms: _builtins.int = ...,
+        missing: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["scrub", b"scrub"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["answered", b"answered", "avoided", b"avoided", "draining", b"draining", "errors", b"errors", "fragments", b"fragments", "free_bytes", b"free_bytes", "full_since_unix_ms", b"full_since_unix_ms", "id", b"id", "node", b"node", "node_name", b"node_name", "path", b"path", "rack", b"rack", "reason", b"reason", "reserve_bytes", b"reserve_bytes", "scrub", b"scrub", "state", b"state", "total_bytes", b"total_bytes", "used_bytes", b"used_bytes", "weight", b"weight", "zone", b"zone"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["answered", b"answered", "avoided", b"avoided", "draining", b"draining", "errors", b"errors", "fragments", b"fragments", "free_bytes", b"free_bytes", "full_since_unix_ms", b"full_since_unix_ms", "id", b"id", "missing", b"missing", "node", b"node", "node_name", b"node_name", "path", b"path", "rack", b"rack", "reason", b"reason", "reserve_bytes", b"reserve_bytes", "scrub", b"scrub", "state", b"state", "total_bytes", b"total_bytes", "used_bytes", b"used_bytes", "weight", b"weight", "zone", b"zone"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -39,6 +39,9 @@ class Here:
     async def devices(self, *, recount: bool = True) -> tuple[DeviceReport, ...]:
         return self.reports
 
+    def list_unused_directories(self):
+        return {}
+
     def states(self) -> dict[DeviceId, Any]:
         return self.found
 

@@ -50,7 +50,7 @@ from dwd.meta.records import Records, numbered
 from dwd.net.pki.authority import AUTHORITY_DAYS, create_authority
 from dwd.net.rpc.routes.table import Route
 from dwd.node import network
-from dwd.node.blocks.devices import DeviceSet
+from dwd.node.blocks.devices import DeviceDir, DeviceSet
 from dwd.node.blocks.reports import NodeBlockReports
 from dwd.node.membership.directory import Membership
 from dwd.raft import telemetry as raft
@@ -209,9 +209,8 @@ def reports_of(device: Device, clock: Any) -> NodeBlockReports:
     """What a node with this one device tells of it."""
     local = LocalFragments(clock)
     local.add(device)
-    where = {"path": device.path, "reason": "", "suspect": "", "zone": "", "rack": "", "given_up": False}
-    slot = SimpleNamespace(id=device.id, device=device, capacity_bytes=GIB, share=1.0, **where)
-    own: Any = SimpleNamespace(slots=[slot], local=lambda: DeviceSet.local(own))
+    slot = DeviceDir(path=device.path, id=device.id, device=device, capacity_bytes=GIB, share=1.0, zone="", rack="")
+    own = DeviceSet([slot])
     unused: Any = None
     return NodeBlockReports(
         devices=own, local=local, walker=unused, catalogue=unused, meta=unused, topology=unused, clock=clock

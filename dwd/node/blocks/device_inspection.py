@@ -1,0 +1,87 @@
+"""Finds out what a device directory contains, and whether its disk seems to be mounted. It changes nothing."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+
+from dwd.base.errors import StorageFailed
+from dwd.base.frozen import frozen
+from dwd.base.ids import ClusterId, hex_id
+from dwd.blocks.devices.marker import MARKER, Marker, read_marker
+from dwd.node.blocks.known_devices import KnownDevice
+from dwd.runtime.files import Files
+from dwd.runtime.mounts import find_mount
+
+_ROOT = Path("/")
+_MOUNTINFO = Path("/proc/self/mountinfo")
+
+
+@frozen
+class Inspection:
+    """What was found at `path`. `mount` and `inner_path` have the same meaning as in `KnownDevice`."""
+
+    path: Path
+    marker: Marker | None
+    exists: bool
+    has_files: bool
+    mount: Path
+    inner_path: str
+
+    def require_empty_disk(self, known: KnownDevice, *, may_be_absent: bool) -> None:
+        """Raises StorageFailed unless a directory without a marker could be a replacement for `known`."""
+        device = "a device" if known.device is None else f"device {hex_id(known.device)}"
+        if known.mount not in {_ROOT, self.mount}:
+            raise StorageFailed(
+                "node.device_unmounted",
+                f"{self.path} is no longer on the file system mounted at {known.mount}, where it stored {device}",
+                hint="mount the disk",
+            )
+        if not self.exists and not may_be_absent:
+            raise StorageFailed(
+                "node.device_missing",
+                f"{self.path} is missing; it stored {device}",
+                hint="mount the disk; to start with a new device, create the empty directory and restart",
+            )
+        if self.has_files:
+            raise StorageFailed(
+                "node.device_unmarked",
+                f"{self.path} contains files but no {MARKER}; it stored {device}",
+                hint="restore the marker file, or empty the directory to start with a new device",
+            )
+
+    def seems_unmounted(self, known: KnownDevice) -> bool:
+        """Returns whether a container was given the host's bare mount point in place of the disk.
+
+        The directory is a bind mount either way. But what was /dwd on the disk is now /mnt/disk0/dwd on the host's own
+        file system.
+        """
+        is_deeper = len(self.inner_path) > len(known.inner_path) > 0
+        return is_deeper and self.inner_path.endswith(known.inner_path.rstrip("/"))
+
+
+def inspect_directory(files: Files, path: Path, cluster: ClusterId) -> Inspection:
+    """Blocks for as long as the disk hangs. Raises what `read_marker` raises, and OSError."""
+    exists = files.exists(path)
+    names = set(files.list(path) if exists else ()) - {"lost+found"}
+    return Inspection(
+        path=path,
+        marker=read_marker(files, path, cluster) if MARKER in names else None,
+        exists=exists,
+        has_files=bool(names),
+        mount=next((above for above in (path, *path.parents) if _is_mounted(above)), _ROOT),
+        inner_path=_find_inner_path(path),
+    )
+
+
+def _is_mounted(path: Path) -> bool:
+    return os.path.ismount(path)
+
+
+def _find_inner_path(path: Path) -> str:
+    real_path = Path(os.path.realpath(path))
+    try:
+        mount = find_mount(real_path, os.fsdecode(_MOUNTINFO.read_bytes()))
+    except OSError:
+        return ""
+    return "" if mount is None else str(mount.root / real_path.relative_to(mount.point))

@@ -1,0 +1,152 @@
+"""Decides which of this node's disks rejoin the cluster, and which missing devices are replaced.
+
+Invariant: a missing device is given up only if an operator has retired it, or if all that it held can be rebuilt from
+devices that have just answered. The control group's view is not enough: the other nodes may have started without their
+disks too, and not have said so yet.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from collections.abc import Awaitable, Callable, Set
+
+from dwd.base.clock import Clock
+from dwd.base.errors import Conflict
+from dwd.base.ids import DeviceId, NodeId, hex_id, stamp_ms
+from dwd.meta.client import MetaClient
+from dwd.meta.core.control.commands import ReturnDevice
+from dwd.meta.core.control.lookup import node_name
+from dwd.meta.core.control.nodes import FINAL_STATES
+from dwd.meta.core.control.rows import DeviceRow, DeviceState, Liveness, NodeStanding
+from dwd.node.blocks.device_monitor import DeviceMonitor
+from dwd.node.blocks.devices import Content, DeviceDir, OwnDevice
+from dwd.runtime.worker import Progress
+
+CALL_SECONDS = 5.0
+START_SECONDS = 15.0
+"""How long the first decision about empty directories may delay a start."""
+COPY_AFTER_SECONDS = 60.0
+"""A disk is a copy if its device has worked on another node for this long while the disk was here."""
+COPY_WAITS_MS = 600_000
+"""A copy takes over only when the original has been away for this long, and so not during a restart."""
+
+
+class DeviceMembership:
+    """The worker "node.disks". `can_rebuild` tells whether the cluster can do without some devices."""
+
+    name = "node.disks"
+    idle_seconds = 2.0
+
+    def __init__(
+        self,
+        *,
+        node: NodeId,
+        meta: MetaClient,
+        monitor: DeviceMonitor,
+        can_rebuild: Callable[[Set[DeviceId]], Awaitable[bool]],
+        clock: Clock,
+    ) -> None:
+        self._node, self._meta, self._clock = node, meta, clock
+        self._monitor, self._opener, self._can_rebuild = monitor, monitor.opener, can_rebuild
+        self._started_ms = clock.unix_ms()
+        self._has_decided = not any(slot.is_empty for slot in self._opener.slots)
+        self._decide_by = -math.inf if self._has_decided else clock.monotonic() + START_SECONDS
+        self._seen: dict[DeviceDir, tuple[OwnDevice, float]] = {}
+        """The device that is open in each directory, and since when."""
+        self._copies: set[DeviceDir] = set()
+
+    def why_starting(self) -> str:
+        """Returns a reason until a replacement disk has joined, so that a script does not wait for repair too early."""
+        if self._clock.monotonic() >= self._decide_by:
+            return ""
+        topology = self._meta.view.topology_or_none()
+        opened = [slot.device.id for slot in self._opener.slots if slot.device is not None]
+        if not self._has_decided or topology is None or not all(map(topology.device, opened)):
+            return "this node is checking its device directories"
+        self._decide_by = -math.inf
+        return ""
+
+    async def work(self) -> Progress:
+        slots = self._opener.slots
+        for slot in slots:
+            if slot.device is not None and slot.device.serves:
+                await self._take_back(slot, slot.device)
+        allowed = [slot for slot in slots if slot.is_empty and await self._may_format(slot)]
+        if formats := [self._monitor.check_soon(slot, may_format=True) for slot in allowed]:
+            _ = await asyncio.wait(formats, timeout=START_SECONDS)
+        self._has_decided |= not any(slot.is_empty for slot in allowed)
+        for slot in slots:
+            await self._give_up_displaced(slot)
+        return Progress.IDLE
+
+    async def _take_back(self, slot: DeviceDir, device: OwnDevice) -> None:
+        """Asks the cluster to use a device that it has given up, or that it knows on another node."""
+        row = self._meta.view.topology().device(device.id)
+        if slot not in self._seen or self._seen[slot][0] is not device:
+            # A retired disk that comes back may have the last fragments of some blocks. It is then drained.
+            if row and row.state is DeviceState.RETIRED and not await self._can_rebuild({device.id}):
+                await self._propose_return(slot, device.id, even_retired=True)
+            self._seen[slot] = (device, self._clock.monotonic())
+            self._copies.discard(slot)
+        if row is None or (row.node == self._node and row.state is not DeviceState.LOST):
+            slot.rejected = ""
+        elif reason := self._why_not_back(slot, row):
+            slot.rejected = f"device {hex_id(device.id)} {reason}"
+        else:
+            await self._propose_return(slot, device.id, even_retired=False)
+
+    def _why_not_back(self, slot: DeviceDir, row: DeviceRow) -> str:
+        topology = self._meta.view.topology()
+        here, owner = topology.node(self._node), topology.node(row.node)
+        if row.state is DeviceState.RETIRED:
+            return "is retired; empty the directory and restart the node to reuse the disk"
+        if here is None or here.standing is not NodeStanding.ACTIVE:
+            return "cannot return to a node that is leaving; see `dwctl node undrain`"
+        if owner is None or row.state is DeviceState.LOST:
+            return ""
+        is_copy = f"belongs to {node_name(topology, row.node)}, so this disk is a copy; remove it or empty it"
+        if owner.liveness is Liveness.UP and row.state is not DeviceState.FAILED:
+            if self._clock.monotonic() - self._seen[slot][1] >= COPY_AFTER_SECONDS:
+                self._copies.add(slot)
+            return is_copy
+        away_ms = self._clock.unix_ms() - stamp_ms(max(owner.liveness_since, row.state_since))
+        return is_copy if slot in self._copies and away_ms < COPY_WAITS_MS else ""
+
+    async def _propose_return(self, slot: DeviceDir, device: DeviceId, *, even_retired: bool) -> None:
+        command = ReturnDevice(device=device, node=self._node, even_retired=even_retired)
+        try:
+            await self._meta.control(command, deadline=self._clock.monotonic() + CALL_SECONDS)
+        except Conflict as error:
+            slot.rejected = f"device {hex_id(device)} cannot return yet: {error.hint or error.message}"
+        else:
+            slot.rejected = ""
+
+    async def _may_format(self, slot: DeviceDir) -> bool:
+        topology = self._meta.view.topology()
+        row = None if slot.id is None else topology.device(slot.id)
+        if row is not None and row.state is DeviceState.RETIRED:
+            # Using what seems to be a bare mount point also takes a restart, which gives time to mount the new disk.
+            return slot.content is not Content.MOUNT_POINT or stamp_ms(row.state_since) < self._started_ms
+        if slot.content is not Content.EMPTY:
+            return False
+        if row is not None and row.node == self._node:
+            return await self._can_rebuild({row.device})
+        # It is not known which disk belongs here, so it could be any of those that are absent.
+        await self._meta.refresh_view(deadline=self._clock.monotonic() + CALL_SECONDS)
+        rows = self._meta.view.topology().devices
+        expected = {row.device for row in rows if row.node == self._node and row.state is not DeviceState.RETIRED}
+        absent = expected - {other.id for other in self._opener.slots if other.content is Content.DEVICE}
+        return not absent or await self._can_rebuild(absent)
+
+    async def _give_up_displaced(self, slot: DeviceDir) -> None:
+        """Has the announcer mark the devices lost whose directory now contains another device."""
+        entries = self._opener.known.entries
+        for device in entries[slot.path].displaced if slot.path in entries else ():
+            row = self._meta.view.topology().device(device)
+            if row is None or row.node != self._node or row.state in FINAL_STATES:
+                self._opener.forget_displaced(device)
+            elif slot.device is not None and device not in slot.given_up and await self._can_rebuild({device}):
+                was_found_meanwhile = device not in entries[slot.path].displaced
+                if not was_found_meanwhile:
+                    slot.given_up += (device,)

@@ -1,0 +1,250 @@
+"""Opens whichever device a directory contains. A device is known by its marker, not by its path.
+
+Invariants:
+* A directory that has held a device is formatted only with the permission of `dwd.node.blocks.device_membership`.
+* A device is open in at most one directory of this node.
+* Each directory is accessed only on threads of its own, so a hung disk delays no other.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Sequence
+from concurrent.futures import Executor
+from contextlib import suppress
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+from typing import TypeVar
+
+import structlog
+
+from dwd.base.clock import Rng
+from dwd.base.errors import Conflict, DwError, NoSpace, StorageFailed
+from dwd.base.frozen import frozen
+from dwd.base.ids import ClusterId, DeviceId, hex_id
+from dwd.blocks.devices.device_facts import DeviceOptions, DeviceState
+from dwd.blocks.devices.marker import Marker, format_device
+from dwd.node.blocks.device_inspection import Inspection, inspect_directory
+from dwd.node.blocks.devices import Content, DeviceDir, OwnDevice
+from dwd.node.blocks.known_devices import KnownDevice, KnownDevices
+from dwd.node.data_dir.starts import StartTokens
+from dwd.runtime.config.paths import Paths
+from dwd.runtime.config.sections import Device as DeviceSettings
+from dwd.runtime.files import Files
+
+SURVEY_SECONDS = 2.0
+"""How long a start waits to see all markers before it opens any device."""
+OPENING = "it is still being opened: its disk is slow or not responding"
+LOST_FRAGMENTS = "it lost fragments while it was offline"
+
+R = TypeVar("R")
+_log = structlog.get_logger("dwd.node")
+
+
+@frozen
+class DeviceSetup:
+    """What is needed to open devices. `make_pool` makes the threads of one directory, and `remove` takes a device out
+    of the fragment service. `data_is_fresh` says that the data directory was empty at this start.
+    """
+
+    files: Files
+    vfs: str
+    paths: Paths
+    cluster: ClusterId
+    make_pool: Callable[[], Executor]
+    rng: Rng
+    volume_bytes: int
+    reserve_share: float
+    data_is_fresh: bool
+    starts: StartTokens
+    open: Callable[[Path, Marker, DeviceOptions, Executor], Awaitable[OwnDevice]]
+    remove: Callable[[DeviceId], object]
+
+
+class DeviceOpener:
+    """Its owner runs at most one call at a time for each directory."""
+
+    def __init__(self, setup: DeviceSetup, configured: Sequence[DeviceSettings]) -> None:
+        self._setup = setup
+        self.known = KnownDevices(setup.paths.known_devices)
+        self._pools = {settings.path: setup.make_pool() for settings in configured}
+        self.slots: list[DeviceDir] = []
+        for settings in configured:
+            known = self.known.entries.get(settings.path)
+            expected = known.device if known and all(slot.id != known.device for slot in self.slots) else None
+            self.slots.append(
+                DeviceDir(
+                    path=settings.path,
+                    share=settings.weight,
+                    zone=settings.zone,
+                    rack=settings.rack,
+                    id=expected,
+                    reason=OPENING,
+                )
+            )
+
+    async def survey(self) -> None:
+        """Reads all markers at a start. Of two copies of a device, it chooses the one that was used last."""
+        candidates: list[tuple[tuple[bool, bool], DeviceDir, Marker, Inspection]] = []
+
+        async def read(slot: DeviceDir) -> None:
+            with suppress(DwError, OSError):
+                async with asyncio.timeout(SURVEY_SECONDS):
+                    inspection = await self._inspect(slot)
+                    is_newest = await self._run(slot, partial(self._setup.starts.has_current_token, slot.path))
+                if (marker := inspection.marker) is not None:
+                    candidates.append(((not is_newest, marker.device != slot.id), slot, marker, inspection))
+
+        _ = await asyncio.gather(*map(read, self.slots))
+        if self.known.is_damaged or (candidates and not self.known.entries):
+            for slot in self.slots:
+                self.known.update(slot.path, KnownDevice(device=None, mount=Path("/")))
+        for _rank, slot, marker, inspection in sorted(candidates, key=lambda entry: (entry[0], entry[1].path)):
+            with suppress(Conflict):
+                self._claim(slot, marker.device, inspection)
+
+    async def open(self, slot: DeviceDir, *, at_start: bool = False) -> DwError | None:
+        """Opens the directory. If that fails, it returns the error, and the slot has the reason."""
+        try:
+            await self._open(slot, at_start=at_start)
+        except DwError as error:
+            failure = error
+        except OSError as error:
+            failure = StorageFailed("storage.failed", f"{error.strerror or error} ({slot.path})")
+        else:
+            slot.reason = ""
+            return None
+        finally:
+            slot.may_format = False
+        if slot.reason != failure.message:
+            slot.reason = failure.message
+            facts = {"path": str(slot.path), "code": failure.code, "reason": slot.reason, "hint": failure.hint}
+            _log.error("device out of service", **facts)
+        return failure
+
+    async def close_if_gone(self, slot: DeviceDir) -> None:
+        """Closes a device whose directory no longer contains it, so that its disk can return at any path."""
+        device, marker = slot.device, (await self._inspect(slot)).marker
+        if device is not None and (marker is None or marker.device != device.id):
+            slot.device, slot.reason, slot.rejected = None, device.reason or "its disk was removed", ""
+            self._setup.remove(device.id)
+            try:
+                await device.close()
+            finally:
+                slot.content = Content.UNKNOWN
+
+    async def renew_token(self, slot: DeviceDir) -> None:
+        """Marks the directory as the newest copy of its device. A full disk serves without that mark."""
+        slot.has_old_token = False
+        with suppress(NoSpace):
+            await self._run(slot, partial(self._setup.starts.renew, slot.path))
+
+    def forget_displaced(self, device: DeviceId) -> None:
+        """Stops tracking a displaced device, because it was found or the cluster no longer counts on it here."""
+        for slot in self.slots:
+            slot.given_up = tuple(other for other in slot.given_up if other != device)
+        for path, known in list(self.known.entries.items()):
+            displaced = tuple(other for other in known.displaced if other != device)
+            self.known.update(path, replace(known, displaced=displaced))
+
+    async def _open(self, slot: DeviceDir, *, at_start: bool) -> None:
+        setup, previous = self._setup, slot.content
+        try:
+            inspection = await self._inspect(slot)
+        except (DwError, OSError):
+            slot.content = Content.UNKNOWN
+            raise
+        marker, replaced = inspection.marker, slot.id
+        if marker is None:
+            await self._require_formattable(slot, inspection, previous, at_start=at_start)
+            marker = await self._run(slot, partial(format_device, setup.files, slot.path, setup.cluster, setup.rng))
+            _log.info("formatted a new device", path=str(slot.path), device=hex_id(marker.device))
+        self._claim(slot, marker.device, inspection)
+        options = DeviceOptions(
+            scratch=setup.paths.data / "indexes",
+            vfs=setup.vfs,
+            volume_bytes=setup.volume_bytes,
+            reserve_share=setup.reserve_share,
+        )
+        device = await setup.open(slot.path, marker, options, self._pools[slot.path])
+        try:
+            slot.suspect = "" if inspection.marker is None else await self._find_suspicion(slot, device)
+            if not slot.suspect and device.state is not DeviceState.READ_ONLY:
+                await self.renew_token(slot)
+            slot.capacity_bytes = (await self._run(slot, partial(setup.files.free_bytes, slot.path)))[1]
+        except BaseException:
+            setup.remove(device.id)
+            await device.close()
+            raise
+        slot.device = device
+        if inspection.marker is None and replaced is not None and replaced in self.known.entries[slot.path].displaced:
+            slot.given_up += (replaced,)
+
+    async def _require_formattable(
+        self, slot: DeviceDir, inspection: Inspection, previous: Content, *, at_start: bool
+    ) -> None:
+        """Classifies a directory without a marker. Raises StorageFailed unless it may become a new device now."""
+        setup, known = self._setup, self.known.entries.get(slot.path)
+        if known is None:
+            if at_start:
+                return
+            slot.content = Content.UNKNOWN
+            raise StorageFailed("node.device_missing", slot.reason, hint="restart the node to format the directory")
+        slot.content = Content.MISSING
+        went_with_data = at_start and setup.data_is_fresh and slot.path.is_relative_to(setup.paths.data)
+        inspection.require_empty_disk(known, may_be_absent=went_with_data)
+        if went_with_data:
+            await self._run(slot, partial(setup.files.make_directory, slot.path))
+        if inspection.seems_unmounted(known):
+            slot.content = Content.MOUNT_POINT
+        else:
+            slot.content = Content.EMPTY if at_start or previous is Content.EMPTY else Content.EMPTIED
+        if not slot.may_format or slot.content is not previous:
+            raise StorageFailed(
+                "node.device_missing",
+                f"{slot.path} is empty, and its disk is missing",
+                hint="mount the disk; if it is dead, see `dwctl help replace-a-disk`",
+            )
+
+    def _claim(self, slot: DeviceDir, device: DeviceId, inspection: Inspection) -> None:
+        """Records that the device is in this directory. Raises Conflict if it is in another one too."""
+        for other in self.slots:
+            if other is not slot and other.id == device:
+                if other.content is Content.DEVICE:
+                    slot.content = Content.UNKNOWN
+                    raise Conflict(
+                        "node.device_cloned",
+                        f"{slot.path} is a copy of device {hex_id(device)} at {other.path}, and is not used",
+                        hint="remove one of the two disks, or empty the copy and restart the node",
+                    )
+                other.id = None
+        known = self.known.entries.get(slot.path)
+        earlier = (*(known.displaced if known else ()), slot.id)
+        if slot.content is not Content.DEVICE:
+            slot.reason = OPENING
+        slot.id, slot.content = device, Content.DEVICE
+        self.known.update(
+            slot.path,
+            KnownDevice(
+                device=device,
+                mount=inspection.mount,
+                inner_path=inspection.inner_path,
+                displaced=tuple(other for other in earlier if other is not None and other != device),
+            ),
+        )
+        self.forget_displaced(device)
+
+    async def _find_suspicion(self, slot: DeviceDir, device: OwnDevice) -> str:
+        """Returns why the device may lack fragments that the cluster expects on it, or an empty string."""
+        if device.state is DeviceState.READ_ONLY:
+            return ""  # its token cannot be renewed; what is missing shows when its data moves away
+        if await self._run(slot, partial(self._setup.starts.is_old, slot.path)):
+            return "it came back at another path, or with an older copy of its data"
+        return LOST_FRAGMENTS if device.lost_places else ""
+
+    def _inspect(self, slot: DeviceDir) -> Awaitable[Inspection]:
+        return self._run(slot, partial(inspect_directory, self._setup.files, slot.path, self._setup.cluster))
+
+    def _run(self, slot: DeviceDir, work: Callable[[], R]) -> Awaitable[R]:
+        return asyncio.get_running_loop().run_in_executor(self._pools[slot.path], work)

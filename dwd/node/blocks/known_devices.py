@@ -1,0 +1,72 @@
+"""Records what each device directory held. The record is in the identity directory, away from the disks.
+
+devices.json: {path: {"device": hex ID, "mount": path, "inner_path": path, "displaced": [hex ID]}}
+"""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+
+import structlog
+
+from dwd.base.errors import DwError
+from dwd.base.frozen import frozen
+from dwd.base.ids import DeviceId, hex_id, parse_hex_id
+from dwd.runtime.private_files import write_private
+
+_log = structlog.get_logger("dwd.node")
+
+
+@frozen
+class KnownDevice:
+    """The device that a directory held last, and where the directory was then."""
+
+    device: DeviceId | None
+    """None if the record was lost: the directory may have held any device."""
+    mount: Path
+    """The mount point of its file system: the directory itself, or one above it."""
+    inner_path: str = ""
+    """The directory's path within that file system. It is empty if unknown."""
+    displaced: tuple[DeviceId, ...] = ()
+    """The devices that it held earlier, until they are found elsewhere or are lost."""
+
+
+class KnownDevices:
+    """The record. If it cannot be read, it starts empty, and `is_damaged` is set."""
+
+    def __init__(self, file: Path) -> None:
+        self._file = file
+        self.entries: dict[Path, KnownDevice] = {}
+        self.is_damaged = False
+        try:
+            self.entries = {
+                Path(path): KnownDevice(
+                    device=DeviceId(int(entry["device"], 16)) or None,
+                    mount=Path(entry["mount"]),
+                    inner_path=str(entry.get("inner_path", "")),
+                    displaced=tuple(DeviceId(parse_hex_id(device)) for device in entry.get("displaced", ())),
+                )
+                for path, entry in json.loads(file.read_text()).items()
+            }
+        except (OSError, ValueError, KeyError, TypeError, AttributeError, DwError) as error:
+            self.is_damaged = not isinstance(error, FileNotFoundError)
+
+    def update(self, directory: Path, known: KnownDevice) -> None:
+        """Saves a changed entry. A failure is only logged: a full metadata disk must not take devices out."""
+        if self.entries.get(directory) == known:
+            return
+        self.entries[directory] = known
+        document = {
+            str(path): {
+                "device": hex_id(entry.device or 0),
+                "mount": str(entry.mount),
+                "inner_path": entry.inner_path,
+                "displaced": [hex_id(device) for device in entry.displaced],
+            }
+            for path, entry in sorted(self.entries.items())
+        }
+        try:
+            write_private(self._file, json.dumps(document, indent=2).encode() + b"\n")
+        except DwError as error:
+            _log.warning("cannot record this node's devices", path=str(self._file), error=error.message)
