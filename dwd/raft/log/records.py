@@ -9,6 +9,7 @@
     COMPACTED  position: all up to there is durable elsewhere
     DROPPED    nothing: the group left this node
     OPENED     0 groups u32: first frame of every segment; as many GROUP frames follow, all groups there are
+               as the last frame of a batch, it is the journal's padding
     GROUP      0 doubt u8 | 1 witness u8 | 2 zeros (6) | hard state | last index u64 | last term u64
                position (of compaction)
 

@@ -19,6 +19,7 @@ from dwd.raft.log.replay import Replay
 from dwd.raft.ports import RecoveredLog
 from dwd.runtime.files import Files
 from dwd.runtime.journal.appender import Appender, Tail
+from dwd.runtime.journal.frames import SECTOR_BYTES
 from dwd.runtime.journal.recovery import Damage, Recovery, cut, remove_durably, settle
 from dwd.runtime.journal.segments import HEADER_BYTES, JOURNAL_ID_BYTES
 
@@ -38,7 +39,15 @@ class Opened:
     damages: Sequence[Damage]
 
 
-def open_log(files: Files, directory: Path, rng: Rng, segment_bytes: int, *, distrusted: bool = False) -> Opened:
+def open_log(
+    files: Files,
+    directory: Path,
+    rng: Rng,
+    segment_bytes: int,
+    *,
+    distrusted: bool = False,
+    sector_bytes: int = SECTOR_BYTES,
+) -> Opened:
     """Opens the log, and blocks meanwhile. With `distrusted`, every group's tail is durably marked as unverified.
     Raises Corrupt, VersionRefused or StorageFailed.
     """
@@ -62,7 +71,7 @@ def open_log(files: Files, directory: Path, rng: Rng, segment_bytes: int, *, dis
     fresh_segment = bool(paths) and (distrusted or bool(replay.damages))
     if fresh_segment:
         tail = Tail(segment=max(paths) + 1, offset=0, sequence=tail.sequence)
-    appender = Appender(files=files, policy=policy, journal=journal, tail=tail)
+    appender = Appender(files=files, policy=policy, journal=journal, tail=tail, sector_bytes=sector_bytes)
     segments = replay.segments
     if fresh_segment:
         appender.begin_segment()

@@ -30,7 +30,7 @@ from dwd.raft.log.records import compacted_frame, decode_entry, dropped_frame, e
 from dwd.raft.log.startup import Opened, open_log
 from dwd.raft.ports import Doubt, LogWrite, RecoveredLog
 from dwd.runtime.files import Files
-from dwd.runtime.journal.frames import Frame, Position, frame_bytes
+from dwd.runtime.journal.frames import SECTOR_BYTES, Frame, Position, frame_bytes
 from dwd.runtime.journal.reader import JournalReader
 from dwd.runtime.journal.recovery import remove_durably
 from dwd.runtime.journal.writer import BATCH_TARGET_BYTES, QUEUE_BYTES_MAX, GroupCommitWriter
@@ -48,6 +48,7 @@ class RaftLogOptions:
     cache_bytes: int = 32 * MIB
     batch_bytes: int = BATCH_TARGET_BYTES
     queue_bytes: int = QUEUE_BYTES_MAX
+    sector_bytes: int = SECTOR_BYTES
 
 
 DEFAULT_OPTIONS = RaftLogOptions()
@@ -102,7 +103,15 @@ class RaftLog:
         `distrusted`: it may be an older copy, so all groups have unverified tails from now on, durably.
         Raises Corrupt (nothing can be made out), VersionRefused, StorageFailed.
         """
-        opened = await asyncio.to_thread(open_log, files, directory, rng, options.segment_bytes, distrusted=distrusted)
+        opened = await asyncio.to_thread(
+            open_log,
+            files,
+            directory,
+            rng,
+            options.segment_bytes,
+            distrusted=distrusted,
+            sector_bytes=options.sector_bytes,
+        )
         for damage in opened.damages:
             _log.error(
                 "log is corrupt",

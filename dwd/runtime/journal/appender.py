@@ -15,11 +15,13 @@ from dwd.base.frozen import frozen
 from dwd.runtime.files import File, Files
 from dwd.runtime.journal.frames import (
     BATCH_HEADER_BYTES,
+    SECTOR_BYTES,
     Frame,
     Position,
     aligned,
     encode_batch,
     frame_bytes,
+    pad_to_sector,
     segment_seed,
 )
 from dwd.runtime.journal.segments import HEADER_BYTES, SegmentHeader, SegmentPolicy, encode_header
@@ -41,11 +43,21 @@ FIRST_TAIL = Tail(segment=1, offset=0, sequence=1)
 class Appender:
     """Used by one thread at a time."""
 
-    def __init__(self, *, files: Files, policy: SegmentPolicy, journal: bytes, tail: Tail, cache: bool = True) -> None:
+    def __init__(
+        self,
+        *,
+        files: Files,
+        policy: SegmentPolicy,
+        journal: bytes,
+        tail: Tail,
+        cache: bool = True,
+        sector_bytes: int = SECTOR_BYTES,
+    ) -> None:
         """`journal` is the id in every header; `tail` what recovery found, or FIRST_TAIL. Without `cache`, large
         batches bypass the page cache. Raises StorageFailed.
         """
         self._cache = cache
+        self._sector_bytes = sector_bytes
         self.policy = policy
         self.failed: DwError | None = None
         """Set once and for ever when a sync failed."""
@@ -68,16 +80,19 @@ class Appender:
         return Tail(segment=self._segment, offset=self._offset, sequence=self._sequence)
 
     def append(self, frames: Sequence[Frame], notes: Sequence[object] = ()) -> list[Position]:
-        """Positions of `frames`, durable. Raises NoSpace, Busy (no descriptor for the next segment) or StorageFailed:
+        """Appends and syncs the frames, and returns their positions.
+
+        Raises NoSpace, Busy (no descriptor for the next segment) or StorageFailed:
         nothing of them is in the journal, and unless `failed` is set later appends may succeed. InvalidArgument: larger
         than a segment.
         """
         if self.failed is not None:
             raise self.failed
-        size = aligned(BATCH_HEADER_BYTES + sum(map(frame_bytes, frames)))
+        size = aligned(BATCH_HEADER_BYTES + sum(map(frame_bytes, frames)), self._sector_bytes)
         if size > self.policy.segment_bytes - HEADER_BYTES:
             raise InvalidArgument("journal.append_size", f"a batch of {size} bytes is larger than a segment")
-        if self._file is None or self._offset + size > self.policy.segment_bytes or self._sealed == self._segment:
+        is_sealed = self._sealed == self._segment or self._offset % self._sector_bytes  # 1.2 did not pad
+        if self._file is None or is_sealed or self._offset + size > self.policy.segment_bytes:
             self._begin_segment()
         if self._opening_due:
             self._open_segment()
@@ -110,7 +125,11 @@ class Appender:
     def _put(self, frames: Sequence[Frame]) -> list[Position]:
         file = self._open_file()
         buffers, positions, size = encode_batch(
-            frames, sequence=self._sequence, segment=self._segment, offset=self._offset, seed=self._seed
+            pad_to_sector(frames, self._sector_bytes),
+            sequence=self._sequence,
+            segment=self._segment,
+            offset=self._offset,
+            seed=self._seed,
         )
         end = self._offset + size
         self._reserve(file, end)
@@ -122,7 +141,7 @@ class Appender:
         self._sync(file)
         self._offset = end
         self._sequence += 1
-        return positions
+        return positions[: len(frames)]
 
     def _reserve(self, file: File, end: int) -> None:
         if end <= self._allocated:
@@ -221,7 +240,7 @@ class Appender:
         in_steps = self.policy.allocate_bytes < self.policy.segment_bytes
         if in_steps and self._file is not None and self._allocated > self._offset:
             with contextlib.suppress(DwError):
-                self._file.truncate(self._offset)
+                self._file.truncate(aligned(self._offset, self._sector_bytes))
 
     def _open_segment(self) -> None:
         frames = self.policy.opening(self._segment)

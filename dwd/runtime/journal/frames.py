@@ -1,7 +1,8 @@
 """Frames and the batches that hold them: what one durable write looks like on disk, format version 1.
 
-All numbers are big-endian. A batch starts at a multiple of BATCH_ALIGNMENT, so rewriting the end of the file never
-touches a sector that holds an acknowledged batch.
+All numbers are big-endian. A batch starts at a multiple of BATCH_ALIGNMENT. A last frame of zeros extends it to a
+multiple of SECTOR_BYTES, so that an append never touches a sector that holds an acknowledged batch. Releases before
+1.3 wrote no such frame.
 
     batch    0 sequence u64 | 8 length u32 | 12 frames u32 | 16 crc32c u32 | 20 head crc32c u32
             24 frame header, `frames` times
@@ -30,6 +31,10 @@ from dwd.base.units import MIB
 from dwd.runtime.files import Buffer
 
 BATCH_ALIGNMENT = 512
+SECTOR_BYTES = 4096
+"""The physical sector of most disks. The page cache writes no less, even to a disk with smaller sectors."""
+PADDING_KIND = 4
+"""All releases skip a last frame of this kind, both in volumes and in the Raft log."""
 FRAME_BYTES_MAX = 6 * MIB
 """One payload: a fragment of a whole block with its story fits."""
 BATCH_BYTES_MAX = 32 * MIB
@@ -86,9 +91,18 @@ class BatchHead:
     frames: tuple[FrameHeader, ...]
 
 
-def aligned(length: int) -> int:
-    """`length` rounded up to a batch boundary."""
-    return -(-length // BATCH_ALIGNMENT) * BATCH_ALIGNMENT
+def aligned(length: int, unit: int = BATCH_ALIGNMENT) -> int:
+    """Rounds `length` up to a multiple of `unit`."""
+    return -(-length // unit) * unit
+
+
+def pad_to_sector(frames: Sequence[Frame], sector_bytes: int) -> Sequence[Frame]:
+    """Adds a padding frame, unless a batch of `frames` already fills its last sector."""
+    length = BATCH_HEADER_BYTES + sum(map(frame_bytes, frames))
+    missing = -length % sector_bytes
+    if missing < BATCH_ALIGNMENT:
+        return frames
+    return (*frames, Frame(kind=PADDING_KIND, group=0, replica=0, pieces=(bytes(missing - FRAME_HEADER_BYTES),)))
 
 
 def payload_bytes(frame: Frame) -> int:

@@ -15,6 +15,7 @@ from dwd.runtime.files import Buffer, File
 from dwd.runtime.journal.frames import (
     BATCH_ALIGNMENT,
     BATCH_HEADER_BYTES,
+    PADDING_KIND,
     BatchHead,
     FrameHeader,
     decode_head,
@@ -41,7 +42,7 @@ class Gap:
 
     If the batch's head is sound, `damaged` are the frames whose payload is not and `sound` the others with their
     payloads; `damaged` is None if nothing is known. `later` is the sequence of the next batch found in this segment,
-    None if there is none.
+    None if there is none. Padding always counts as damaged: it is no reason to keep a torn batch.
     """
 
     segment: int
@@ -126,7 +127,7 @@ class SegmentScan:
             content = self._read(self.offset, head.end - self.offset)
             for frame in head.frames:
                 payload = self._payload(content, frame)
-                if crc32c(payload) == frame.position.crc32c:
+                if frame.kind != PADDING_KIND and crc32c(payload) == frame.position.crc32c:
                     sound.append((frame, payload))
                 else:
                     damaged.append(frame)

@@ -34,7 +34,8 @@ from dwd.runtime.journal.segments import HEADER_BYTES
 from dwd.runtime.mailbox import Mailbox, StartWorker, start_thread
 
 QUEUE_BYTES_MAX = 64 * MIB
-QUEUE_FRAMES_MAX = 65_536
+QUEUE_FRAMES_MAX = FRAMES_PER_BATCH_MAX - 1
+"""Leaves room for the padding frame."""
 BATCH_TARGET_BYTES = 16 * MIB
 """A batch stops growing here; a single submission may be this large."""
 
@@ -68,7 +69,7 @@ class GroupCommitWriter:
     ) -> None:
         """`on_fatal` is called on the loop, once, when a sync failed."""
         room = appender.policy.segment_bytes - HEADER_BYTES
-        if batch_bytes_target + BATCH_HEADER_BYTES + BATCH_ALIGNMENT > room or queue_frames_max > FRAMES_PER_BATCH_MAX:
+        if batch_bytes_target + BATCH_HEADER_BYTES + BATCH_ALIGNMENT > room or queue_frames_max > QUEUE_FRAMES_MAX:
             raise InvalidArgument(
                 "journal.limits", "the largest batch must fit in a segment, and its frames in one batch"
             )

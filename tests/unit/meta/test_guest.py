@@ -34,7 +34,7 @@ async def test_guest_follows_a_snapshot_and_leaves_the_files_as_they_are(tmp_pat
         guest.follow(SHARD, machine.live.number)
         assert (await guest.readers(SHARD).answer(HEAD, index_min=machine.position().index)).object
     guest.follow_all({})
-    assert Path(f"{machine.live.path}-wal").exists()
+    assert OsFiles().exists(Path(f"{machine.live.path}-wal"))
     with pytest.raises(Unavailable):
         guest.readers(SHARD)
 

@@ -76,7 +76,7 @@ class Shelf:
         if deleted:
             keys = encode_keys(key(number) for number in deleted)
             frames.append(Frame(kind=FRAME_TOMBSTONE, group=0, replica=0, pieces=(keys,)))
-        appender = Appender(files=self.files, policy=self.policy, journal=JOURNAL, tail=self.tail)
+        appender = Appender(files=self.files, policy=self.policy, journal=JOURNAL, tail=self.tail, sector_bytes=512)
         positions: Sequence[Position] = appender.append(frames)
         self.tail = appender.tail
         appender.close()
@@ -161,7 +161,7 @@ def check_flip(shelf: Shelf, at: int) -> None:
             assert own or heading, f"flip at {at}: {lies.key} is lost though it lies elsewhere"
             assert found.damaged, f"flip at {at}: the loss went unnoticed"
     before = {lies.key for lies in alive(shelf) if broken.read(index, lies) is not None}
-    appended = Appender(files=broken.files, policy=broken.policy, journal=JOURNAL, tail=found.tail)
+    appended = Appender(files=broken.files, policy=broken.policy, journal=JOURNAL, tail=found.tail, sector_bytes=512)
     content = b"after" * 20
     frame = Frame(kind=FRAME_FRAGMENT, group=0, replica=0, pieces=(story(99, content), content))
     appended.append([frame])

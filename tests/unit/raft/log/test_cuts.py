@@ -91,7 +91,7 @@ def test_nothing_wrong_is_recovered_when_the_last_segment_is_cut_short_at_any_by
 
 async def test_a_log_opens_writes_and_opens_again_when_its_last_batch_stopped_anywhere() -> None:
     """The whole way, not only the reading: what is in doubt stays in doubt until it is confirmed."""
-    options = RaftLogOptions(segment_bytes=SEGMENT_BYTES, batch_bytes=2048)
+    options = RaftLogOptions(segment_bytes=SEGMENT_BYTES, batch_bytes=2048, sector_bytes=512)
 
     async def opened(memory: MemoryFiles) -> RaftLog:
         return await RaftLog.open(

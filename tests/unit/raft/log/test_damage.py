@@ -50,7 +50,7 @@ WRITES = (
 
 async def build(upto: int) -> MemoryFiles:
     memory = MemoryFiles()
-    options = RaftLogOptions(segment_bytes=7 * KIB, batch_bytes=2 * KIB)
+    options = RaftLogOptions(segment_bytes=7 * KIB, batch_bytes=2 * KIB, sector_bytes=512)
     log = await RaftLog.open(
         files=memory, directory=DIRECTORY, rng=SeededRng(1), on_fatal=lambda _: None, options=options
     )
@@ -145,7 +145,7 @@ def test_replaced_entries_do_not_come_back_when_the_batch_that_replaced_them_is_
 
 async def test_tail_doubt_survives_restarts_until_confirmed_when_the_last_batch_is_bad() -> None:
     memory = await build(2)
-    options = RaftLogOptions(segment_bytes=7 * KIB, batch_bytes=2 * KIB)
+    options = RaftLogOptions(segment_bytes=7 * KIB, batch_bytes=2 * KIB, sector_bytes=512)
     last = [e for e in Recovery(memory, paths_of(memory)) if isinstance(e, ScannedBatch)][-1]
     memory.flip(paths_of(memory)[1], last.head.offset + 60)
 
@@ -168,7 +168,7 @@ async def test_corrupt_doubt_ends_when_the_group_starts_again_as_a_new_replica()
     memory = await build(3)
     batches = [e for e in Recovery(memory, paths_of(memory)) if isinstance(e, ScannedBatch)]
     memory.flip(paths_of(memory)[1], batches[1].head.offset + 3)
-    options = RaftLogOptions(segment_bytes=7 * KIB, batch_bytes=2 * KIB)
+    options = RaftLogOptions(segment_bytes=7 * KIB, batch_bytes=2 * KIB, sector_bytes=512)
 
     async def opened() -> RaftLog:
         return await RaftLog.open(

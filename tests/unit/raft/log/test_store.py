@@ -108,7 +108,7 @@ async def test_entries_below_are_not_found_when_compacted() -> None:
 async def test_segments_stay_few_when_one_of_many_groups_is_busy_and_pinning_ones_compact() -> None:
     """The soak of the design in small: 200 groups wrote once, one goes on; who pins is asked to compact."""
     bench = Bench()
-    log = await bench.open()
+    log = await bench.open(replace(SMALL, sector_bytes=512))
     for group in range(100, 300):
         await log.write([entries(group, 1, 1)])
     for first in range(1, 6000, 60):

@@ -43,9 +43,9 @@ def frame(content: bytes, group: int = 1) -> Frame:
     return Frame(kind=1, group=group, replica=1, pieces=(content,))
 
 
-def appender(files: Files, policy: Policy | None = None, tail: Tail = FIRST_TAIL) -> Appender:
+def appender(files: Files, policy: Policy | None = None, tail: Tail = FIRST_TAIL, sector_bytes: int = 512) -> Appender:
     files.make_directory(DIRECTORY)
-    return Appender(files=files, policy=policy or Policy(), journal=JOURNAL, tail=tail)
+    return Appender(files=files, policy=policy or Policy(), journal=JOURNAL, tail=tail, sector_bytes=sector_bytes)
 
 
 def recover(files: Files) -> Recovery:

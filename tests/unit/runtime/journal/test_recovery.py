@@ -137,3 +137,16 @@ def test_reader_refuses_what_is_not_what_was_written() -> None:
     with pytest.raises(Corrupt):
         _ = reader.read(position)
     reader.close()
+
+
+@pytest.mark.parametrize("size", [1, 3528, 3529, 4039, 4040, 4041, 9000])
+def test_appends_leave_acknowledged_sectors_alone_when_they_follow_an_unpadded_batch(size: int) -> None:
+    files = MemoryFiles()
+    earlier_release = appender(files)
+    earlier_release.append([frame(b"old")])
+    writer = appender(files, tail=earlier_release.tail, sector_bytes=4096)
+    for _ in range(2):
+        (position,) = writer.append([frame(b"n" * size)])
+        assert (position.segment, writer.tail.offset % 4096) == (2, 0)
+        assert writer.tail.offset - position.offset - size < 4096
+    assert events(recover(files)) == [b"old", b"n" * size, b"n" * size]
