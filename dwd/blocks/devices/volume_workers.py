@@ -23,12 +23,13 @@ from dwd.blocks.devices.volumes.fragment import FragmentKey
 from dwd.blocks.devices.volumes.sizes import LIVE_SHARE
 from dwd.blocks.devices.volumes.volumes import OVERLAY_FLUSH_ROWS, Volumes
 from dwd.runtime.isolated_steps import IsolatedSteps
+from dwd.runtime.journal.appender import Tail
 from dwd.runtime.observability import metrics
 from dwd.runtime.observability.metrics import Audience
 from dwd.runtime.tasks import Tasks
 from dwd.runtime.worker import Progress
 
-IDLE_SECONDS = 60.0
+IDLE_SECONDS = 10.0
 SHORT_SECONDS = 2.0
 
 _log = structlog.get_logger("dwd.blocks")
@@ -61,6 +62,10 @@ class _DeviceCompaction:
 
     device: Device
     under_way: Compaction | None = None
+    idle_at: Tail | None = None
+    """Where the volumes ended when there was last nothing to compact. The device is quiet while they still do."""
+    settled_share: float = 0.0
+    """No volume of the quiet device has less than this share alive."""
     is_urgent: bool = False
     """The device nears its reserve, had no space for what was to be moved, or has a purge that waits."""
 
@@ -113,7 +118,7 @@ class CompactionWorker:
         state.is_urgent = share > LIVE_SHARE
         purge, shards, segment = self._local.purges.due(device), self._local.purges.shards, None
         if purge is None or purge.waits or share > LIVE_SHARE:  # a purge needs space too
-            segment = await sparse_volume(volumes, live_share_min=share)
+            segment = await _find_sparse(volumes, state, share)
         if segment is None:
             if purge is None or shards is None:
                 return False
@@ -138,6 +143,20 @@ class CompactionWorker:
         finally:
             if state.under_way is None:
                 compaction.close()
+
+
+async def _find_sparse(volumes: Volumes, state: _DeviceCompaction, share: float) -> int | None:
+    """Does as `sparse_volume`, but costs nothing once an unchanged device has been tidied."""
+    tail = volumes.tail
+    is_quiet = tail == state.idle_at
+    if is_quiet and share <= state.settled_share:
+        return None
+    segment = await sparse_volume(volumes, live_share_min=share, is_quiet=is_quiet)
+    if segment is None:
+        if is_quiet:
+            await volumes.run(volumes.index.shrink)
+        state.idle_at, state.settled_share = tail, share if is_quiet else 0.0
+    return segment
 
 
 class SweptHere:

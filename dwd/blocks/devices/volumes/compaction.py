@@ -1,7 +1,7 @@
 """Giving space back: a volume of which little lives is copied to the end and removed.
 
-Little is less than half; the nearer a device comes to its reserve, the more (`dwd.blocks.devices.volumes.sizes`). The
-volume that is being written takes part once it is sealed: when so much of it is dead that another one is begun early.
+Little is less than half. It is more while the device as a whole wastes a tenth, or nears its reserve
+(`dwd.blocks.devices.volumes.sizes`). The volume that is being written is sealed early if it is the one to compact.
 
 The copies are ordinary appends; a fragment deleted or replaced meanwhile keeps what happened to it. Tombstones are
 copied too while an older volume exists that may still hold what they delete. A fragment that cannot be read is reported
@@ -15,25 +15,28 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
-from pathlib import Path
 
-from dwd.base.errors import Corrupt
+from dwd.base.errors import Corrupt, DwError
 from dwd.base.units import MIB
 from dwd.blocks.devices.volumes.fragment import FRAME_FRAGMENT, FRAME_TOMBSTONE, KEY_BYTES, FragmentKey, encode_keys
 from dwd.blocks.devices.volumes.index import Place
-from dwd.blocks.devices.volumes.recovery import changes_of_frame, first_sequence, volume_paths
-from dwd.blocks.devices.volumes.sizes import LIVE_SHARE
+from dwd.blocks.devices.volumes.recovery import changes_of_frame, first_sequence
+from dwd.blocks.devices.volumes.sizes import LIVE_SHARE, LIVE_SHARE_DEVICE
 from dwd.blocks.devices.volumes.volumes import Volumes
-from dwd.runtime.files import Buffer, File, Files
-from dwd.runtime.journal.frames import Frame, FrameHeader, Position
+from dwd.runtime.files import Buffer, File
+from dwd.runtime.journal.appender import Tail
+from dwd.runtime.journal.frames import FRAME_HEADER_BYTES, Frame, FrameHeader, Position
 from dwd.runtime.journal.scan import ScannedBatch, SegmentScan
 from dwd.runtime.journal.segments import HEADER_BYTES
 
 SEALED_SHARE = 1 / 8
 """The newest volume is sealed early for so many dead bytes, as a share of a whole one."""
-TOMBSTONES_SHARE_MAX = 1 / 4
-"""The share of a whole volume that tombstones may take: older tombstones of one volume are not kept beyond that. What
-they deleted may reappear when an index is rebuilt, and is an orphan then."""
+DEAD_BYTES_MIN = MIB // 4
+"""Less waste is not worth sealing a volume, or compacting one that is more than half alive."""
+TOMBSTONES_MIN = 256
+TOMBSTONES_SHARE_MAX = 1 / 64
+"""Tombstones beyond this share of their volume are dropped, so they cannot pile up, or make the next volume sparse.
+What they deleted may reappear when an index is rebuilt, and is an orphan then."""
 COPY_BYTES = 4 * MIB
 """Appended at a time, in volumes of the usual size."""
 TOMBSTONES_MAX = 4_096
@@ -52,33 +55,40 @@ class _Piece:
     scanned: int
 
 
-async def sparse_volume(volumes: Volumes, *, live_share_min: float = LIVE_SHARE) -> int | None:
-    """The emptiest full volume below the share; None: there is none. Where the share says that space is short the
-    newest one is sealed, if it is worth it. Raises as appends do.
+async def sparse_volume(volumes: Volumes, *, live_share_min: float = LIVE_SHARE, is_quiet: bool = False) -> int | None:
+    """Returns the volume to compact next, if any. It opens no volume. Raises as appends do.
+
+    The newest volume is considered only if the device `is_quiet`, or if the share says that space is short.
     """
+    tail = volumes.tail  # the flush covers at least this much
     await volumes.flush()
-    if live_share_min > LIVE_SHARE:
-        dead = await volumes.run(volumes.dead_in_newest)
-        if dead >= volumes.policy.segment_bytes * SEALED_SHARE:
-            await volumes.seal()
-    newest = volumes.tail.segment
-
-    def look() -> int | None:
-        uses = volumes.index.uses()
-        shares = []
-        for segment, path in volume_paths(volumes.files, volumes.directory).items():
-            if segment < newest:
-                use = uses.get(segment)
-                shares.append((use.bytes / max(_size(volumes.files, path), use.end) if use else 0.0, segment))
-        share, segment = min(shares, default=(1.0, 0))
-        return segment if share < live_share_min else None
-
-    return await volumes.run(look)
+    sizes = await volumes.run(lambda: _measure_volumes(volumes, tail))
+    live, written = sizes.get(tail.segment, (0, 0))
+    must_seal = live_share_min > LIVE_SHARE and written - live >= volumes.policy.segment_bytes * SEALED_SHARE
+    if not must_seal and not (is_quiet and written - live >= DEAD_BYTES_MIN):
+        sizes.pop(tail.segment, None)
+    segment = await volumes.run(lambda: _choose_emptiest(sizes, live_share_min))
+    if (must_seal or segment == tail.segment) and tail.segment == volumes.tail.segment:
+        await volumes.seal()
+    return segment
 
 
-def _size(files: Files, path: Path) -> int:
-    with contextlib.closing(files.open(path, writable=False)) as file:
-        return file.size()
+def _measure_volumes(volumes: Volumes, tail: Tail) -> dict[int, tuple[int, int]]:
+    """Returns the live and the written bytes of each volume. An older one in which nothing lives counts as one byte."""
+    uses, sizes = volumes.index.uses(), dict[int, tuple[int, int]]()
+    for segment in volumes.list_segments():
+        if segment <= tail.segment:
+            use = uses.get(segment)
+            live, end = (use.bytes + use.fragments * FRAME_HEADER_BYTES, use.end) if use else (0, 0)
+            sizes[segment] = live, max(1, live, (tail.offset if segment == tail.segment else end) - HEADER_BYTES)
+    return sizes
+
+
+def _choose_emptiest(sizes: dict[int, tuple[int, int]], live_share_min: float) -> int | None:
+    all_live, all_written = sum(live for live, _ in sizes.values()), sum(written for _, written in sizes.values())
+    is_wasteful = all_live < min(all_written * LIVE_SHARE_DEVICE, all_written - DEAD_BYTES_MIN)
+    share, segment = min(((live / written, segment) for segment, (live, written) in sizes.items()), default=(1.0, 0))
+    return segment if is_wasteful or share < live_share_min else None
 
 
 class Compaction:
@@ -89,10 +99,9 @@ class Compaction:
         self._volumes, self._on_bad = volumes, on_bad
         self._file: File | None = None
         self._frames: Iterator[tuple[FrameHeader, memoryview]] = iter(())
-        self._keep_tombstones = False
         self._scanned = False
         self._piece_bytes = min(COPY_BYTES, volumes.policy.segment_bytes // 4)
-        self._tombstones_left = int(volumes.policy.segment_bytes * TOMBSTONES_SHARE_MAX) // KEY_BYTES
+        self._tombstones_left = 0
 
     async def step(self) -> int | None:
         """Move a few megabytes of what lives; bytes read, None once the volume is removed. Raises NoSpace,
@@ -122,8 +131,13 @@ class Compaction:
 
     def _open(self) -> None:
         volumes, segment = self._volumes, self.segment
-        self._keep_tombstones = segment > min(volume_paths(volumes.files, volumes.directory))
-        self._file = file = volumes.files.open(volumes.policy.path(segment), writable=False)
+        try:
+            self._file = file = volumes.files.open(volumes.policy.path(segment), writable=False)
+        except DwError:
+            volumes.forget_listing()  # somebody may have removed the file
+            raise
+        if segment > min(volumes.list_segments()):
+            self._tombstones_left = max(TOMBSTONES_MIN, int(file.size() * TOMBSTONES_SHARE_MAX) // KEY_BYTES)
         begins = first_sequence(file.read_at(0, HEADER_BYTES), journal=volumes.journal, segment=segment)
         self._frames = _frames(SegmentScan(file, journal=volumes.journal, segment=segment, sequence=begins))
 
@@ -135,7 +149,7 @@ class Compaction:
             piece.scanned += len(payload)
             for key, place in _changes(frame, payload):
                 if place is None:
-                    if self._keep_tombstones and self._tombstones_left and self._volumes.place_of(key) is None:
+                    if self._tombstones_left and self._volumes.place_of(key) is None:
                         piece.tombstones.append(key)
                         self._tombstones_left -= 1
                 elif self._volumes.place_of(key) == place:

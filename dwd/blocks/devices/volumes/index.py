@@ -22,6 +22,7 @@ import contextlib
 import threading
 from collections import OrderedDict
 from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
 from typing import Any
 
 import apsw
@@ -98,7 +99,7 @@ class Checkpoint:
 
 @frozen
 class VolumeUse:
-    """What lives in one volume. `end`: no fragment the index ever knew reaches further."""
+    """What lives in one volume. `end` is how far it is known to be written; no fragment reaches further."""
 
     fragments: int
     bytes: int
@@ -115,6 +116,7 @@ class FragmentIndex:
         """
         self._lock = threading.Lock()
         self._journal = journal
+        self.live_bytes = 0
         self._uses: dict[int, VolumeUse] | None = None
         self._recent: OrderedDict[FragmentKey, Place] = OrderedDict()
         with _translated():
@@ -183,7 +185,7 @@ class FragmentIndex:
         pieces = [changes[at : at + FLUSH_ROWS_MAX] for at in range(0, len(changes), FLUSH_ROWS_MAX)] or [()]
         for number, piece in enumerate(pieces, 1):
             with self._using():
-                uses = dict(self._known())
+                uses = self._known()
                 self._uses = None  # until this piece is in: a failed transaction leaves nothing to go by
                 with self._db:
                     touched = self._count(uses, piece)
@@ -201,15 +203,22 @@ class FragmentIndex:
             gone.extend(entry for entry in page if entry[1].end > beyond)
             at = page[-1][1].offset + 1
         self.flush([(key, None) for key, _ in gone], None)
+        self.set_end(segment, beyond)
+        return len(gone)
+
+    def set_end(self, segment: int, end: int) -> None:
+        """Records how far a volume is written, if anything lives in it."""
         with self._using():
-            uses = dict(self._known())
-            use = uses.get(segment)
-            if use is not None:
-                uses[segment] = VolumeUse(fragments=use.fragments, bytes=use.bytes, end=min(use.end, beyond))
-                self._uses = None
+            uses = self._known()
+            if segment in uses and uses[segment].end != end:
+                uses[segment], self._uses = replace(uses[segment], end=end), None
                 self._keep(uses, {segment})
                 self._uses = uses
-        return len(gone)
+
+    def shrink(self) -> None:
+        """Gives back free pages and the write-ahead log, which also makes the index durable."""
+        with contextlib.suppress(NoSpace), self._using():
+            self._db.execute("PRAGMA incremental_vacuum(2048); PRAGMA wal_checkpoint(TRUNCATE)").fetchall()
 
     def clear(self) -> None:
         with self._using(), self._db:
@@ -261,10 +270,12 @@ class FragmentIndex:
             if row is not None:
                 old = _place(*row)
                 touched.add(old.segment)
+                self.live_bytes -= old.bytes
                 use = uses.get(old.segment, _EMPTY)
                 uses[old.segment] = VolumeUse(fragments=use.fragments - 1, bytes=use.bytes - old.bytes, end=use.end)
             if place is not None:
                 touched.add(place.segment)
+                self.live_bytes += place.bytes
                 use = uses.get(place.segment, _EMPTY)
                 uses[place.segment] = VolumeUse(
                     fragments=use.fragments + 1, bytes=use.bytes + place.bytes, end=max(use.end, place.end)
@@ -281,13 +292,14 @@ class FragmentIndex:
                 row = (segment, use.fragments, use.bytes, use.end)
                 self._db.execute("INSERT OR REPLACE INTO volumes VALUES (?, ?, ?, ?)", row)
 
-    def _known(self) -> Mapping[int, VolumeUse]:
+    def _known(self) -> dict[int, VolumeUse]:
         """Read once, then kept."""
         if self._uses is None:
             rows: list[Any] = self._db.execute('SELECT segment, fragments, bytes, "end" FROM volumes').fetchall()
             for row in rows:
                 _sane(*row)
             self._uses = {row[0]: VolumeUse(fragments=row[1], bytes=row[2], end=row[3]) for row in rows}
+            self.live_bytes = sum(row[2] for row in rows)
         return self._uses
 
     @contextlib.contextmanager
@@ -297,6 +309,8 @@ class FragmentIndex:
             yield
 
     def _prepare(self) -> None:
+        if not self._db.pragma("page_count"):
+            self._db.pragma("auto_vacuum", "INCREMENTAL")
         self._db.execute("PRAGMA journal_mode = WAL")
         self._db.execute("PRAGMA synchronous = NORMAL")
         version = next(iter(self._db.execute("PRAGMA user_version").fetchone() or (0,)))

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from dwd.blocks.devices.volumes.recovery import volume_name
+from dwd.blocks.devices.volumes.sizes import ALLOCATE_BYTES_MIN, ALLOCATE_SHARE
 from dwd.runtime.journal.appender import Tail
 from dwd.runtime.journal.frames import Frame
 
@@ -25,6 +26,8 @@ class VolumePolicy:
         self._directory = directory
         self._volume_bytes = volume_bytes
         self._allocate_bytes = allocate_bytes
+        self.live_bytes = 0
+        """What the device held at the last flush of its index."""
         self.tail: Callable[[], Tail] | None = None
 
     @property
@@ -33,7 +36,8 @@ class VolumePolicy:
 
     @property
     def allocate_bytes(self) -> int:
-        return self._allocate_bytes
+        held = max(self.live_bytes, self.tail().offset if self.tail else 0)
+        return min(self._allocate_bytes, ALLOCATE_BYTES_MIN * max(1, int(held * ALLOCATE_SHARE) // ALLOCATE_BYTES_MIN))
 
     def path(self, segment: int) -> Path:
         return self._directory / volume_name(segment)

@@ -3,7 +3,8 @@
 Volumes are scanned from the index's checkpoint, so a normal start reads only the tail. A damaged place costs the
 fragments in it and nothing else: they are simply not there, and repair rebuilds them from the other devices. A torn
 end is cut, unless fragments in it are sound. A volume that is gone or shorter than the index knows loses what lay
-there. (That numbers of batches are missing is normal here: compaction removes volumes.)
+there. (That numbers of batches are missing is normal here: compaction removes volumes.) Only the newest volumes are
+opened to check their sizes. If an older one was cut short, reads and the scrub find its fragments corrupt.
 
 Hazard: after a crash of the process alone the page cache shows batches whose sync never happened or failed. The last
 volume is synced and dropped from the cache before what it holds is believed.
@@ -12,7 +13,7 @@ volume is synced and dropped from the cache before what it holds is believed.
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 import structlog
@@ -28,6 +29,7 @@ from dwd.runtime.journal.scan import Gap, ScannedBatch, SegmentScan
 from dwd.runtime.journal.segments import HEADER_BYTES, decode_header
 
 FLUSH_CHANGES = 20_000
+SIZES_CHECKED = 16
 
 _log = structlog.get_logger("dwd.blocks")
 
@@ -48,23 +50,22 @@ def volume_name(segment: int) -> str:
     return f"volume-{segment:010d}"
 
 
-def volume_paths(files: Files, directory: Path) -> dict[int, Path]:
-    """The volumes there are, by number."""
-    names = [n for n in files.list(directory) if n.startswith("volume-") and n[7:].isdigit()]
-    return {int(name[7:]): directory / name for name in names}
+def list_volumes(files: Files, directory: Path) -> list[int]:
+    """Returns the numbers of the volumes, in order."""
+    return sorted(int(name[7:]) for name in files.list(directory) if name.startswith("volume-") and name[7:].isdigit())
 
 
 def recover(files: Files, directory: Path, journal: bytes, index: FragmentIndex, *, writable: bool = True) -> Recovered:
     """Bring `index` up to the end of the volumes and cut what is torn; nothing is changed on the device unless
     `writable`. Raises StorageFailed (IndexDamaged), VersionRefused, Corrupt.
     """
-    paths = volume_paths(files, directory)
+    segments = list_volumes(files, directory)
     checkpoint = index.checkpoint()
     if checkpoint is None:
         index.clear()
-    elif writable and paths:
-        _settle(files, paths[max(paths)])
-    return _Scan(files, paths, journal, index, writable=writable).run(checkpoint)
+    elif writable and segments:
+        _settle(files, directory / volume_name(segments[-1]))
+    return _Scan(files, directory, segments, journal, index, writable=writable).run(checkpoint)
 
 
 def changes_of_frame(frame: FrameHeader, payload: memoryview) -> Iterator[Change]:
@@ -97,10 +98,17 @@ def _settle(files: Files, path: Path) -> None:
 
 class _Scan:
     def __init__(
-        self, files: Files, paths: Mapping[int, Path], journal: bytes, index: FragmentIndex, *, writable: bool
+        self,
+        files: Files,
+        directory: Path,
+        segments: list[int],
+        journal: bytes,
+        index: FragmentIndex,
+        *,
+        writable: bool,
     ) -> None:
-        self._files, self._paths, self._journal, self._index = files, paths, journal, index
-        self._writable = writable
+        self._files, self._segments, self._journal, self._index = files, segments, journal, index
+        self._directory, self._writable = directory, writable
         self._changes: dict[FragmentKey, Place | None] = {}
         self._batches = self._damaged = 0
         self._tail = FIRST_TAIL
@@ -109,7 +117,7 @@ class _Scan:
         resume_at = 0
         if checkpoint is not None:
             resume_at = self._resume(checkpoint)
-        for segment in sorted(self._paths):
+        for segment in self._segments:
             if checkpoint is None or segment >= checkpoint.segment:
                 resumed = checkpoint is not None and segment == checkpoint.segment
                 self._volume(segment, resume_at if resumed else 0)
@@ -123,9 +131,11 @@ class _Scan:
 
     def _resume(self, checkpoint: Checkpoint) -> int:
         """Forget what is no longer there; where scanning goes on in the checkpoint's volume, 0: at its beginning."""
-        sizes = {segment: self._size(path) for segment, path in self._paths.items()}
+        present = set(self._segments)
+        checked = present & {*self._segments[-SIZES_CHECKED:], checkpoint.segment}
+        sizes = {segment: self._size(self._path(segment)) for segment in checked}
         for segment, use in self._index.uses().items():
-            size = sizes.get(segment, 0)
+            size = sizes.get(segment, use.end if segment in present else 0)
             if use.end > size:
                 lost = self._index.drop_lying(segment, size)
                 self._damaged += max(1, lost)
@@ -138,13 +148,16 @@ class _Scan:
         self._tail = Tail(segment=checkpoint.segment, offset=checkpoint.offset, sequence=checkpoint.sequence)
         return checkpoint.offset
 
+    def _path(self, segment: int) -> Path:
+        return self._directory / volume_name(segment)
+
     def _size(self, path: Path) -> int:
         with contextlib.closing(self._files.open(path, writable=False)) as file:
             return file.size()
 
     def _volume(self, segment: int, resume_at: int) -> None:
-        last = segment == max(self._paths)
-        with contextlib.closing(self._files.open(self._paths[segment], writable=self._writable)) as file:
+        last = segment == self._segments[-1]
+        with contextlib.closing(self._files.open(self._path(segment), writable=self._writable)) as file:
             offset, sequence = resume_at, self._tail.sequence if resume_at else None
             headed = True
             if not resume_at:
@@ -213,5 +226,5 @@ class _Scan:
     def _drop_unfinished(self, segment: int) -> None:
         """The power went while the volume was made: it holds nothing, and its number is used again."""
         if self._writable:
-            self._files.remove(self._paths[segment])
+            self._files.remove(self._path(segment))
         self._tail = Tail(segment=segment, offset=0, sequence=self._tail.sequence)

@@ -14,7 +14,7 @@ from collections.abc import Iterator
 from dwd.base.errors import Corrupt
 from dwd.base.units import MIB
 from dwd.blocks.devices.volumes.fragment import FRAME_FRAGMENT, decode_head
-from dwd.blocks.devices.volumes.recovery import changes_of_frame, first_sequence, volume_paths
+from dwd.blocks.devices.volumes.recovery import changes_of_frame, first_sequence
 from dwd.blocks.devices.volumes.volumes import Volumes
 from dwd.runtime.files import File
 from dwd.runtime.journal.frames import FrameHeader
@@ -46,6 +46,7 @@ class VolumeSearch:
             segment = await volumes.run(self._advance)
         except BaseException:
             self._close()
+            volumes.forget_listing()  # somebody may have removed the file
             raise
         if segment == volumes.tail.segment:
             await volumes.seal()
@@ -54,7 +55,7 @@ class VolumeSearch:
     def _advance(self) -> int | None:
         volumes = self.volumes
         if self._left is None or self._reading is None:
-            there = volume_paths(volumes.files, volumes.directory)
+            there = volumes.list_segments()
             if self._left is None:
                 self._left = deque(sorted(one for one in there if one <= self._end.segment))
             while self._left and self._left[0] not in there:

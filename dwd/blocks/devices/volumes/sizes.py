@@ -24,6 +24,9 @@ VOLUMES_MIN = 32
 ALLOCATE_BYTES = 64 * MIB
 ALLOCATIONS = 4
 """A volume is allocated in at least so many steps."""
+ALLOCATE_BYTES_MIN = MIB // 4
+ALLOCATE_SHARE = 1 / 32
+"""A step is at most this share of what the device holds."""
 RESERVE_SHARE = 0.05
 """The share of the file system kept back: below it clients' writes are refused."""
 ROOM_SHARE = 0.01
@@ -33,8 +36,10 @@ REPAIR_SHARE_MAX = 1 / 32
 REPAIR_BYTES = 64 * MIB
 LIVE_SHARE = 0.5
 """A volume is compacted when less of it lives."""
+LIVE_SHARE_DEVICE = 0.9
+"""While less of a whole device lives, its emptiest volume is compacted. That copies at most 9 bytes to free one."""
 LIVE_SHARE_SHORT = 0.95
-"""The same, when a device has reached its reserve."""
+"""As LIVE_SHARE, when a device has reached its reserve."""
 
 if 2 * (FRAME_BYTES_MAX + FRAME_HEADER_BYTES + BATCH_HEADER_BYTES) + HEADER_BYTES > VOLUME_BYTES_MIN:
     raise InvariantViolation("the largest fragment must fit in half of the smallest volume")

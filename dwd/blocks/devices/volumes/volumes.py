@@ -1,11 +1,11 @@
 """All volumes of one device: append, read, delete, compact.
 
 Appends of all callers share batches and syncs (dwd.runtime.journal). Deleting appends a tombstone; the bytes go when
-less than half of a volume lives and compaction moves the rest to the end.
+compaction moves the rest of their volume to the end.
 
 Invariants:
 * the overlay is newer than the index table, and both say only what is durable (deletions are said at once);
-* a tombstone is kept as long as an older volume, which may hold what it deletes, exists.
+* a deleted fragment can reappear only when the index is rebuilt, and is then an orphan.
 Threads: methods are called on the event loop; file and index work runs on `pool`.
 """
 
@@ -24,13 +24,12 @@ from dwd.blocks.devices.volumes.fragment import FRAME_FRAGMENT, FRAME_TOMBSTONE,
 from dwd.blocks.devices.volumes.index import Checkpoint, FragmentIndex, IndexDamaged, Place
 from dwd.blocks.devices.volumes.open_files import OpenFiles
 from dwd.blocks.devices.volumes.policy import Note, VolumePolicy
-from dwd.blocks.devices.volumes.recovery import Recovered, recover
+from dwd.blocks.devices.volumes.recovery import Recovered, list_volumes, recover
 from dwd.blocks.devices.volumes.sizes import ALLOCATE_BYTES, VOLUME_BYTES
 from dwd.blocks.devices.volumes.verified_read import check, read_range
 from dwd.runtime.files import Buffer, Files
 from dwd.runtime.journal.appender import Appender, Tail
 from dwd.runtime.journal.frames import Frame, Position
-from dwd.runtime.journal.segments import HEADER_BYTES
 from dwd.runtime.journal.writer import BATCH_TARGET_BYTES, GroupCommitWriter
 
 OVERLAY_FLUSH_ROWS = 4_096
@@ -78,8 +77,10 @@ class Volumes:
         self._tail: Tail | None = None
         self._writer: GroupCommitWriter | None = None
         self._appending: Appender | None = None
-        self._kept = (0, 0)
-        """A volume, and the bytes of tombstones appended to it: they are not dead yet."""
+        self._flushed_tail: Tail | None = None
+        self._ends: dict[int, int] = {}
+        """How far the volumes are written that grew since the last flush."""
+        self._listing: tuple[int, frozenset[int]] | None = None
         self.open_files = OpenFiles(files, self.policy.path)
 
     async def open(self, name: str, on_fatal: Callable[[DwError], None]) -> Recovered:
@@ -87,7 +88,8 @@ class Volumes:
         found = await self.run(
             lambda: recover(self.files, self.directory, self.journal, self.index, writable=self._writable)
         )
-        self._tail = found.tail
+        self._tail = self._flushed_tail = found.tail
+        self.policy.live_bytes = self.index.live_bytes
         if not self._writable:
             return found
         appender = await self.run(lambda: self._appender(found.tail))
@@ -181,29 +183,22 @@ class Volumes:
         def done(positions: Sequence[Position], error: DwError | None) -> None:
             if error is None:
                 self._tail = note.tail or self._tail
-                self._keep_count(frames, positions)
+                self._ends.update((frame.segment, frame.offset + frame.length) for frame in positions[-1:])
                 landed(positions)
             elif failed is not None:
                 failed()
 
         return self._open_writer().submit(frames, note=note, done=done)
 
-    def _keep_count(self, frames: Sequence[Frame], positions: Sequence[Position]) -> None:
-        for frame, position in zip(frames, positions, strict=True):
-            segment, kept = self._kept
-            if frame.kind == FRAME_TOMBSTONE:
-                kept = kept if segment == position.segment else 0
-                self._kept = (position.segment, kept + position.length)
+    def list_segments(self) -> frozenset[int]:
+        """Returns the numbers of the volumes. It reads the directory only after a change. On worker threads."""
+        newest, listing = self.tail.segment, self._listing
+        if listing is None or listing[0] != newest or newest not in listing[1]:
+            listing = self._listing = newest, frozenset(list_volumes(self.files, self.directory))
+        return listing[1]
 
-    def dead_in_newest(self) -> int:
-        """Bytes of the volume being written that belonged to fragments which are gone, about; what was deleted a moment
-        ago counts once it is flushed. On worker threads.
-        """
-        tail, (segment, kept) = self.tail, self._kept
-        use = self.index.uses().get(tail.segment)
-        live = 0 if use is None else use.bytes
-        arriving = sum(p.bytes for p in list(self._overlay.values()) if p is not None and p.segment == tail.segment)
-        return max(0, tail.offset - HEADER_BYTES - live - arriving - (kept if segment == tail.segment else 0))
+    def forget_listing(self) -> None:
+        self._listing = None
 
     async def seal(self) -> None:
         """Go on in another volume, so that the one written until now can be compacted. Raises as appends do."""
@@ -280,11 +275,21 @@ class Volumes:
 
     async def flush(self) -> None:
         """Move the overlay into the index table with the place up to which it is complete."""
+        if not self._overlay and self.tail == self._flushed_tail:
+            return
         async with self.maintenance:
-            tail = self.tail
+            tail, ends = self.tail, dict(self._ends)
             changes = [(k, p) for k, p in self._overlay.items() if k not in self._unsynced_deletes]
             at = Checkpoint(segment=tail.segment, offset=tail.offset, sequence=tail.sequence)
-            await self.run(lambda: self.index.flush(changes, at if tail.offset else None))
+
+            def store() -> None:
+                self.index.flush(changes, at if tail.offset else None)
+                for segment, end in ends.items():
+                    self.index.set_end(segment, end)
+
+            await self.run(store)
+            self._ends = {segment: end for segment, end in self._ends.items() if ends.get(segment) != end}
+            self._flushed_tail, self.policy.live_bytes = tail, self.index.live_bytes
             self._flushed += 1
             for key, place in changes:
                 if key not in self._unsynced_deletes and self._overlay.get(key, key) is place:
@@ -309,7 +314,9 @@ class Volumes:
 
     def remove(self, segment: int) -> None:
         """Delete a volume. Readers still in it keep their file."""
+        self.index.shrink()  # or after a power cut the index could still expect the volume
         self.open_files.forget(segment)
+        self.forget_listing()
         self.files.remove(self.policy.path(segment))
         self.files.sync_directory(self.directory)
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
 
@@ -21,6 +22,7 @@ from dwd.blocks.devices.volume_workers import CompactionWorker, IndexWorker
 from dwd.blocks.devices.volumes.compaction import compact, sparse_volume
 from dwd.blocks.devices.volumes.fragment import FragmentKey, encode_head, page_checksums
 from dwd.blocks.devices.volumes.index import FragmentIndex
+from dwd.blocks.devices.volumes.recovery import SIZES_CHECKED
 from dwd.blocks.devices.volumes.sizes import LIVE_SHARE, LIVE_SHARE_SHORT, live_share_min, sizes_of
 from dwd.blocks.devices.volumes.volumes import Volumes
 from dwd.blocks.placement.core.profiles import parse_profile
@@ -205,6 +207,44 @@ def test_volumes_are_compacted_sooner_the_less_is_free() -> None:
     assert LIVE_SHARE < live_share_min(150, 100) < LIVE_SHARE_SHORT
     assert live_share_min(100, 100) == live_share_min(0, 100) == LIVE_SHARE_SHORT
     assert live_share_min(0, 0) == LIVE_SHARE
+
+
+@pytest.mark.parametrize("deleted_of_ten", [3, 9])
+async def test_little_more_than_the_live_bytes_is_used_once_settled(tmp_path: Path, deleted_of_ten: int) -> None:
+    async with SmallDevice(tmp_path, 1024 * GIB) as small:
+        numbers = [await small.put(CONTENT) for _ in range(10)]
+        await small.delete(numbers[-deleted_of_ten:])
+        for _ in range(3):
+            await small.settle()
+        used = sum(path.stat().st_size for path in small.path.rglob("*") if path.is_file())
+        assert used <= 1.25 * len(small.stored) * FRAGMENT_BYTES
+        await small.check()
+        with patch.object(small.device.volumes, "run", side_effect=AssertionError("a settled device is left alone")):
+            await small.settle()
+
+
+async def test_volumes_stay_closed_when_a_device_opens_and_looks_for_sparse_ones(tmp_path: Path) -> None:
+    async with SmallDevice(tmp_path, GIB) as small:
+        for _ in range(2 * SIZES_CHECKED):
+            await small.put(FEW)
+            await small.device.volumes.seal()
+        await small.device.close()
+        with patch.object(small.files, "open", wraps=small.files.open) as opens:
+            await small.start()
+            await small.delete([1])
+            assert await sparse_volume(small.device.volumes) == 1
+        assert len({call.args[0] for call in opens.call_args_list}) <= SIZES_CHECKED
+
+
+async def test_tombstones_do_not_pile_up_when_the_oldest_volume_stays(tmp_path: Path) -> None:
+    async with SmallDevice(tmp_path, GIB) as small:
+        await small.put(FEW)
+        await small.device.volumes.seal()
+        await small.device.delete([key(number) for number in range(2, 16_000)])
+        for _ in range(2):
+            await small.settle()
+        assert small.device.volumes.list_segments() == {1, 3}
+        assert small.device.volumes.tail.offset < 20_000
 
 
 FEW = os.urandom(70_000)
