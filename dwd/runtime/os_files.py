@@ -135,7 +135,7 @@ class OsFiles:
 
     def list(self, path: Path) -> list[str]:
         with _translating("listing", path):
-            return sorted(entry.name for entry in path.iterdir())
+            return sorted(os.listdir(path))  # noqa: PTH208 - a device has thousands of volumes, and paths are slow
 
     def exists(self, path: Path) -> bool:
         with _translating("looking for", path):
