@@ -25,6 +25,7 @@ from dwd.runtime.clock import SystemRng
 from dwd.runtime.config.fd_budget import FdBudget
 from dwd.runtime.config.paths import Paths
 from dwd.runtime.files import Files
+from dwd.runtime.passes import PassDirectory, Passes
 
 
 @frozen
@@ -58,6 +59,7 @@ class NodeContext(ProcessContext):
     """The number of connections that the file descriptor limit allows."""
     on_fatal: Callable[[BaseException], None]
     ports: Ports
+    passes: Passes
     middleware: Middleware = field(default_factory=Middleware)
     """The middleware chain, whose checks and observers apply to all APIs."""
 
@@ -101,4 +103,5 @@ def load_context(settings: Settings, ports: Ports, on_fatal: Callable[[BaseExcep
         descriptors=fd_budget(settings, resource.getrlimit(resource.RLIMIT_NOFILE)[0]),
         on_fatal=on_fatal,
         ports=ports,
+        passes=Passes(clock, PassDirectory(files=files, path=paths.passes)),
     )

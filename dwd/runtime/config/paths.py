@@ -24,6 +24,7 @@ data_dir/      node.json           whose data this is, and its active version (d
                log/ groups/ snapshots/
                metrics.sqlite      the history of this node's metrics (dwd.features.metrics)
                last-scan.json      this node's last scan for vulnerabilities (dwd.features.vulnerabilities.watch)
+               passes/             how far the background passes over stored data are (dwd.runtime.passes)
                slo/                counts of SLOs that control does not have yet (dwd.features.slo.spool)
                audit/              acts that the audit trail does not have yet (dwd.features.audit.recording.spool)
                scratch/            what backups, drills and rehearsals of migrations need for a while
@@ -79,6 +80,10 @@ class Paths:
     @property
     def last_scan(self) -> Path:
         return self.data / "last-scan.json"
+
+    @property
+    def passes(self) -> Path:
+        return self.data / "passes"
 
     @property
     def slo(self) -> Path:
