@@ -25,7 +25,7 @@ from dwd.base.clock import Clock
 from dwd.base.errors import DwError, StorageFailed
 from dwd.base.frozen import frozen
 from dwd.base.ids import BlockId, DeviceId, GroupId, hex_id, parse_hex_id
-from dwd.base.units import DAY_MS
+from dwd.base.units import DAY_MS, HOUR_MS
 from dwd.runtime.sqlite_errors import short_of
 from dwd.runtime.system_errors import shortage
 from dwd.runtime.worker import Progress
@@ -105,6 +105,7 @@ class RepairFilter:
 class RepairLog:
     def __init__(self, path: Path | str, *, vfs: str = "") -> None:
         self._waiting: list[Entry] = []
+        self._expired_ms = 0
         self._lock = threading.Lock()
         self._db = _open(str(path), vfs)
 
@@ -134,7 +135,9 @@ class RepairLog:
                     f"INSERT INTO repairs ({_COLUMNS}) VALUES (?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?)",
                     _values(entry),
                 )
-            self._db.execute("DELETE FROM repairs WHERE at_ms < ?", (now_ms - AGE_MS_MAX,))
+            if abs(now_ms - self._expired_ms) >= HOUR_MS:  # this reads every row
+                self._db.execute("DELETE FROM repairs WHERE at_ms < ?", (now_ms - AGE_MS_MAX,))
+                self._expired_ms = now_ms
             self._db.execute("DELETE FROM repairs WHERE id <= (SELECT max(id) FROM repairs) - ?", (ROWS_MAX,))
 
     def find(self, wanted: RepairFilter) -> list[Entry]:
