@@ -13,7 +13,7 @@ from collections.abc import Mapping
 
 from dwd.base.blocks import StoredBlock
 from dwd.base.frozen import frozen
-from dwd.meta.core.shard.queries import EVERY_BUCKET, GetHoldings, Holding, HoldingsAnswer
+from dwd.meta.core.shard.queries import EVERY_BUCKET, QUERY_PAGE_MAX, GetHoldings, Holding, HoldingsAnswer
 from dwd.meta.core.tx import Reader, Tx, has_table
 
 _TABLE = """CREATE TABLE bucket_blocks (
@@ -70,6 +70,8 @@ def write(tx: Tx, changes: Mapping[HoldingKey, int]) -> None:
 def holdings(reader: Reader, query: GetHoldings) -> HoldingsAnswer:
     if not is_counted(reader):
         return HoldingsAnswer(counted=False, holdings=())
+    if query.limit > 0:
+        return _list_by_bucket(reader, query.after, min(query.limit, QUERY_PAGE_MAX))
     if query.bucket == EVERY_BUCKET:
         rows = reader.rows("SELECT profile, missing, lent, sum(blocks) FROM bucket_blocks GROUP BY 1, 2, 3")
     else:
@@ -79,3 +81,16 @@ def holdings(reader: Reader, query: GetHoldings) -> HoldingsAnswer:
         )
     found = tuple(Holding(profile=p, missing=m, lent=bool(lent), blocks=count) for p, m, lent, count in rows)
     return HoldingsAnswer(counted=True, holdings=found)
+
+
+def _list_by_bucket(reader: Reader, after: str, limit: int) -> HoldingsAnswer:
+    rows = reader.rows(
+        "SELECT bucket, profile, missing, lent, blocks FROM bucket_blocks WHERE bucket IN"
+        " (SELECT DISTINCT bucket FROM bucket_blocks WHERE bucket > ? ORDER BY bucket LIMIT ?) ORDER BY 1, 2, 3, 4",
+        (after, limit),
+    )
+    page = tuple(
+        Holding(bucket=bucket, profile=profile, missing=missing, lent=bool(lent), blocks=blocks)
+        for bucket, profile, missing, lent, blocks in rows
+    )
+    return HoldingsAnswer(counted=True, holdings=page, more=len({holding.bucket for holding in page}) == limit)

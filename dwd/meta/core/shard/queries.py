@@ -229,6 +229,7 @@ class Holding:
     missing: int
     lent: bool
     blocks: int
+    bucket: str = ""
 
 
 @frozen
@@ -237,13 +238,19 @@ class HoldingsAnswer:
 
     counted: bool
     holdings: tuple[Holding, ...]
+    more: bool = False
 
 
 @frozen
 class GetHoldings(ShardQuery[HoldingsAnswer]):
-    """How the blocks of a bucket are stored; O(schemes in use). For EVERY_BUCKET it is the sum, in O(buckets)."""
+    """How the blocks of a bucket are stored; O(schemes in use). For EVERY_BUCKET it is the sum, in O(buckets).
+
+    With a `limit`, it lists that many buckets after `after`, each by name. Release 1.2 returns the sum instead.
+    """
 
     bucket: str
+    limit: int = 0
+    after: str = ""
 
 
 @frozen
@@ -336,6 +343,8 @@ class PlacedCount:
 @frozen
 class PlacedCounts:
     counts: tuple[PlacedCount, ...]
+    stride: int = 0
+    """The query's stride, or 0 if all rows were counted."""
 
 
 @frozen
@@ -348,6 +357,8 @@ class CountPlaced(ShardQuery[PlacedCounts]):
     epoch: LayoutEpoch
     partitions: int
     slots: tuple[bytes, ...]
+    stride: int = 0
+    """If above 1, only a sample is read: the rows whose placement bits are a multiple of it."""
 
 
 @frozen

@@ -32,6 +32,10 @@ from dwd.meta.core.tx import Reader, Row, Value
 
 _OWNED = f"SELECT {blocks.OWNED_COLUMNS} FROM blocks"
 _PLACE_MAX = 0xFFFF
+_IN_SAMPLE = (
+    "place IN (WITH RECURSIVE sample (at) AS (SELECT 0 UNION ALL SELECT at + ?4 FROM sample WHERE at < 65536)"
+    " SELECT at FROM sample)"
+)
 
 
 def gc_page(reader: Reader, query: GcPage) -> GcAnswer:
@@ -55,7 +59,7 @@ def repair_page(reader: Reader, query: RepairPage) -> BlockPageAnswer:
         _OWNED + " INDEXED BY blocks_repair" + where + f" AND {bounds.own_rows(reader)} ORDER BY place, block LIMIT ?",
         (*_after(query.after, -1), limit + 1),
     )
-    return _page(list(rows), limit)
+    return _page(reader, list(rows), limit)
 
 
 def block_page(reader: Reader, query: BlockPage) -> BlockPageAnswer:
@@ -65,7 +69,7 @@ def block_page(reader: Reader, query: BlockPage) -> BlockPageAnswer:
         " ORDER BY place, block LIMIT ?",
         (*_after(query.after, query.first - 1), min(query.last, _PLACE_MAX), limit + 1),
     )
-    return _page(list(rows), limit)
+    return _page(reader, list(rows), limit)
 
 
 def bucket_blocks(reader: Reader, query: BucketBlocks) -> BucketBlocksAnswer:
@@ -97,7 +101,7 @@ def due_blocks(reader: Reader, query: DueBlocks) -> DueBlocksAnswer:
 
 def _classed(reader: Reader, found: list[OwnedBlock]) -> tuple[OwnedBlock, ...]:
     """Each with the storage class it is stored for."""
-    if not classes.are_kept(reader):
+    if not (found and classes.are_kept(reader) and reader.row("SELECT 1 FROM block_classes LIMIT 1")):
         return tuple(found)
     return tuple(replace(one, storage_class=classes.class_of(reader, one.stored.block)) for one in found)
 
@@ -107,26 +111,26 @@ def find_blocks(reader: Reader, query: FindBlocks) -> BlockPageAnswer:
         raise InvalidArgument("meta.limit", f"a question names at most {QUERY_PAGE_MAX} blocks")
     own, rows = bounds.bounds_of(reader), (blocks.find_block(reader, block) for block in query.blocks)
     found = [row for row in rows if row and own.holds(row[blocks.BUCKET], row[blocks.KEY])]
-    return BlockPageAnswer(blocks=tuple(_owned(row) for row in found), more=False)
+    return BlockPageAnswer(blocks=_classed(reader, [_owned(row) for row in found]), more=False)
 
 
 def count_placed(reader: Reader, query: CountPlaced) -> PlacedCounts:
     """One pass over the rows for each rank: no row leaves the shard."""
-    found = []
+    found, stride = [], query.stride if query.stride > 1 else 0
     for rank, slots in enumerate(query.slots):
         if not 0 < len(slots) == query.partitions:
             raise InvalidArgument("meta.slots", "a byte for each partition")
         rows = reader.rows(
             "SELECT profile, substr(?1, place * ?2 / 65536 + 1, 1) AS slot, count(*), sum(length) FROM blocks"
             " WHERE layout_epoch = ?3 AND handoffs IS NULL AND missing IS NULL AND slot < x'ff'"
-            f" AND {bounds.own_rows(reader)} GROUP BY profile, slot",
-            (slots, query.partitions, query.epoch),
+            f" AND {_IN_SAMPLE if stride else '?4 = 0'} AND {bounds.own_rows(reader)} GROUP BY profile, slot",
+            (slots, query.partitions, query.epoch, stride),
         )
         found += [
             PlacedCount(profile=profile, rank=rank, slot=slot[0], blocks=count, bytes=size)
             for profile, slot, count, size in rows
         ]
-    return PlacedCounts(counts=tuple(found))
+    return PlacedCounts(counts=tuple(found), stride=stride)
 
 
 def _after(after: BlockId, place: int) -> tuple[Value, Value]:
@@ -134,8 +138,8 @@ def _after(after: BlockId, place: int) -> tuple[Value, Value]:
     return (placement_of(after), after) if after else (place, b"\xff" * 17)
 
 
-def _page(rows: list[Row], limit: int) -> BlockPageAnswer:
-    return BlockPageAnswer(blocks=tuple(_owned(row) for row in rows[:limit]), more=len(rows) > limit)
+def _page(reader: Reader, rows: list[Row], limit: int) -> BlockPageAnswer:
+    return BlockPageAnswer(blocks=_classed(reader, [_owned(row) for row in rows[:limit]]), more=len(rows) > limit)
 
 
 def _owned(row: Row) -> OwnedBlock:
