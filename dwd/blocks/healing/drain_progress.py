@@ -1,7 +1,7 @@
 """Counts the blocks that remain on given devices, over all shards. This shows a drain's progress and completion.
 
-Each shard's leader counts its own rows. A count costs one pass over the rows whose layouts include the devices,
-and almost nothing once no row uses such a layout.
+Each shard's leader counts its own rows. A large cluster is estimated from a sample, but zero is always exact.
+A count costs almost nothing once no row uses a layout that includes the devices.
 """
 
 from __future__ import annotations
@@ -22,6 +22,11 @@ from dwd.meta.core.shard.rows import ShardCounts
 
 PAGE = 1_000
 NOWHERE = 0xFF
+SAMPLE_ROWS = 100_000
+"""About this many rows are read for an estimate, over all shards."""
+STRIDE_MAX = 1_021
+"""A larger stride would sample too few partitions."""
+REPAIR_SAMPLE_ROWS = 5_000
 
 A = TypeVar("A")
 
@@ -56,57 +61,56 @@ async def remaining_on(
     Raises Unavailable, DeadlineExceeded (then nothing is known).
     """
     wanted = frozenset(devices)
-    found = Remaining()
-    for group in meta.shards():
-        counts = await meta.counts(group, deadline=deadline)
-        for use in counts.epochs:
-            if use.blocks:
-                found = await _placed(meta, group, topology, use.epoch, wanted, found, deadline)
-        if counts.not_fully_redundant:
-            found = await _loaned(meta, group, topology, wanted, found, deadline)
-    return found
+    shards = {group: await meta.counts(group, deadline=deadline) for group in meta.shards()}
+    sample_stride = min(STRIDE_MAX, sum(counts.blocks for counts in shards.values()) // SAMPLE_ROWS)
+    epochs = {use.epoch for counts in shards.values() for use in counts.epochs if use.blocks}
+    layouts = {epoch: _require_layout(topology, epoch) for epoch in epochs}
+    slots = {epoch: slots_of(layout, wanted) for epoch, layout in layouts.items()}
+    remaining = Remaining()
+    for stride in (sample_stride, 0) if sample_stride > 1 else (0,):
+        for group, counts in shards.items():
+            for epoch in (use.epoch for use in counts.epochs if use.blocks and slots[use.epoch]):
+                query = CountPlaced(
+                    epoch=epoch, partitions=layouts[epoch].partitions, slots=slots[epoch], stride=stride
+                )
+                answer = await meta.read_group(group, query, deadline=deadline)
+                remaining = _summed(answer, layouts[epoch].width, remaining)
+            if counts.not_fully_redundant:
+                loaned = await _count_loaned(meta, group, topology, wanted, counts.not_fully_redundant, deadline)
+                remaining = remaining.plus(loaned.blocks, loaned.bytes)
+        if remaining.blocks:
+            break
+    return remaining
 
 
-async def _placed(
-    meta: Shards,
-    group: GroupId,
-    topology: Topology,
-    epoch: LayoutEpoch,
-    devices: frozenset[DeviceId],
-    found: Remaining,
-    deadline: float,
-) -> Remaining:
-    """Counts the blocks that are placed according to their layout."""
+def _require_layout(topology: Topology, epoch: LayoutEpoch) -> Layout:
     layout = topology.layout_of(epoch)
     if layout is None:
         raise Unavailable("blocks.layout_unknown", f"this node does not have layout {epoch}")
-    slots = slots_of(layout, devices)
-    if not slots:
-        return found
-    question = CountPlaced(epoch=epoch, partitions=layout.partitions, slots=slots)
-    return _summed((await meta.read_group(group, question, deadline=deadline)), layout.width, found)
+    return layout
 
 
 def _summed(answer: PlacedCounts, width: int, found: Remaining) -> Remaining:
+    scale = max(1, answer.stride)
     for count in answer.counts:
         scheme = parse_scheme(count.profile)
         if count.slot < scheme.fragments:
             fragments = len(range(count.slot, scheme.fragments, width))
             size = -(-count.bytes // scheme.data) * fragments
-            found = found.plus(count.blocks if count.rank == 0 else 0, size)
+            found = found.plus(scale * count.blocks if count.rank == 0 else 0, scale * size)
     return found
 
 
-async def _loaned(
+async def _count_loaned(
     meta: Shards,
     group: GroupId,
     topology: Topology,
     devices: frozenset[DeviceId],
-    found: Remaining,
+    rows_total: int,
     deadline: float,
 ) -> Remaining:
     """Counts the blocks whose rows record exceptions to their layout."""
-    after, more = FROM_THE_START, True
+    found, rows_read, after, more = Remaining(), 0, FROM_THE_START, True
     while more:
         page = await meta.read_group(group, RepairPage(after=after, limit=PAGE), deadline=deadline)
         for owned in page.blocks:
@@ -116,6 +120,9 @@ async def _loaned(
                 found = found.plus(1, here * parse_scheme(row.profile).fragment_length(row.length))
             after = row.block
         more = page.more and bool(page.blocks)
+        rows_read += len(page.blocks)
+        if more and found.blocks and rows_total > rows_read >= REPAIR_SAMPLE_ROWS:
+            return Remaining(blocks=found.blocks * rows_total // rows_read, bytes=found.bytes * rows_total // rows_read)
     return found
 
 

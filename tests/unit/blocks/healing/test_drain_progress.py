@@ -10,9 +10,10 @@ from typing import Any
 
 import pytest
 
-from dwd.base.blocks import Handoff, Owner, StoredBlock
+from dwd.base.blocks import Handoff, Owner, StoredBlock, placement_of
 from dwd.base.ids import BlockId, DeviceId, GroupId, LayoutEpoch, NodeId, stamp_of
 from dwd.base.policy import Policy
+from dwd.blocks.healing import drain_progress
 from dwd.blocks.healing.drain_progress import Remaining, remaining_on
 from dwd.blocks.healing.rebuildable import RebuildCheck, RebuildChecker
 from dwd.blocks.healing.recount import Recount
@@ -153,3 +154,19 @@ async def test_device_is_no_source_for_a_rebuild_when_it_is_listed_as_up_but_doe
         cluster.kill(NodeId(2), noticed=False)
         assert not await checker.can_rebuild(absent)
         shard.close()
+
+
+@pytest.mark.parametrize("sample_is_empty", [False, True])
+async def test_large_cluster_is_sampled_but_never_reported_empty_by_mistake(
+    tmp_path: Path, topology: NodeTopology, monkeypatch: pytest.MonkeyPatch, sample_is_empty: bool
+) -> None:
+    shard, devices = Group(tmp_path), {DeviceId(1)}
+    stored = [row for row in rows(70) if not row.needs_repair and (placement_of(row.block) % 5 or not sample_is_empty)]
+    size = sum(row.length for row in stored)
+    shard.send(PutObject(bucket="b", key="k", bucket_epoch=1, size=size, etag="e", blocks=tuple(stored)))
+    monkeypatch.setattr(drain_progress, "SAMPLE_ROWS", len(stored) // 5)
+    exact = by_hand(topology, stored, devices).blocks
+    estimate = 5 * by_hand(topology, [row for row in stored if not placement_of(row.block) % 5], devices).blocks
+    assert estimate != exact
+    remaining = await remaining_on(OneShard(shard), topology, devices, deadline=1e9)
+    assert remaining.blocks == (exact if sample_is_empty else estimate)
