@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import shutil
 from collections.abc import Callable
 from concurrent.futures import Executor
 from pathlib import Path
 
 import structlog
 
-from dwd.base.errors import DwError
+from dwd.base.errors import DwError, NoSpace
 from dwd.base.frozen import frozen
 from dwd.base.ids import DeviceId, hex_id
 from dwd.blocks.devices.device_facts import DeviceOptions
@@ -36,6 +37,7 @@ class IndexPlace:
 
     def open(self) -> tuple[FragmentIndex, bool]:
         """Also returns whether the index had to be rebuilt. Raises StorageFailed."""
+        self._refresh_copy()
         try:
             return FragmentIndex(self._path(), self.journal, vfs=self.options.vfs), False
         except IndexDamaged as error:
@@ -45,13 +47,32 @@ class IndexPlace:
     def recreate(self) -> FragmentIndex:
         """Empty; opening the volumes fills it."""
         path = self._path()
-        for suffix in ("", "-wal", "-shm"):
-            with contextlib.suppress(FileNotFoundError):
-                Path(path + suffix).unlink()
+        _remove_database(path)
         return FragmentIndex(path, self.journal, vfs=self.options.vfs)
 
+    def _refresh_copy(self) -> None:
+        """Copies the index of a read-only device to the scratch directory, because rebuilding it would read the whole
+        disk. Any older copy is removed. Raises NoSpace rather than fill the metadata disk.
+        """
+        if self.options.scratch is None:
+            return
+        copy = self.options.scratch / f"{hex_id(self.device)}.sqlite"
+        _remove_database(str(copy))
+        if not self.read_only:
+            return
+        try:
+            self.options.scratch.mkdir(parents=True, exist_ok=True)
+            if 2 * (self.directory / INDEX).stat().st_size > shutil.disk_usage(self.options.scratch).free:
+                raise NoSpace("storage.no_space", f"it is read-only, and {copy.parent} has no room for its index")
+            _ = shutil.copyfile(self.directory / INDEX, copy)
+            with contextlib.suppress(FileNotFoundError):
+                _ = shutil.copyfile(self.directory / f"{INDEX}-wal", f"{copy}-wal")
+        except OSError as error:
+            _log.warning("cannot copy the fragment index; rebuilding it", device=hex_id(self.device), error=str(error))
+            _remove_database(str(copy))
+
     def _path(self) -> str:
-        """On a read-only device the index cannot be kept where it is: it is made in a scratch place."""
+        """Returns where the index is used. For a read-only device, that is the scratch directory."""
         if not self.read_only:
             return str(self.directory / INDEX)
         if self.options.scratch is None:
@@ -110,3 +131,8 @@ class VolumeOpener:
             writable=not self.read_only,
             on_damaged=on_damaged,
         )
+
+
+def _remove_database(path: str) -> None:
+    for suffix in ("", "-wal", "-shm"):
+        Path(path + suffix).unlink(missing_ok=True)

@@ -394,3 +394,17 @@ async def test_writes_beyond_the_queue_of_the_journal_wait_for_their_turn(tmp_pa
         await put(device, 100)
         await asyncio.gather(*(put(device, number, data=data) for number in numbers))
         assert [len((await device.get(key(number), 0, len(data))).content) for number in numbers] == [len(data)] * 18
+
+
+async def test_read_only_device_opens_without_reading_its_volumes(tmp_path, monkeypatch):
+    async with rig(tmp_path) as (made, device):
+        await put(device, 1, 2)
+        await device.close()
+        with monkeypatch.context() as patch:
+            patch.setattr(made.files, "is_read_only", lambda _: True)
+            reopened = await made.open(MIB)
+            assert await holds(reopened, 1, 2)
+        assert not reopened.lost_places, "its index was rebuilt"
+        await reopened.reopen()
+        assert not list((tmp_path / "scratch").iterdir())
+        await reopened.close()
