@@ -42,7 +42,7 @@ from dwd.blocks.devices.device_index import VolumeOpener
 from dwd.blocks.devices.fence import Fence
 from dwd.blocks.devices.fragments import CopyKey, Fetched, HeldFragment, PutFragment
 from dwd.blocks.devices.held_fragments import held_in
-from dwd.blocks.devices.marker import Lock, Marker, read_marker
+from dwd.blocks.devices.marker import Lock, Marker, read_marker, refuses_writes
 from dwd.blocks.devices.space import LOOK_SECONDS, Space
 from dwd.blocks.devices.volumes.fragment import FragmentKey
 from dwd.blocks.devices.volumes.index import IndexDamaged
@@ -113,7 +113,7 @@ class Device:
 
     async def _open_volumes(self) -> None:
         loop = asyncio.get_running_loop()
-        read_only = await loop.run_in_executor(self._pool, self.files.is_read_only, self.path)
+        read_only = await loop.run_in_executor(self._pool, refuses_writes, self.files, self.path)
         free = await loop.run_in_executor(self._pool, self.files.free_bytes, self.path)
         self.space.seen(*free, self._clock.monotonic())
         opening = VolumeOpener(
@@ -249,7 +249,7 @@ class Device:
                 await self._look()
         elif self.poisoned and self.state is DeviceState.FAILED and self._volumes is not None:
             with contextlib.suppress(DwError):
-                if await self.run(lambda: self.files.is_read_only(self.path)):
+                if await self.run(lambda: refuses_writes(self.files, self.path)):
                     self.state, self.reason = DeviceState.READ_ONLY, f"{self.reason}; its file system became read-only"
 
     async def may_return(self) -> bool:
@@ -270,7 +270,7 @@ class Device:
 
     def _is_well(self) -> bool:
         marked = read_marker(self.files, self.path, self._marker.cluster) == self._marker
-        return marked and not self.files.is_read_only(self.path)
+        return marked and not refuses_writes(self.files, self.path)
 
     async def reopen(self) -> None:
         """Serve again, from what the disk holds now: after the index was damaged, or the directory came back. Raises
@@ -345,7 +345,7 @@ class Device:
         def look() -> tuple[tuple[int, int], bool]:
             if read_marker(self.files, self.path, self._marker.cluster) != self._marker:
                 raise StorageFailed("blocks.device_replaced", f"{self.path} now contains a different device")
-            return self.files.free_bytes(self.path), self.files.is_read_only(self.path)
+            return self.files.free_bytes(self.path), refuses_writes(self.files, self.path)
 
         try:
             (available, total), read_only = await self.run(look)

@@ -88,6 +88,20 @@ def format_device(files: Files, path: Path, cluster: ClusterId, rng: Rng) -> Mar
     return marker
 
 
+def refuses_writes(files: Files, path: Path) -> bool:
+    """Returns whether a device's file system is read-only. Raises StorageFailed, Busy.
+
+    After an error, ext4 on recent kernels refuses writes while its mount flags still allow them.
+    """
+    if files.is_read_only(path):
+        return True
+    try:
+        files.open(path / MARKER, writable=True).close()
+    except StorageFailed as error:
+        return error.fields.get("errno") == "EROFS"
+    return False
+
+
 class _FileLock:
     def __init__(self, descriptor: int) -> None:
         self._descriptor = descriptor

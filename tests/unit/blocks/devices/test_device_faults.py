@@ -408,3 +408,19 @@ async def test_read_only_device_opens_without_reading_its_volumes(tmp_path, monk
         await reopened.reopen()
         assert not list((tmp_path / "scratch").iterdir())
         await reopened.close()
+
+
+async def test_device_is_read_only_when_its_mount_flags_do_not_say_so(tmp_path, monkeypatch):
+    async with rig(tmp_path) as (made, device):
+        await put(device, 1)
+        real_open = made.files.open
+
+        def open_file(path, *, writable=True, **options):
+            if writable:
+                raise StorageFailed("storage.failed", "Read-only file system", errno="EROFS")
+            return real_open(path, writable=False, **options)
+
+        monkeypatch.setattr(made.files, "open", open_file)
+        await device.check()
+        assert (device.state, await device.may_return()) == (DeviceState.READ_ONLY, False)
+        assert await holds(device, 1)
