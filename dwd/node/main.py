@@ -9,6 +9,8 @@ import asyncio
 import gc
 import os
 import signal
+import sys
+import threading
 from collections.abc import Sequence
 
 import structlog
@@ -35,6 +37,7 @@ _log = structlog.get_logger("dwd.node")
 
 DEFAULT_THREADS = 8
 """The number of threads for work that has no pool of its own."""
+DEVICE_THREAD_SECONDS = 1.0
 
 import_starts(FEATURES)
 
@@ -56,7 +59,20 @@ def run_daemon(
         _log.warning("a setting uses a deprecated name", setting=name.found, now=name.now, hint=name.fault.hint)
     STARTS.add(1)
     with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
-        return runner.run(_serve(settings, ports or Ports(), notifier or notifier_from(os.environ)))
+        code = runner.run(_serve(settings, ports or Ports(), notifier or notifier_from(os.environ)))
+    _exit_if_a_disk_hangs(code)
+    return code
+
+
+def _exit_if_a_disk_hangs(code: int) -> None:
+    """Exits at once if a device's thread is stuck, because Python would wait for it without end."""
+    for thread in threading.enumerate():
+        if thread.name.startswith("dwd-device"):
+            thread.join(DEVICE_THREAD_SECONDS)
+            if thread.is_alive():
+                _log.warning("exiting while a disk does not respond")
+                sys.stderr.flush()
+                os._exit(code)
 
 
 def _say_descriptors(settings: Settings, limit: DescriptorLimit) -> None:

@@ -12,7 +12,7 @@ from dwd.blocks.devices.marker import Lock, lock_directory
 from dwd.blocks.devices.volumes.sizes import ALLOCATE_BYTES, RESERVE_SHARE, VOLUME_BYTES, Sizes, sizes_of
 from dwd.runtime.journal.writer import QUEUE_BYTES_MAX
 
-CLOSE_SECONDS = 10.0
+CLOSE_SECONDS = 5.0
 """A disk that hangs must not keep the daemon from stopping."""
 STATS_SECONDS = 0.5
 """A disk that does not tell how much is on it for longer is hung."""

@@ -108,13 +108,16 @@ class VolumeOpener:
             try:
                 found = await volumes.open(hex_id(self.marker.device), on_broken)
             except IndexDamaged:
-                index.close()
+                await loop.run_in_executor(self.pool, index.close)
                 made = True
                 index = await loop.run_in_executor(self.pool, place.recreate)
                 volumes = self._volumes(index, on_broken)
                 found = await volumes.open(hex_id(self.marker.device), on_broken)
+        except asyncio.CancelledError:
+            _ = self.pool.submit(index.close)  # the disk may hang, and the node is stopping
+            raise
         except BaseException:
-            index.close()
+            await loop.run_in_executor(self.pool, index.close)
             raise
         return volumes, found, made
 
