@@ -17,6 +17,8 @@ FIRST_DEVICE_SECONDS = 30.0
 """How long a start waits while no device is open."""
 NEXT_DEVICE_SECONDS = 3.0
 """How long it then waits for each further one. The rest open in the background."""
+HUNG_SECONDS = 60.0
+"""The cluster counts a device as failed while a check has taken this long, and so rebuilds its data in time."""
 
 _log = structlog.get_logger("dwd.node")
 
@@ -78,7 +80,12 @@ class DeviceMonitor:
         return await self.opener.open(slot) if slot.device is None else None
 
     async def _check_open(self, slot: DeviceDir, device: OwnDevice) -> None:
-        await device.check()
+        alarm = asyncio.get_running_loop().call_later(HUNG_SECONDS, setattr, slot, "is_hung", True)
+        try:
+            await device.check()
+        finally:
+            alarm.cancel()
+            slot.is_hung = False
         if not device.serves:
             await self.opener.close_if_gone(slot)
         elif slot.has_old_token:

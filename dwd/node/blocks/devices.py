@@ -51,6 +51,7 @@ class DeviceDir:
     suspect: str = ""
     """Why fragments that it should hold may be missing, until the cluster knows."""
     content: Content = Content.UNKNOWN
+    is_hung: bool = False
     may_format: bool = False
     """Allows the next attempt at opening to format the directory, if it is still empty."""
     has_old_token: bool = False
@@ -98,6 +99,7 @@ def _describe(slot: DeviceDir, device: DeviceId) -> LocalDevice:
         capacity_bytes=slot.capacity_bytes,
         failed=failed,
         missing=slot.is_empty or slot.content is Content.MISSING,
+        hung=slot.is_hung,
         read_only=read_only,
         suspect=slot.suspect,
         given_up=slot.given_up,

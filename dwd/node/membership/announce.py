@@ -23,6 +23,7 @@ from dwd.runtime.worker import Progress
 IDLE_SECONDS = 2.0
 PROPOSE_SECONDS = 5.0
 REASON_CHARACTERS_MAX = 200
+HUNG = "its disk is not responding"
 NOT_CONFIGURED = "not found in any directory that its node's settings list"
 
 
@@ -39,6 +40,7 @@ class LocalDevice:
     given_up: tuple[DeviceId, ...] = ()
     missing: bool = False
     """It has failed because its directory does not contain it."""
+    hung: bool = False
     suspect: str = ""
     read_only: str = ""
     """Why nothing can be written, while it can be read."""
@@ -48,7 +50,7 @@ class LocalDevice:
 
     @property
     def state(self) -> DeviceState:
-        if self.failed:
+        if self.failed or self.hung:
             return DeviceState.FAILED
         return DeviceState.READ_ONLY if self.read_only else DeviceState.ACTIVE
 
@@ -137,7 +139,7 @@ class AnnounceWorker:
             out = SetDeviceState(device=device.device, state=DeviceState.FAILED, reason=device.suspect)
             await self._meta.control(out, deadline=deadline)
         if known is not device.state or device.suspect:
-            reason = (device.failed or device.read_only)[:REASON_CHARACTERS_MAX]
+            reason = (device.failed or (HUNG if device.hung else device.read_only))[:REASON_CHARACTERS_MAX]
             change = SetDeviceState(device=device.device, state=device.state, reason=reason)
             await self._meta.control(change, deadline=deadline)
 

@@ -31,6 +31,7 @@ from dwd.runtime.config.sections import Device as DeviceSettings
 from dwd.runtime.os_files import OsFiles
 from dwd.runtime.tasks import Tasks
 from tests.fakes.meta_group import CLUSTER, Group
+from tests.fakes.waiting import until
 
 PLACE = {"addresses": NodeAddresses(grpc="g", s3="s", admin="a"), "domain": Domain(zone="z")}
 
@@ -361,3 +362,17 @@ async def test_older_copy_is_suspect_until_the_cluster_knows(site, d0):
         assert "older copy" in (await site.start(d0, settle=False))[0].suspect
     await site.settle()
     assert (await site.start(d0, settle=False))[0].suspect == ""
+
+
+async def test_cluster_counts_a_device_as_failed_while_it_hangs(site, d0, monkeypatch):
+    (slot,) = await site.start(d0)
+    thawed = asyncio.Event()
+    monkeypatch.setattr(slot.device, "check", thawed.wait)
+    monkeypatch.setattr(device_monitor, "HUNG_SECONDS", 0)
+    await site.monitor.work()
+    await until(lambda: slot.is_hung)
+    await site.workers[1].work()
+    assert site.states(slot.id) == ["failed"]
+    thawed.set()
+    await site.settle()
+    assert site.states(slot.id) == ["active"]
