@@ -7,8 +7,10 @@ block that cannot be rebuilt.
 from __future__ import annotations
 
 from collections.abc import Collection, Set
+from dataclasses import replace
 
 from dwd.base import backoff
+from dwd.base.blocks import StoredBlock
 from dwd.base.clock import Clock
 from dwd.base.errors import Unavailable
 from dwd.base.frozen import frozen
@@ -106,11 +108,17 @@ class RebuildCheck:
         while True:
             page = await self.shards.read_group(group, RepairPage(after=after, limit=PAGE), deadline=self.deadline)
             rows = [owned.stored for owned in page.blocks]
-            if any(self._is_lost(row.profile, locations(self.topology, row).values()) for row in rows):
+            if any(map(self._is_row_lost, rows)):
                 return True
             if not page.more or not rows:
                 return False
             after = rows[-1].block
+
+    def _is_row_lost(self, row: StoredBlock) -> bool:
+        """A fragment that is marked missing is no source, but an absent device may still have it."""
+        homes = locations(self.topology, replace(row, missing=()))
+        maybe_held = [homes[index] for index in row.missing if homes.get(index) in self.absent]
+        return self._is_lost(row.profile, [*locations(self.topology, row).values(), *maybe_held])
 
     def _is_lost(self, profile: str, places: Collection[DeviceId]) -> bool:
         if self.absent.isdisjoint(places):

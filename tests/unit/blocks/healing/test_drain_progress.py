@@ -132,10 +132,11 @@ async def test_rebuild_check_agrees_with_a_look_at_every_row(tmp_path, topology,
     stored = [row for row in rows(40) if row.needs_repair == degraded and row.profile in {"none", "replica-3"}][:3]
     shard, devices, verdicts = shard_with(tmp_path, stored), set(range(1, 7)), set()
     places = [set(locations(topology, row).values()) for row in stored]
+    homes = [locations(topology, replace(row, missing=())).values() for row in stored]
     for absent, *down in (*combinations(devices, 1), *combinations(devices, 3)):
         usable = devices - {absent, *down}
         check = RebuildCheck(shards=OneShard(shard), topology=topology, absent={absent}, usable=usable, deadline=0)
-        expected = all(holders & usable for holders in places if absent in holders)
+        expected = all(holders & usable for holders, home in zip(places, homes, strict=True) if absent in home)
         assert await check.passes() == expected
         verdicts.add(expected)
     assert verdicts == {False, True}
@@ -170,3 +171,12 @@ async def test_large_cluster_is_sampled_but_never_reported_empty_by_mistake(
     assert estimate != exact
     remaining = await remaining_on(OneShard(shard), topology, devices, deadline=1e9)
     assert remaining.blocks == (exact if sample_is_empty else estimate)
+
+
+async def test_device_is_needed_when_its_fragment_of_an_unreadable_block_is_marked_missing(tmp_path, topology):
+    row = replace(rows(2)[1], profile="none")
+    shard, home = shard_with(tmp_path, [replace(row, missing=(0,))]), locations(topology, row)[0]
+    for device in range(1, 6):
+        check = RebuildCheck(shards=OneShard(shard), topology=topology, absent={device}, usable=set(), deadline=0)
+        assert await check.passes() == (device != home)
+    shard.close()
