@@ -127,5 +127,7 @@ def lock_directory(path: Path) -> Lock:
         fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except OSError as error:
         os.close(descriptor)
-        raise Conflict("blocks.device_locked", f"{path} is in use by another daemon") from error
+        raise Conflict(
+            "blocks.device_locked", f"{path} is in use by another daemon, or by a process that hangs on this disk"
+        ) from error
     return _FileLock(descriptor)

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+from collections import Counter
 
 import structlog
 
 from dwd.base.errors import Conflict, DwError, VersionRefused
 from dwd.base.ids import hex_id
 from dwd.node.blocks.device_opener import LOST_FRAGMENTS, DeviceOpener
-from dwd.node.blocks.devices import DeviceDir, OwnDevice
+from dwd.node.blocks.devices import Content, DeviceDir, OwnDevice
 from dwd.runtime.tasks import Tasks
 from dwd.runtime.worker import Progress
 
@@ -17,6 +18,8 @@ FIRST_DEVICE_SECONDS = 30.0
 """How long a start waits while no device is open."""
 NEXT_DEVICE_SECONDS = 3.0
 """How long it then waits for each further one. The rest open in the background."""
+RETRY_STEPS_MAX = 6
+"""A device that keeps failing to open is tried only at every so many steps, because each attempt starts a process."""
 HUNG_SECONDS = 60.0
 """The cluster counts a device as failed while a check has taken this long, and so rebuilds its data in time."""
 
@@ -34,6 +37,8 @@ class DeviceMonitor:
     def __init__(self, *, opener: DeviceOpener, tasks: Tasks) -> None:
         self.opener, self._tasks = opener, tasks
         self._under_way: dict[DeviceDir, asyncio.Task[DwError | None]] = {}
+        self._failures = Counter[DeviceDir]()
+        self._steps = 0
 
     async def start(self) -> None:
         """Opens all directories, without waiting long for a slow one.
@@ -59,8 +64,10 @@ class DeviceMonitor:
             raise mistakes[0]
 
     async def work(self) -> Progress:
+        self._steps += 1
         for slot in self.opener.slots:
-            _ = self.check_soon(slot)
+            if self._steps % min(1 + self._failures[slot], RETRY_STEPS_MAX) == 0:
+                _ = self.check_soon(slot)
         return Progress.IDLE
 
     def check_soon(self, slot: DeviceDir, *, may_format: bool = False) -> asyncio.Task[DwError | None]:
@@ -77,7 +84,9 @@ class DeviceMonitor:
                 await self._check_open(slot, slot.device)
             except (DwError, OSError) as error:
                 _log.warning("device is still out of service", path=str(slot.path), error=str(error))
-        return await self.opener.open(slot) if slot.device is None else None
+        failure = await self.opener.open(slot) if slot.device is None else None
+        self._failures[slot] = self._failures[slot] + 1 if failure and slot.content is Content.DEVICE else 0
+        return failure
 
     async def _check_open(self, slot: DeviceDir, device: OwnDevice) -> None:
         alarm = asyncio.get_running_loop().call_later(HUNG_SECONDS, setattr, slot, "is_hung", True)
