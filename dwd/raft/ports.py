@@ -183,7 +183,11 @@ class LogStore(Protocol):
         ...
 
     def pinning(self) -> tuple[GroupId, ...]:
-        """Groups whose entries keep the oldest segment alive, while the log is over its byte budget; else empty."""
+        """Groups whose entries keep the oldest segments alive, while the log is over its byte budget; else empty."""
+        ...
+
+    def last_pinned(self, group: GroupId) -> LogIndex:
+        """Returns how far the group must be compacted to release those segments."""
         ...
 
     async def drop(self, group: GroupId) -> None:

@@ -96,6 +96,10 @@ class MemoryLogStore:
     def pinning(self) -> tuple[GroupId, ...]:
         return self.pinned
 
+    def last_pinned(self, group: GroupId) -> LogIndex:
+        log = self.durable[group]
+        return LogIndex(log.compacted.index + len(log.entries))
+
     async def drop(self, group: GroupId) -> None:
         self.durable.pop(group, None)
 

@@ -131,14 +131,14 @@ class Compaction:
 
     def _target(self, replica: Replica, durable: LogIndex, *, pinned: bool) -> LogIndex:
         """`durable` minus the tail that is left for followers, in entries and (by their mean size) in bytes."""
-        if pinned:
-            return durable
         first = replica.configurations_from()
         held = max(1, replica.core.status().last - first)
         mean_bytes = max(1, self._log.bytes_held(replica.group) // held)
         trailing = min(self._options.trailing_entries, self._options.trailing_bytes // mean_bytes)
         copied = self._copies.oldest(replica.group)
         wanted = durable - trailing if copied is None else min(durable - trailing, copied)
+        if pinned:
+            wanted = max(wanted, min(durable, self._log.last_pinned(replica.group)))
         return LogIndex(max(first, wanted))
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from array import array
+from bisect import bisect_right
 from collections.abc import Sequence
 
 from dwd.base.errors import InvariantViolation
@@ -47,6 +48,10 @@ class GroupIndex:
     @property
     def oldest_segment(self) -> int | None:
         return self._segments[0] if self._segments else None
+
+    def last_in(self, segment: int) -> int:
+        """Returns the index of the last entry that lies in this segment or an older one."""
+        return self.first + bisect_right(self._segments, segment) - 1
 
     def append(self, index: int, segment: int, offset: int, lengths: Sequence[int]) -> None:
         """Entries from `index` on lie from `offset` on, one after another; those at and after `index` go first."""

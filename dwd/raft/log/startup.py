@@ -7,6 +7,7 @@ batch's number. Only then is that batch, the evidence, truncated. After a crash 
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import closing
 from pathlib import Path
 
 from dwd.base.checksum import crc32c
@@ -16,6 +17,7 @@ from dwd.base.ids import GroupId
 from dwd.raft.log.bounds import LogSegments, parse_segment_name
 from dwd.raft.log.index import GroupIndex
 from dwd.raft.log.replay import Replay
+from dwd.raft.log.space import fit_segment_bytes
 from dwd.raft.ports import RecoveredLog
 from dwd.runtime.files import Files
 from dwd.runtime.journal.appender import Appender, Tail
@@ -36,6 +38,7 @@ class Opened:
     logs: dict[GroupId, RecoveredLog]
     indexes: dict[GroupId, GroupIndex]
     segments: list[int]
+    sizes: dict[int, int]
     damages: Sequence[Damage]
 
 
@@ -67,6 +70,9 @@ def open_log(
     for path in recovery.unfinished:
         remove_durably(files, path)
     policy = LogSegments(directory, replay.bounds(), segment_bytes=segment_bytes)
+    free, total = files.free_bytes(directory)
+    if total:
+        policy.allocate_bytes = fit_segment_bytes(free, segment_bytes)
     tail = recovery.tail
     fresh_segment = bool(paths) and (distrusted or bool(replay.damages))
     if fresh_segment:
@@ -86,8 +92,14 @@ def open_log(
         logs=replay.logs(),
         indexes=replay.indexes(),
         segments=segments,
+        sizes={segment: _read_size(files, policy.path(segment)) for segment in segments},
         damages=replay.damages,
     )
+
+
+def _read_size(files: Files, path: Path) -> int:
+    with closing(files.open(path, writable=False)) as file:
+        return file.size()
 
 
 def _read_identity(files: Files, directory: Path) -> bytes | None:

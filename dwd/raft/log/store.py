@@ -27,6 +27,7 @@ from dwd.raft.log.bounds import SEGMENT_BYTES, Compaction, LogNote, LogSegments,
 from dwd.raft.log.index import GroupIndex, Run
 from dwd.raft.log.recent import RecentEntries
 from dwd.raft.log.records import compacted_frame, decode_entry, dropped_frame, encode_write, split_write
+from dwd.raft.log.space import LogSpace
 from dwd.raft.log.startup import Opened, open_log
 from dwd.raft.ports import Doubt, LogWrite, RecoveredLog
 from dwd.runtime.files import Files
@@ -82,6 +83,7 @@ class RaftLog:
         self._groups: dict[GroupId, GroupIndex] = opened.indexes
         self._recent = RecentEntries(options.cache_bytes)
         self._segments = opened.segments
+        self._space = LogSpace(opened.policy, opened.appender, opened.sizes, options.budget_bytes)
         self.before_compact: Callable[[], Awaitable[object]] | None = None
         """Awaited before entries are discarded, so that another reader of the log can catch up."""
         self._ticket = 0
@@ -186,10 +188,17 @@ class RaftLog:
         return index.bytes if index is not None else 0
 
     def pinning(self) -> tuple[GroupId, ...]:
-        if len(self._segments) < 2 or len(self._segments) * self._options.segment_bytes <= self._options.budget_bytes:
+        if not (last := self._space.find_last_excess_segment(self._segments)):
             return ()
-        oldest = self._segments[0]
-        return tuple(sorted(g for g, index in self._groups.items() if index.oldest_segment == oldest))
+        return tuple(sorted(g for g, index in self._groups.items() if 0 < (index.oldest_segment or 0) <= last))
+
+    def last_pinned(self, group: GroupId) -> LogIndex:
+        index = self._groups.get(group)
+        return LogIndex(index.last_in(self._space.find_last_excess_segment(self._segments)) if index else 0)
+
+    def fit(self, free_bytes: int) -> None:
+        """Adapts the log's size to the free space of its disk."""
+        self._space.fit(free_bytes)
 
     async def drop(self, group: GroupId) -> None:
         index = self._groups.get(group)
@@ -223,6 +232,7 @@ class RaftLog:
                 return
             for write, sizes, index, position in zip(part.writes, part.sizes, indexes, positions, strict=True):
                 _place(index, write, sizes, position)
+            self._space.note_written(positions[-1])
             self._saw_segment(positions[-1].segment)
             self._recent.durable(ticket)
 

@@ -251,3 +251,18 @@ async def test_later_writes_survive_a_reboot_when_a_sync_failed_before_a_restart
     log = await bench.open()
     assert (log.recovered()[BUSY].doubt, indexes(log.recovered()[BUSY].entries)) == (Doubt.NONE, [1, 2, 3])
     await log.close()
+
+
+async def test_log_shrinks_but_keeps_its_newest_entries_when_the_disk_is_low() -> None:
+    bench = Bench()
+    log = await bench.open(RaftLogOptions())
+    await log.write([entries(BUSY, 1, 1)])
+    assert bench.memory.used_bytes() > 15 * MIB
+    log.fit(10 * MIB)
+    for index in range(2, 24):
+        await log.write([entries(BUSY, index, 1, size=MIB // 2)])
+        if log.pinning():
+            assert log.last_pinned(BUSY) <= max(1, index - 4)
+            await log.compact(BUSY, position(log.last_pinned(BUSY), 1))
+    await log.close()
+    assert bench.memory.used_bytes() <= 9 * MIB
