@@ -60,6 +60,6 @@ class Quarantines:
         try:
             return await replica.applier.run(partial(work, replica.applier.machine))
         except (Corrupt, StorageFailed) as error:
-            if not replica.closed:
+            if not replica.closed and not isinstance(error, NoSpace):
                 self._engine.fail(replica.group, error)
             raise
