@@ -63,7 +63,7 @@ def translated(doing: str) -> Iterator[None]:
 def as_dw_error(error: apsw.Error, doing: str) -> DwError:
     if isinstance(error, (apsw.CorruptError, apsw.NotADBError, apsw.FormatError)):
         return Corrupt("meta.database_damaged", f"found database corruption ({error}) while {doing}")
-    if isinstance(error, apsw.FullError):
+    if isinstance(error, apsw.FullError) or getattr(error, "extendedresult", 0) == apsw.SQLITE_IOERR_SHMSIZE:
         return NoSpace("meta.no_space", f"no space left while {doing}")
     if isinstance(error, (apsw.BusyError, apsw.ProtocolError)):  # a gateway worker was stopped while it held a lock
         return Busy(
@@ -159,6 +159,7 @@ def connect(path: Path, *, vfs: str, create: bool = False) -> apsw.Connection:
     connection.set_busy_timeout(BUSY_MS)
     for pragma in (
         f"page_size = {PAGE_BYTES}",
+        *(("auto_vacuum = INCREMENTAL",) if create else ()),
         "journal_mode = WAL",
         "synchronous = NORMAL",
         "wal_autocheckpoint = 0",

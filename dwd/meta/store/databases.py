@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import math
 import re
 import threading
 from collections.abc import Callable, Sequence
@@ -15,6 +16,7 @@ import apsw
 
 from dwd.base.errors import InvariantViolation, Unavailable
 from dwd.base.ids import CONTROL_GROUP, ClusterId, GroupId, LogIndex, Stamp, Term, hex_id
+from dwd.base.units import MIB
 from dwd.meta.core import versioning
 from dwd.meta.core.control.shard_map import Resharding
 from dwd.meta.core.control.state import Part
@@ -31,6 +33,7 @@ from dwd.meta.store.meter import Meter
 from dwd.meta.store.mirrors import Mirrors
 from dwd.meta.store.reader import THREADS, Readers
 from dwd.meta.store.state_hash import StateHasher
+from dwd.meta.store.vacuum import VacuumResult, vacuum
 from dwd.raft.core.configuration_codec import decode_configuration
 from dwd.raft.core.types import SnapshotMeta
 from dwd.raft.ports import StateMachine
@@ -79,6 +82,7 @@ class Databases:
         self._vfs = vfs
         self._versions = versions
         self.meter = Meter()
+        self._wal_bytes_max = math.inf
         self._lock = threading.Lock()
         self._machines: dict[GroupId, SqliteMachine] = {}
         self._readers: dict[GroupId, tuple[SqliteMachine, Readers]] = {}
@@ -99,6 +103,7 @@ class Databases:
             on_changed=self._changed,
             on_rest=partial(self._rested, group),
             versions=self._versions,
+            wal_bytes_max=lambda: self._wal_bytes_max,
             meter=self.meter,
             just_made=group in self._just_made,
             started_unix_ms=0 if group in self._just_made or group in self._machines else self._started_unix_ms,
@@ -142,6 +147,14 @@ class Databases:
     def copy(self, group: GroupId, target: Path) -> None:
         """Writes a copy of the group's database. It blocks. Raises Unavailable, NoSpace, StorageFailed, Corrupt."""
         self._machine(group).copy_snapshot(target)
+
+    def fit(self, free_bytes: int) -> None:
+        """Limits the WALs of the open databases to a quarter of the disk's free space."""
+        self._wal_bytes_max = max(MIB, free_bytes // 4 // min(len(self._machines) or 1, READERS_MAX))
+
+    def vacuum(self, group: GroupId, *, urgent: bool, spare_bytes: int) -> VacuumResult:
+        """Takes a step of `dwd.meta.store.vacuum`. Call it on the group's work queue (`Host.examine`)."""
+        return vacuum(self._machine(group), urgent=urgent, spare_bytes=spare_bytes, vfs=self._vfs)
 
     def mirrors(self, group: GroupId) -> Mirrors:
         """Call it on the group's work queue (`Host.examine`). Raises Unavailable if the group is not on this node."""

@@ -14,7 +14,7 @@ import re
 from contextlib import suppress
 from pathlib import Path
 
-from dwd.base.errors import Corrupt
+from dwd.base.errors import Busy, Corrupt, StorageFailed
 from dwd.runtime.files import Files
 
 CURRENT = "CURRENT"
@@ -73,8 +73,14 @@ class Generations:
         self._files.sync_directory(self._directory)
 
     def point_to(self, database: Path) -> None:
-        """Makes a database live that was synced."""
-        self._files.write_durably(self._directory / CURRENT, f"{database.parent.name}\n".encode())
+        """Makes a database live that was synced. After NoSpace or Busy, the previous one is still live."""
+        staged = self._directory / f"{CURRENT}.next"
+        self._files.write_durably(staged, f"{database.parent.name}\n".encode())
+        self._files.rename(staged, self._directory / CURRENT)
+        try:
+            self._files.sync_directory(self._directory)
+        except Busy as error:
+            raise StorageFailed("storage.failed", error.message, hint=error.hint) from error
 
     def quarantine(self, reason: str) -> None:
         """Durably: the live generation is not to be trusted."""

@@ -10,8 +10,8 @@ Invariants:
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from itertools import count
 from pathlib import Path
@@ -185,6 +185,20 @@ class SqliteMachine:
     def checkpoint(self) -> LogIndex | None:
         self._require_sound()
         return self._position.index if self._open.checkpointer.run() else None
+
+    @contextmanager
+    def writing(self, doing: str) -> Iterator[tuple[apsw.Connection, Checkpointer]]:
+        """Lends the writer's connection for work that changes no row. A closed database is closed again afterwards."""
+        self._require_sound()
+        was_closed, opened = self._opened is None, self._open
+        try:
+            with translated(doing):
+                yield opened.connection, opened.checkpointer
+        except StorageFailed as error:
+            opened.checkpointer.note_failure(error)
+            raise
+        if was_closed:
+            self.rest()
 
     def copy_snapshot(self, target: Path) -> SnapshotMeta:
         while True:
