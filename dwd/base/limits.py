@@ -47,6 +47,11 @@ def reserve_of(total: int) -> int:
     return min(total // 8, max(256 * MIB, min(total // 100, 4 * GIB)))
 
 
+def ballast_of(total: int) -> int:
+    """Returns the bytes of the metadata disk that a node occupies, to free them when another program fills it."""
+    return min(reserve_of(total) // 2, 128 * MIB)
+
+
 PROCESS_BYTES = 512 * MIB
 """What a daemon or gateway worker takes at the peaks of docs/performance.md, rounded up."""
 DEVICE_PROCESS_BYTES = 192 * MIB

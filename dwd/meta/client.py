@@ -41,6 +41,7 @@ from dwd.meta.core.shard.queries import (
 )
 from dwd.meta.core.shard.ranges import successor
 from dwd.meta.core.shard.rows import PlacedBlock, ShardCounts
+from dwd.meta.disk.shortages import DiskShortages
 from dwd.meta.fence_scope import current_fence
 from dwd.meta.freshness import Freshness
 from dwd.meta.local import Consensus, LocalGroups
@@ -82,6 +83,7 @@ class MetaClient:
         self._databases = databases
         self._counts: dict[GroupId, tuple[LogIndex, ShardCounts]] = {}
         self._view = ControlView(databases)
+        self.disk_shortages = DiskShortages(self._view)
         self._freshness = freshness or Freshness(host, clock)
         self._router = Router(
             node=node,
@@ -92,7 +94,9 @@ class MetaClient:
             clock=clock,
             rng=rng,
         )
-        self._proposer = Proposer(self._router, rng, clock, known_to=databases.known_to)
+        self._proposer = Proposer(
+            self._router, rng, clock, known_to=databases.known_to, admit=self.disk_shortages.admit
+        )
         self.deletion_checks: list[deletion.Hook] = []
         self.deletion_finalizers: list[deletion.Hook] = []
 

@@ -61,9 +61,16 @@ class Proposer:
     """One a node, on its event loop."""
 
     def __init__(
-        self, router: Router, rng: Rng, clock: Clock, *, known_to: Callable[[GroupId], int] = lambda _group: OLDEST
+        self,
+        router: Router,
+        rng: Rng,
+        clock: Clock,
+        *,
+        known_to: Callable[[GroupId], int] = lambda _group: OLDEST,
+        admit: Callable[[GroupId, Command], None] = lambda _group, _command: None,
     ) -> None:
-        """`known_to`: up to which version every member of a group knows its commands."""
+        """`known_to`: up to which version every member of a group knows its commands. `admit` may refuse one."""
+        self._admit = admit
         self._known_to = known_to
         self._router = router
         self._rng = rng
@@ -91,6 +98,7 @@ class Proposer:
         version that the group itself has told the caller.
         """
         require_version(command, max(self._known_to(group), seen_version), once=once is not None)
+        self._admit(group, command)
         for _ in range(EXPIRED_RETRIES_MAX):
             session = self._sessions.get(group) or await self._register(group, deadline)
             sequence = session.begin()

@@ -107,7 +107,9 @@ class Upload:
         self._packer: Packer | None = None
         self._position = 0
         self._single = False
-        self._inline_bytes_max = context.inline_bytes_max if inline else -1
+        self._inline_bytes_max = (
+            context.meta.disk_shortages.limit_inline_bytes(context.inline_bytes_max) if inline else -1
+        )
         self._deadline = deadline
         self._md5 = hashlib.md5(usedforsecurity=False)
         self._writing: deque[asyncio.Task[StoredBlock]] = deque()
@@ -117,6 +119,7 @@ class Upload:
 
     async def run(self, body: Body) -> Stored:
         """Store all of `body`. On any failure what was written is given up before the error goes on."""
+        self._context.meta.disk_shortages.admit_upload(self._row.name, self._key)
         if body.length is not None and body.length <= self._inline_bytes_max:
             return await self._keep_inline(body)
         try:

@@ -18,6 +18,7 @@ from dwd.features.audit.recording.ports import AuditLog
 from dwd.features.audit.recording.quota import Quota
 from dwd.features.audit.retention.guard import guard_audit_archive
 from dwd.features.context import FeatureContext
+from dwd.meta.disk.shortages import DiskShortages
 from dwd.meta.store.databases import Databases
 from dwd.meta.view import ControlView
 from dwd.net.middleware.chain import Middleware
@@ -52,7 +53,8 @@ def install_audit_hook(
     middleware: Middleware, audit: AuditLog, view: ControlView, clock: Clock, refused: Callable[[], Limit]
 ) -> Iterator[RequestAuditor]:
     """Reports requests to the audit log. Yields the worker that closes each counting period."""
-    auditor, levels = RequestAuditor(audit, clock, refused), Levels()
+    shortages = DiskShortages(view)
+    auditor, levels = RequestAuditor(audit, clock, refused, lambda: bool(shortages.by_node())), Levels()
     middleware.witness = auditor
     middleware.quotas.append(auditor.limit)
     middleware.observers.append(auditor.observe)

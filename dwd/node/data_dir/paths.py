@@ -41,7 +41,8 @@ def claim_data(files: Files, paths: Paths, *, cluster: ClusterId, node: NodeId) 
     try:
         descriptor = os.open(paths.lock, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
     except OSError as error:
-        raise StorageFailed("node.data_unusable", f"cannot open {paths.lock}: {error.strerror}") from error
+        hint = "dwd must be able to write to node.data_dir; check its owner, how it is mounted, and `dmesg`"
+        raise StorageFailed("node.data_unusable", f"cannot open {paths.lock}: {error.strerror}", hint=hint) from error
     try:
         fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except BlockingIOError as error:

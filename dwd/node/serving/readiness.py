@@ -20,6 +20,7 @@ from dwd.blocks.placement.settings import AUTOMATIC_LAYOUT
 from dwd.blocks.placement.topology import DeviceView
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import DeviceState, NodeStanding
+from dwd.meta.disk.shortages import DiskShortages
 from dwd.node.background import Background
 from dwd.node.metadata import Metadata
 from dwd.node.network import Network
@@ -32,6 +33,8 @@ ANSWER_SECONDS = 2.0
 AGAIN_SECONDS = 0.05
 LEADERLESS_SECONDS = 5.0
 """How long to wait for a leaderless group. It must not keep all its nodes from serving the other groups."""
+OUT_OF_SPACE_SECONDS = 5.0
+"""A node needs a moment to release its ballast file."""
 NAMED_MAX = 5
 _WORKING = frozenset({DeviceState.ACTIVE, DeviceState.DRAINING, DeviceState.READ_ONLY})
 
@@ -105,6 +108,7 @@ def health_of(node: NodeId, network: Network, metadata: Metadata, background: Ba
     health.add_started("layout", lambda: layout() or background.disks.why_starting())
     health.add_ready("devices", lambda: why_no_devices(metadata.client.view.topology_or_none(), node))
     health.add_ready("draining", lambda: why_draining(metadata.client.view.topology_or_none(), node))
+    health.add_ready("space", lambda: why_no_space(metadata.host, metadata.client.disk_shortages, node))
     health.add_ready("failover", background.survival.door.why_not_ready)
     health.add_ready("disks", background.regions.why_not_ready)
     if background.node_context.settings.kubernetes.stateful_set:
@@ -121,6 +125,14 @@ def why_no_devices(topology: Topology | None, node: NodeId) -> str:
     if topology is not None and any(row.node == node and row.state in _WORKING for row in topology.devices):
         return ""
     return "this node has no device that is known to work; see `dwctl device list`"
+
+
+def why_no_space(host: Host, shortages: DiskShortages, node: NodeId) -> str:
+    """Returns a reason once the metadata disk's reserve is used up, unless no other node would serve clients better."""
+    reason, seconds = host.out_of_space() or ("", 0.0)
+    if seconds < OUT_OF_SPACE_SECONDS or not shortages.find_nodes_with_space() - {node}:
+        return ""
+    return f"the metadata disk is full ({reason}); free space on the file system of data_dir"
 
 
 def why_not_placed(layout: Layout, devices: Iterable[DeviceView], node: NodeId) -> str:

@@ -35,6 +35,7 @@ class HostView:
     _copies: Copies
     _transfers: Transfers
     _leaderships: dict[GroupId, Leadership]
+    _reported_full: tuple[str, float] | None = None
 
     def missing(self, group: GroupId) -> Mapping[NodeId, Absence]:
         """On the leader: members whose node says it has no such replica, or a broken one: to be replaced."""
@@ -88,7 +89,16 @@ class HostView:
         at = float("-inf") if replica is None else max(replica.heard_leader, replica.led_at)
         return None if at == float("-inf") else self._clock.monotonic() - at
 
+    def note_full(self, reason: str) -> None:
+        """Makes `full` report a disk that is down to its reserve. An empty reason ends that."""
+        self._reported_full = (self._reported_full or (reason, self._clock.monotonic())) if reason else None
+
     def full(self) -> tuple[str, float] | None:
+        """Returns why the disk counts as full and for how many seconds, or None."""
+        reported = self._reported_full
+        return self.out_of_space() or (reported and (reported[0], self._clock.monotonic() - reported[1]))
+
+    def out_of_space(self) -> tuple[str, float] | None:
         """Where there is no space to write the log, or to apply something to some group: why, and for how many
         seconds. None: there is.
         """

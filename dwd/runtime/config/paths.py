@@ -21,6 +21,7 @@ data_dir/      node.json           whose data this is, and its active version (d
                outage.json         this node has sent the alert that control has no quorum (dwd.features.alerting)
                migrations/         the offline migrations that were applied here (dwd.features.upgrade.offline.history)
                images/             what a trial or a dry run works on (dwd.features.upgrade.offline.images)
+               ballast             space that is released when the disk is full (dwd.meta.disk.ballast)
                log/ groups/ snapshots/
                metrics.sqlite      the history of this node's metrics (dwd.features.metrics)
                last-scan.json      this node's last scan for vulnerabilities (dwd.features.vulnerabilities.watch)
@@ -120,6 +121,10 @@ class Paths:
     @property
     def recovery(self) -> Path:
         return self.data / "recovery.json"
+
+    @property
+    def ballast(self) -> Path:
+        return self.data / "ballast"
 
     @property
     def lock(self) -> Path:

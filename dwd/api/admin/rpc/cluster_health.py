@@ -65,7 +65,7 @@ def _of_nodes(reply: pb.ClusterStatusReply) -> Iterator[str]:
                 f"node {name}: clock is {offset(node.clock_offset_seconds)} the other nodes; it cannot lead any group"
             )
         if node.full:
-            yield f"node {name}: data disk is full ({node.full}); it accepts no new work until space is freed"
+            yield f"node {name}: data disk is full ({node.full}); shards that need its vote reject new objects"
 
 
 def _of_groups(reply: pb.ClusterStatusReply) -> Iterator[str]:

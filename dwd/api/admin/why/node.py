@@ -69,7 +69,7 @@ def _of_disk_and_clock(node: NodeSnapshot) -> Iterator[Reason]:
         yield Reason(
             about=f"node {node.name}",
             waits_for=f"free space on its data disk, full for {format_duration(node.full_seconds)} ({node.full})",
-            next="free space on the file system of its data_dir; until then it applies no changes and rejects requests",
+            next="delete objects, or free space on the file system of its data_dir",
         )
     if node.clock_off:
         way = "ahead of" if node.clock_offset_seconds > 0 else "behind"

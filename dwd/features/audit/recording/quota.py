@@ -59,7 +59,7 @@ class Quota:
         if topology is None or not self._meta.has_trail():
             return Progress.IDLE
         size, (free, total) = self._measure(), await asyncio.to_thread(self._disk)
-        usage = Usage(used=size.used, reusable=size.reusable, free=free, total=total)
+        usage = Usage(used=size.used, free=free, total=total)
         own, reason = check_usage(usage, QUOTA.of(topology)) if total else (Limit.NONE, "")
         self._limit = max(own, limit_of(list(shortages(self._meta, self._clock).values())))
         reported = {kept.name: kept.value for kept in self._records.known(self._meta.view)}

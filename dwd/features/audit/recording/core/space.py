@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from enum import IntEnum
 
 from dwd.base.frozen import frozen
-from dwd.base.limits import reserve_of
+from dwd.base.limits import ballast_of, reserve_of
 from dwd.base.units import format_bytes
 
 ANONYMOUS_SHARE = 0.8
@@ -26,8 +26,6 @@ class Usage:
     """The bytes of one node's replica, and of the file system below it."""
 
     used: int
-    reusable: int
-    """Pages that trimming has freed. They take new records, though the file system counts them as used."""
     free: int
     total: int
 
@@ -46,9 +44,9 @@ def check_usage(usage: Usage, quota: int | None) -> tuple[Limit, str]:
     quota, reserve = quota or usage.total // 2, reserve_of(usage.total)
     if usage.used >= quota:
         return Limit.EVERYBODY, f"the audit log has reached its quota of {format_bytes(quota)}"
-    # The log needs real space even while the database has free pages.
-    if usage.free + min(usage.reusable, reserve // 2) < reserve:
-        return Limit.EVERYBODY, f"the data disk is down to its reserve of {format_bytes(reserve)}"
+    # The reserve is for the records of reads and deletes too. This limit leaves part of a released ballast to them.
+    if usage.free < ballast_of(usage.total) * 3 // 4:
+        return Limit.EVERYBODY, f"the data disk has nearly used up its reserve of {format_bytes(reserve)}"
     if usage.used >= ANONYMOUS_SHARE * quota:
         return Limit.ANONYMOUS, f"the audit log is near its quota of {format_bytes(quota)}"
     if usage.free < 2 * reserve + usage.used:

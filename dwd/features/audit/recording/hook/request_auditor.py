@@ -81,7 +81,14 @@ class RequestAuditor:
     name = "audit.witness"
     idle_seconds = REFUSALS_SECONDS / 4
 
-    def __init__(self, audit: AuditLog, clock: Clock, refused: Callable[[], Limit] = lambda: Limit.NONE) -> None:
+    def __init__(
+        self,
+        audit: AuditLog,
+        clock: Clock,
+        refused: Callable[[], Limit] = lambda: Limit.NONE,
+        is_disk_low: Callable[[], bool] = lambda: False,
+    ) -> None:
+        self._is_disk_low = is_disk_low
         self._audit, self._clock, self._refused = audit, clock, refused
         self._while_full = Counter[str]()
         self._known, self._strangers = RefusalCounts(), RefusalCounts(STRANGERS_BYTES_MAX)
@@ -94,6 +101,8 @@ class RequestAuditor:
         """Raises Busy audit.full if the audit log has no space for the request's record."""
         if not self._is_limited(request) or request.canary or not _is_wanted(request):
             return
+        if request.effect is Effect.DELETE and not is_anonymous(request) and self._is_disk_low():
+            return  # only deletes can free the disk
         if request.effect in ALWAYS_RECORDED and not is_anonymous(request):
             self._while_full[request.who] += 1
             if request.role == "admin" or self._while_full[request.who] <= WHILE_FULL_MAX:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterator
 
+from dwd.base.limits import reserve_of
 from dwd.base.units import counted, first_few, format_bytes, format_duration
 from dwd.features.diagnosis.core.check import DoctorFinding, advice, check, critical, warning
 from dwd.features.diagnosis.core.facts import Facts, Source
@@ -59,16 +60,17 @@ def scheduler(facts: Facts) -> Iterator[DoctorFinding]:
 @check(
     "disk-full",
     "A disk is nearly full",
-    "A full device accepts no writes or repairs. A node with a full data directory stops voting.",
+    "A full device accepts no writes or repairs. Full metadata disks accept no new objects.",
     Source.MACHINES,
 )
 def disk_full(facts: Facts) -> Iterator[DoctorFinding]:
     for node, disk in _disks(facts):
         share = 1 - disk.free / disk.total if disk.total else 0.0
-        if share >= FULL_WARNING:
+        reserve = reserve_of(disk.total) if disk.holds_log else 0
+        if share >= FULL_WARNING or disk.free < 2 * reserve:
             evidence = f"{disk.path} is {share:.0%} full, with {format_bytes(disk.free)} free"
             command = f"du -xh --max-depth=1 {disk.path} # on {node}" if disk.holds_log else "dwctl node join-token"
-            yield (critical if share >= FULL_CRITICAL else warning)(node, evidence, command)
+            yield (critical if share >= FULL_CRITICAL or disk.free < reserve else warning)(node, evidence, command)
 
 
 @check(

@@ -13,7 +13,7 @@ from dwd.base.errors import Busy
 from dwd.base.units import GIB, MIB
 from dwd.features.audit.recording import metrics
 from dwd.features.audit.recording.core.space import Limit, Shortage, Usage, check_usage, limit_of
-from dwd.features.audit.recording.hook.request_auditor import WHILE_FULL_MAX
+from dwd.features.audit.recording.hook.request_auditor import WHILE_FULL_MAX, RequestAuditor
 from dwd.features.audit.recording.quota import Quota, shortages
 from dwd.features.audit.retention.settings import QUOTA
 from dwd.features.audit.wiring import install_audit_hook
@@ -31,20 +31,19 @@ from tests.unit.features.alerting.rules.test_causes import alerts  # noqa: F401 
 
 
 @pytest.mark.parametrize(
-    ("used", "reusable", "free", "quota", "limit"),
+    ("used", "free", "quota", "limit"),
     [
-        (1, 0, 90, None, Limit.NONE),
-        (8, 0, 90, 10, Limit.ANONYMOUS),
-        (10, 0, 90, 10, Limit.EVERYBODY),
-        (50, 0, 50, None, Limit.EVERYBODY),
-        (5, 0, 6, None, Limit.ANONYMOUS),
-        (0, 0, 0.9, None, Limit.EVERYBODY),
-        (0, 9, 0.9, None, Limit.ANONYMOUS),
-        (0, 9, 0.4, None, Limit.EVERYBODY),
+        (1, 90, None, Limit.NONE),
+        (8, 90, 10, Limit.ANONYMOUS),
+        (10, 90, 10, Limit.EVERYBODY),
+        (50, 50, None, Limit.EVERYBODY),
+        (5, 6, None, Limit.ANONYMOUS),
+        (0, 0.11, None, Limit.ANONYMOUS),
+        (0, 0.09, None, Limit.EVERYBODY),
     ],
 )
-def test_limit_on_a_disk_of_100_gib(used: int, reusable: int, free: float, quota: int | None, limit: Limit) -> None:
-    usage = Usage(used=used * GIB, reusable=reusable * GIB, free=int(free * GIB), total=100 * GIB)
+def test_limit_on_a_disk_of_100_gib(used: int, free: float, quota: int | None, limit: Limit) -> None:
+    usage = Usage(used=used * GIB, free=int(free * GIB), total=100 * GIB)
     assert check_usage(usage, quota and quota * GIB)[0] is limit
 
 
@@ -81,6 +80,15 @@ async def test_only_what_would_be_recorded_is_refused_and_strangers_first(tmp_pa
             assert await is_served(middleware, Effect.WRITE, "other")
             assert await is_served(middleware, Effect.ADMIN, "strict", who="operator/eve")
     assert any(one.detail.startswith("count=5") for one in trail.acts) == bool(limit)
+
+
+async def test_only_deletes_of_known_callers_pass_when_the_disk_is_full() -> None:
+    middleware = Middleware()
+    middleware.demands.append(lambda _request: Audit.ALL)
+    middleware.quotas.append(RequestAuditor(MemoryAuditLog(), CLOCK, lambda: Limit.EVERYBODY, lambda: True).limit)
+    assert await is_served(middleware, Effect.DELETE, "all", who="user/ann")
+    assert not await is_served(middleware, Effect.DELETE, "all")
+    assert not await is_served(middleware, Effect.WRITE, "all", who="user/ann")
 
 
 def test_refusals_for_lack_of_space_do_not_fill_the_log(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -1,0 +1,93 @@
+"""Measures the metadata disk, and fits the ballast file, the Raft log and the WALs to its free space.
+
+This is a task and not a worker: it runs before the groups open, needs no quorum, and cannot be paused.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from pathlib import Path
+
+import structlog
+
+from dwd.base.errors import DwError
+from dwd.base.limits import ballast_of, reserve_of
+from dwd.base.units import MIB, format_bytes
+from dwd.meta.disk.ballast import adjust_ballast
+from dwd.runtime.files import Files
+from dwd.runtime.observability.metrics import Audience, gauge
+
+ROOMY_SECONDS, TIGHT_SECONDS = 2.0, 0.25
+TIGHT_BYTES = 512 * MIB
+"""With less space above the reserve, clients could use it up between two of the slower measurements."""
+
+AVAILABLE = gauge(
+    "dwd.node.disk.available", "Space on the metadata disk that new objects can use", "By", needed_by=Audience.ON_CALL
+)
+CAPACITY = gauge("dwd.node.disk.capacity", "Size of the metadata disk", "By", needed_by=Audience.ON_CALL)
+_log = structlog.get_logger("dwd.meta")
+
+
+class DiskMonitor:
+    """`measure` blocks, and returns the free and the total bytes. A file system without a size is never full."""
+
+    def __init__(self, measure: Callable[[], tuple[int, int]], files: Files, ballast: Path) -> None:
+        self._measure, self._files, self._ballast = measure, files, ballast
+        self.free = self.total = 0
+        self.reusable = 0
+        """The bytes of free pages in the databases of shards. New rows fill them first."""
+        self.is_full = False
+        """Whether the disk is down to its reserve."""
+        self.is_low = False
+        """Whether the disk is within one reserve of being full."""
+        self._watchers: list[Callable[[], None]] = []
+
+    @property
+    def available(self) -> int:
+        """The bytes that new objects can use. The log needs real space even while databases have free pages."""
+        return max(0, min(self.free + self.reusable - reserve_of(self.total), self.free - ballast_of(self.total)))
+
+    def why_full(self) -> str:
+        """Returns an empty string unless the disk is full."""
+        reserve = format_bytes(reserve_of(self.total))
+        return f"its last {reserve} are reserved for deletes and administration" if self.is_full else ""
+
+    def watch(self, callback: Callable[[], None]) -> Callable[[], None]:
+        """Calls back on the event loop after each measurement. Returns a function that ends this."""
+        self._watchers.append(callback)
+        return lambda: self._watchers.remove(callback)
+
+    async def refresh(self, *, starting: bool = False) -> None:
+        """Measures once. Raises DwError."""
+        self.free, self.total = await asyncio.to_thread(self._adjust_and_measure, starting=starting)
+        if not self.total:
+            return
+        margin = ballast_of(self.total) // 8  # keeps both states from changing with every request
+        self.is_full = self.available <= margin * self.is_full
+        self.is_low = self.free < 2 * reserve_of(self.total) + margin * self.is_low
+        for callback in self._watchers:
+            callback()
+
+    async def run(self) -> None:
+        """Measures until it is cancelled."""
+        stops = (
+            AVAILABLE.watch(lambda: [(self.available, {})] if self.total else []),
+            CAPACITY.watch(lambda: [(self.total, {})] if self.total else []),
+        )
+        try:
+            while True:
+                await asyncio.sleep(TIGHT_SECONDS if self.total and self.available < TIGHT_BYTES else ROOMY_SECONDS)
+                try:
+                    await self.refresh()
+                except DwError as error:
+                    _log.warning("failed to check the metadata disk", error=str(error))
+                    await asyncio.sleep(ROOMY_SECONDS)
+        finally:
+            for stop in stops:
+                stop()
+
+    def _adjust_and_measure(self, *, starting: bool) -> tuple[int, int]:
+        if freed := adjust_ballast(self._files, self._ballast, *self._measure(), starting=starting):
+            _log.warning("the metadata disk is full; released the space of the ballast file", bytes=freed)
+        return self._measure()

@@ -1,0 +1,101 @@
+"""Refuses new objects where metadata disks are full, in every process of every node.
+
+A node that is low on space says so in a record of the control group. Commands are checked before they are proposed, so
+replicas still apply each entry alike. Only commands that store objects are refused.
+"""
+
+from __future__ import annotations
+
+from dwd.base.errors import NoSpace, Unavailable
+from dwd.base.frozen import frozen
+from dwd.base.ids import GroupId, NodeId, hex_id
+from dwd.base.json_form import from_json
+from dwd.meta.core.control.rows import Liveness
+from dwd.meta.core.control.state import Part
+from dwd.meta.core.shard import commands
+from dwd.meta.core.shard.replication.commands import MergeRemote, StageRemote
+from dwd.meta.core.shard.restore.commands import PlaceVersions, StageSaved
+from dwd.meta.view import ControlView
+
+KIND = "node.disk_shortage"
+INLINE_BYTES_WHILE_LOW = 128
+"""The row of a block would take as much space as such a body."""
+_STORING = frozenset(
+    {
+        commands.PutObject,
+        commands.StageBlocks,
+        commands.CopyInsideShard,
+        commands.CreateUpload,
+        commands.PutPart,
+        commands.SharePart,
+        StageRemote,
+        StageSaved,
+        PlaceVersions,
+    }
+)
+_PARTS = (Part.RECORDS, Part.TOPOLOGY)
+
+
+@frozen
+class DiskShortage:
+    """The record of a node with shards that is low on space. Its `full_shards` lack a quorum of voters with space."""
+
+    is_full: bool = False
+    full_shards: tuple[int, ...] = ()
+
+
+class DiskShortages:
+    """Answers from the local copy of the control group."""
+
+    def __init__(self, view: ControlView) -> None:
+        self._view = view
+        self._revision = -1
+        self._by_node: dict[NodeId, DiskShortage] = {}
+
+    def by_node(self) -> dict[NodeId, DiskShortage]:
+        """Returns the records of the nodes that are up."""
+        if (revision := self._view.revision(_PARTS)) != self._revision:
+            try:
+                bodies = {row.path: row.body for row in self._view.records(f"{KIND}/")}
+                self._by_node = {
+                    row.node: from_json(DiskShortage, body)
+                    for row in (self._view.topology().nodes if bodies else ())
+                    if row.liveness is Liveness.UP and (body := bodies.get(f"{KIND}/{hex_id(row.node)}"))
+                }
+            except Unavailable:  # this node has no copy yet
+                return {}
+            self._revision = revision
+        return self._by_node
+
+    def find_nodes_with_space(self) -> set[NodeId]:
+        """Returns the nodes that are up and have not reported a full disk."""
+        topology = self._view.topology_or_none()
+        up = {row.node for row in (topology.nodes if topology else ()) if row.liveness is Liveness.UP}
+        return up - {node for node, shortage in self.by_node().items() if shortage.is_full}
+
+    def limit_inline_bytes(self, configured: int) -> int:
+        """Returns the size of the largest body to store in the metadata. Larger ones go to the devices."""
+        return min(configured, INLINE_BYTES_WHILE_LOW) if self.by_node() else configured
+
+    def admit(self, group: GroupId, command: object) -> None:
+        """Raises NoSpace if the command would store an object in a full shard."""
+        if type(command) in _STORING or (type(command) is MergeRemote and _has_body(command)):
+            self._require_space(group)
+
+    def admit_upload(self, bucket: str, key: str) -> None:
+        """Raises NoSpace if the key's shard is full, so that no body is written in vain."""
+        if self.by_node():
+            self._require_space(self._view.group_of(bucket, key))
+
+    def _require_space(self, group: GroupId) -> None:
+        for node, shortage in self.by_node().items():
+            if group in shortage.full_shards:
+                raise NoSpace(
+                    "meta.no_space",
+                    f"the metadata disk of node {hex_id(node)} is full",
+                    hint="delete objects, or free space on the file system of its data_dir",
+                )
+
+
+def _has_body(command: MergeRemote) -> bool:
+    return command.content is not None and not command.content.marker

@@ -1,0 +1,48 @@
+"""Connects the monitor of the metadata disk to the parts of a node that use the disk."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
+
+from dwd.base.errors import DwError
+from dwd.meta.disk.monitor import DiskMonitor
+from dwd.meta.disk.report_worker import DiskReportWorker
+from dwd.meta.disk.vacuum_worker import VacuumWorker
+from dwd.node.context import NodeContext
+from dwd.node.metadata import Metadata
+from dwd.raft.log.store import RaftLog
+from dwd.runtime.os_files import OsFiles
+from dwd.runtime.tasks import Tasks
+from dwd.runtime.workers import WorkerRunner
+
+
+async def start_disk_monitor(context: NodeContext, tasks: Tasks) -> DiskMonitor:
+    """Call it before anything is written: on a full disk, it frees the space for the start. Raises DwError."""
+    disk = DiskMonitor(partial(context.files.free_bytes, context.paths.data), OsFiles(), context.paths.ballast)
+    await disk.refresh(starting=True)
+    _ = tasks.spawn(disk.run(), name="metadata disk")
+    return disk
+
+
+def follow_disk(
+    disk: DiskMonitor, context: NodeContext, log: RaftLog, metadata: Metadata, workers: WorkerRunner
+) -> Callable[[], None]:
+    """Starts the disk's workers, and passes each measurement on until the result is called."""
+    host, databases = metadata.host, metadata.databases
+    report = DiskReportWorker(context.identity.node_id, disk, metadata.client, host, context.clock)
+    vacuum = VacuumWorker(disk, host, databases)
+
+    def pass_on() -> None:
+        log.fit(disk.free)
+        databases.fit(disk.free)
+        host.note_full(disk.why_full())
+        for worker in (vacuum, report):
+            with suppress(DwError):  # the worker records the error when it next runs
+                if worker.is_due():
+                    workers.wake(worker.name)
+
+    workers.add(report)
+    workers.add(vacuum)
+    return disk.watch(pass_on)
