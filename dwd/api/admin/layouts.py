@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import hashlib
-from collections.abc import Mapping
 from dataclasses import replace
 
 import structlog
@@ -26,9 +25,9 @@ from dwd.blocks.placement.core.movement import Load, Movement
 from dwd.blocks.placement.core.placement import plan_layout
 from dwd.blocks.placement.core.profiles import Profile
 from dwd.blocks.placement.layouts import widths_in_use
-from dwd.blocks.placement.policies import choice_on
+from dwd.blocks.placement.policies import choice_on, describe_conversions, predict_conversions
 from dwd.blocks.placement.settings import AUTOMATIC_LAYOUT, DEFAULT_PROFILE
-from dwd.blocks.placement.stored import stored_by_profile
+from dwd.blocks.placement.stored import make_empty_load, read_loads
 from dwd.blocks.placement.topology import layout_devices
 from dwd.cluster.decommission.core.goals import goals_lost
 from dwd.cluster.decommission.gather import policies_in_use
@@ -50,7 +49,7 @@ class Planned:
     digest: bytes
     warnings: tuple[str, ...]
     refusals: tuple[str, ...]
-    data_bytes: Mapping[Profile, int]
+    loads: tuple[Load, ...]
     added: tuple[AddedNode, ...] = ()
 
 
@@ -66,7 +65,7 @@ async def plan(context: AdminContext, what_if: WhatIf) -> Planned:
         )
     epoch = LayoutEpoch(before.epoch + 1 if before is not None else 1)
     after = await asyncio.to_thread(
-        plan_layout, wanted, epoch=epoch, previous=before, held_for=widths_in_use(context.meta.view, before)
+        plan_layout, wanted, epoch=epoch, previous=before, held_for=widths_in_use(context.meta.view, before, wanted)
     )
     if what_if:
         return replace(await _assessed(context, before, after, what_if=True), added=what_if.added)
@@ -182,11 +181,10 @@ async def _staged(context: AdminContext, before: Layout | None, after: Layout) -
 
 
 async def _assessed(context: AdminContext, before: Layout | None, after: Layout, *, what_if: bool) -> Planned:
-    stored = await stored_by_profile(context.meta, before or after, deadline=context.deadline())
-    default = shown_profile(context, "", before or after)
-    loads = [Load(profile=profile, data_bytes=size) for profile, size in stored.items()]
-    if default not in stored:
-        loads.append(Load(profile=default, data_bytes=0))
+    settings = context.meta.view.topology()
+    default = make_empty_load(Policy(profile=DEFAULT_PROFILE.of(settings)), before or after, settings)
+    stored = await read_loads(context.meta, before or after, deadline=context.deadline())
+    loads = predict_conversions((*stored, default), after)
     movement = Movement(before, after, loads)
     warnings, refusals = await asyncio.to_thread(_speaks_against, movement)
     if before is not None:
@@ -199,9 +197,9 @@ async def _assessed(context: AdminContext, before: Layout | None, after: Layout,
         changes=before is None or (before.devices, before.slots) != (after.devices, after.slots),
         what_if=what_if,
         digest=digest_of(encode_layout(after)),
-        warnings=warnings + _still_moving(context),
+        warnings=warnings + describe_conversions(loads) + _still_moving(context),
         refusals=refusals,
-        data_bytes=stored,
+        loads=loads,
     )
 
 

@@ -28,8 +28,10 @@ from dwd.base.settings.declaration import TIER
 from dwd.base.units import counted, format_bytes
 from dwd.blocks.healing.reencode import Reencoder, ReencodeResult, target_profile
 from dwd.blocks.placement.core.choice import Choice, validate
+from dwd.blocks.placement.core.conversion import is_auto
 from dwd.blocks.placement.goals import policy_of
 from dwd.blocks.placement.policies import choice_on, layout_domains
+from dwd.blocks.placement.stored import count_tolerated_failures
 from dwd.blocks.placement.topology import Topology
 from dwd.blocks.store import ErasureBlockStore
 from dwd.meta.client import MetaClient
@@ -37,7 +39,7 @@ from dwd.meta.core.control.commands import SetBucketPolicy
 from dwd.meta.core.control.queries import GetBucket
 from dwd.meta.core.control.rows import BucketRow, BucketState
 from dwd.meta.core.shard.commands import ReplaceBlock, UnsealBucket, UpdateBlock
-from dwd.meta.core.shard.queries import FROM_THE_START, BucketBlocks, GetCounts
+from dwd.meta.core.shard.queries import FROM_THE_START, BucketBlocks, GetCounts, GetHoldings, Holding
 from dwd.meta.core.shard.rows import OwnedBlock
 from dwd.meta.jobs.kinds import JobPlan, LeaseLost, RunningJob
 from dwd.meta.usage import usage
@@ -110,17 +112,27 @@ class ProfileKind:
         total = 0
         for group in self._meta.holders(row.name) if convert else ():
             total += (await self._meta.read_group(group, GetCounts(), deadline=self._soon())).blocks
+        tolerated = await self._count_tolerated(row.name)
+        now = before.profile.losses_survived if tolerated is None else tolerated
+        afterwards = (after.meanwhile or after.profile).losses_survived
+        if tolerated is not None and not convert and not is_auto(policy):
+            afterwards = min(afterwards, tolerated)
+        kept = (
+            "existing objects change only to gain protection" if is_auto(policy) else "existing objects are not changed"
+        )
         return JobPlan(
             steps=(SET, TELL, STORE) if convert else (SET, TELL),
             lines=(
                 f"bucket {row.name}: change from {_describe(row.policy, before)} to {_describe(policy, after)}",
                 *(f"  {reason}" for reason in after.reasons),
-                f"storage overhead: {before.profile.overhead:.2f}x now, {after.profile.overhead:.2f}x afterwards",
-                f"failures tolerated: {before.profile.losses_survived} now, {after.profile.losses_survived} afterwards",
-                "existing objects are re-encoded and stay readable" if convert else "existing objects are not changed",
+                f"overhead of writes: {before.profile.overhead:.2f}x now, {after.profile.overhead:.2f}x afterwards",
+                "existing objects are re-encoded and stay readable" if convert else kept,
             ),
             warnings=_warnings(before, after),
-            estimates=(await self._held(row.name, total),) if convert else (),
+            estimates=(
+                f"failures tolerated: {now} now, {afterwards} afterwards",
+                *([await self._held(row.name, total)] if convert else []),
+            ),
             total=total,
             unit="blocks",
             details=json.dumps({"epoch": row.epoch}, separators=(",", ":")).encode(),
@@ -289,6 +301,12 @@ class ProfileKind:
         if row.state is not BucketState.ACTIVE:
             raise Conflict("meta.bucket_sealed", f"bucket {name} is being deleted")
         return row
+
+    async def _count_tolerated(self, bucket: str) -> int | None:
+        holdings: list[Holding] = []
+        for group in self._meta.holders(bucket):
+            holdings += (await self._meta.read_group(group, GetHoldings(bucket=bucket), deadline=self._soon())).holdings
+        return count_tolerated_failures(holdings, self._topology)
 
     async def _held(self, bucket: str, rows: int) -> str:
         objects = stored = 0

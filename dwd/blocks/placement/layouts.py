@@ -2,21 +2,28 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
+
 from dwd.base.policy import Policy
-from dwd.blocks.placement.core.layout import Layout
+from dwd.base.settings.declaration import TIER
+from dwd.blocks.placement.core.choice import choose
+from dwd.blocks.placement.core.layout import Layout, LayoutDevice
 from dwd.blocks.placement.goals import GOAL, policy_of
-from dwd.blocks.placement.policies import choice_on
+from dwd.blocks.placement.policies import device_domains
 from dwd.blocks.placement.settings import DEFAULT_PROFILE
 from dwd.meta.view import ControlView
 
 
-def widths_in_use(view: ControlView, layout: Layout | None) -> tuple[int, ...]:
+def widths_in_use(view: ControlView, layout: Layout | None, devices: Collection[LayoutDevice] = ()) -> tuple[int, ...]:
     """Fragments of the profiles of all buckets and of new ones: the prefixes whose shares layouts hold. The copies of
     small blocks lie where the first of them do; they are few bytes, and holding their shares too moves the many.
+
+    `auto` chooses for `devices`, those of the next layout, if they are given.
     """
     if layout is None:
         return ()
     topology = view.topology()
     policies = {policy_of(row, topology) for row in view.buckets()}
     policies.add(Policy(profile=DEFAULT_PROFILE.of(topology), goal=GOAL.of(topology)))
-    return tuple(sorted({choice_on(policy, layout, topology).profile.fragments for policy in policies}))
+    domains, tier = device_domains(devices or layout.devices), TIER.of(topology)
+    return tuple(sorted({choose(policy, domains, tier).profile.fragments for policy in policies}))

@@ -9,9 +9,11 @@ from dwd.base.policy import Policy
 from dwd.base.settings.declaration import TIER, Stored
 from dwd.blocks.placement.core import classes
 from dwd.blocks.placement.core.choice import Choice, choose
+from dwd.blocks.placement.core.conversion import choose_cheaper_profile, choose_required_profile
 from dwd.blocks.placement.core.domains import Domains, domains_of
 from dwd.blocks.placement.core.layout import Layout
 from dwd.blocks.placement.core.losses import Located
+from dwd.blocks.placement.core.movement import Load
 from dwd.blocks.placement.core.remote_tiers import is_remote_tier
 from dwd.blocks.placement.settings import CLASS_PLACES
 
@@ -35,6 +37,25 @@ def class_remote_tier(storage_class: str, stored: Stored) -> str:
 def choice_on(policy: Policy, layout: Layout, stored: Stored) -> Choice:
     """What the policy means on that layout. Raises InvalidArgument blocks.unknown_profile."""
     return choose(policy, layout_domains(layout), TIER.of(stored))
+
+
+def predict_conversions(loads: Collection[Load], after: Layout) -> tuple[Load, ...]:
+    """Returns the loads, each with the profile to which `auto` converts it on the new layout."""
+    domains = layout_domains(after)
+
+    def predict(load: Load) -> Load:
+        if load.auto is None:
+            return load
+        arguments = (load.profile, load.auto, domains, load.auto.tier)
+        return replace(load, converted=choose_required_profile(*arguments) or choose_cheaper_profile(*arguments))
+
+    return tuple(map(predict, loads))
+
+
+def describe_conversions(loads: Collection[Load]) -> tuple[str, ...]:
+    """Returns a sentence for each predicted conversion."""
+    changes = {(load.profile.scheme, load.converted.scheme) for load in loads if load.converted and load.data_bytes}
+    return tuple(f"any {old} blocks of auto buckets are rewritten as {new}" for old, new in sorted(changes))
 
 
 def layout_domains(layout: Layout) -> Domains:

@@ -3,28 +3,82 @@
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Iterable
+from dataclasses import replace
 
 from dwd.base.errors import Unavailable
+from dwd.base.ids import GroupId
+from dwd.base.policy import Policy
+from dwd.base.settings.declaration import TIER, Stored
+from dwd.blocks.placement.core.conversion import is_auto
 from dwd.blocks.placement.core.layout import Layout
-from dwd.blocks.placement.core.profiles import Profile
+from dwd.blocks.placement.core.losses import fragment_losses
+from dwd.blocks.placement.core.movement import Load
+from dwd.blocks.placement.core.profiles import parse_scheme, scheme_for
+from dwd.blocks.placement.core.remote_tiers import is_remote_tier
 from dwd.blocks.placement.goals import policy_of
 from dwd.blocks.placement.policies import choice_on
-from dwd.blocks.placement.topology import Topology
+from dwd.blocks.placement.topology import DeviceHealth, Topology
 from dwd.meta.client import MetaClient
+from dwd.meta.core.shard.queries import EVERY_BUCKET, GetHoldings, Holding
 from dwd.meta.usage import usage
 from dwd.meta.view import ControlView
 
+BUCKETS_PER_PAGE = 500
 
-async def stored_by_profile(meta: MetaClient, layout: Layout, *, deadline: float) -> dict[Profile, int]:
-    """Bytes in blocks, before they are coded, by what the profiles of their buckets mean on the layout; 0 for buckets
-    without any. Raises Unavailable, DeadlineExceeded.
+
+async def read_holdings(meta: MetaClient, group: GroupId, *, deadline: float) -> list[Holding]:
+    """Returns a shard's block counts by bucket and scheme, without remote tiers. Raises as `read_loads`."""
+    holdings, more = list[Holding](), True
+    while more:
+        query = GetHoldings(bucket=EVERY_BUCKET, limit=BUCKETS_PER_PAGE, after=holdings[-1].bucket if holdings else "")
+        page = await meta.read_group(group, query, deadline=deadline)
+        holdings += page.holdings
+        more = page.more
+    return [holding for holding in holdings if not is_remote_tier(holding.profile)]
+
+
+async def read_loads(meta: MetaClient, layout: Layout, *, deadline: float) -> tuple[Load, ...]:
+    """Returns the stored bytes by the profile that the blocks have. Raises Unavailable, DeadlineExceeded.
+
+    A bucket's bytes are divided by its block counts. Copies that may be small blocks count under the bucket's profile,
+    which survives no more than they do. So does a bucket without counts: it is empty, or its leader runs release 1.2.
     """
-    view, topology = meta.view, meta.view.topology()
-    profiles = {row.name: choice_on(policy_of(row, topology), layout, topology).profile for row in view.buckets()}
-    stored = dict.fromkeys(profiles.values(), 0)
-    async for held in usage(meta, profiles, deadline=deadline):
-        stored[profiles[held.bucket]] += held.stored
-    return stored
+    schemes: dict[str, Counter[str]] = {}
+    for group in meta.shards():
+        for holding in await read_holdings(meta, group, deadline=deadline):
+            schemes.setdefault(holding.bucket, Counter())[holding.profile] += holding.blocks
+    settings, sizes, totals = meta.view.topology(), Counter[str](), Counter[Load]()
+    policies = {row.name: policy_of(row, settings) for row in meta.view.buckets()}
+    async for held in usage(meta, policies, deadline=deadline):
+        sizes[held.bucket] += held.stored
+    empty = {policy: make_empty_load(policy, layout, settings) for policy in set(policies.values())}
+    for bucket, policy in policies.items():
+        own = empty[policy]
+        counts = schemes.get(bucket) or Counter([own.profile.scheme])
+        for scheme, blocks in counts.items():
+            is_own = scheme in {own.profile.scheme, scheme_for(own.profile, 0).scheme}
+            load = own if is_own else replace(own, profile=parse_scheme(scheme))
+            totals[load] += -(-sizes[bucket] * blocks // counts.total())
+    return tuple(replace(load, data_bytes=size) for load, size in totals.items())
+
+
+def make_empty_load(policy: Policy, layout: Layout, settings: Stored) -> Load:
+    """Returns a load without data for the profile that new blocks of the policy get."""
+    auto = replace(policy, tier=policy.tier or TIER.of(settings)) if is_auto(policy) else None
+    return Load(profile=choice_on(policy, layout, settings).profile, data_bytes=0, auto=auto)
+
+
+def count_tolerated_failures(holdings: Iterable[Holding], topology: Topology) -> int | None:
+    """Returns how many more device failures the weakest of these blocks survives, or None without blocks."""
+    up = {view.device: view.device for view in topology.devices().values() if view.health is DeviceHealth.UP}
+    kinds = {(parse_scheme(held.profile), held.missing) for held in holdings if not is_remote_tier(held.profile)}
+    # Fragments are usually missing because their devices are down, so the two are not added.
+    spare = (
+        scheme.parity - max(missing, fragment_losses(topology.layout(), scheme.fragments, up).now)
+        for scheme, missing in kinds
+    )
+    return max(0, min(spare)) if kinds else None
 
 
 def single_copy_buckets(view: ControlView, topology: Topology) -> int:

@@ -15,9 +15,11 @@ from dwd.base.ids import DeviceId, LayoutEpoch
 from dwd.base.policy import Goal
 from dwd.base.units import counted, format_bytes
 from dwd.blocks.healing.drain_progress import Remaining, remaining_on
+from dwd.blocks.placement.core import risk
 from dwd.blocks.placement.core.layout import Layout, encode_layout
+from dwd.blocks.placement.core.movement import Load, Movement
 from dwd.blocks.placement.core.placement import plan_layout
-from dwd.blocks.placement.core.profiles import COPIES_MAX
+from dwd.blocks.placement.policies import describe_conversions
 from dwd.blocks.placement.settings import AUTOMATIC_LAYOUT
 from dwd.blocks.placement.topology import DeviceHealth, DeviceView, layout_devices
 from dwd.cluster.decommission.core.goals import goals_lost
@@ -48,9 +50,20 @@ class DeviceDrainKind:
         takers = [view for view in self._survey.topology.devices().values() if _takes(view, row.device)]
         if not takers:
             raise SafetyRefused("device.no_other", "no other device accepts data", hint="add a device or a node first")
-        warnings = await self._check_space(takers, held, force=force) + await self._goals(row.device, force=force)
-        if held.blocks and len(takers) < COPIES_MAX:
-            warnings += (f"blocks with more than {len(takers)} copies cannot move until you add a device",)
+        warnings, conversions = await self._goals(row.device, force=force), tuple[str, ...]()
+        needed_bytes, present = held.bytes, self._survey.layout()
+        if present is not None and held.blocks:
+            after = await self._layout_without(present, row.device)
+            loads = await self._survey.predict_loads(present, after)
+            movement, conversions = Movement(present, after, loads), describe_conversions(loads)
+            stuck = _check_width(loads, len(after.devices), force=force)
+            warnings += stuck
+            warnings += () if stuck and not conversions else await self._survey.aside(partial(risk.refusals, movement))
+            if conversions:
+                spaces = await self._survey.fleet.spaces()
+                stored = await self._survey.aside(lambda: movement.bytes_after)
+                needed_bytes = sum(size - spaces[device].used for device, size in stored.items() if device in spaces)
+        warnings = await self._check_space(takers, needed_bytes, force=force) + warnings
         name = named(topology, row)
         return JobPlan(
             steps=("stop giving it anything new", "move its data"),
@@ -63,21 +76,20 @@ class DeviceDrainKind:
             warnings=warnings,
             estimates=(
                 f"it stores {format_bytes(held.bytes)} in fragments of {counted(held.blocks, 'block', commas=True)}",
+                *conversions,
             ),
             total=held.bytes,
             unit="bytes",
             details=encode_device(row, name),
         )
 
-    async def _check_space(self, takers: list[DeviceView], held: Remaining, *, force: bool) -> tuple[str, ...]:
+    async def _check_space(self, takers: list[DeviceView], needed_bytes: int, *, force: bool) -> tuple[str, ...]:
         """Raises SafetyRefused if the other devices lack the space for its data."""
         spaces = await self._survey.fleet.spaces()
         free = sum(spaces[view.device].free for view in takers if view.device in spaces)
-        if free >= held.bytes:
+        if free >= needed_bytes:
             return ()
-        said = (
-            f"the device stores {format_bytes(held.bytes)}, but the other devices have only {format_bytes(free)} free"
-        )
+        said = f"its data needs {format_bytes(needed_bytes)}, but the other devices have only {format_bytes(free)} free"
         if not force:
             raise SafetyRefused("device.no_room", said, hint="add capacity, or pass --force to move as much as fits")
         return (said,)
@@ -218,6 +230,19 @@ async def row_now(survey: Survey, device: DeviceId) -> DeviceRow | None:
     """Reads the current row from the control group."""
     deadline = survey.clock.monotonic() + READ_SECONDS
     return (await survey.meta.read(GetTopology(), deadline=deadline)).device(device)
+
+
+def _check_width(loads: tuple[Load, ...], devices: int, *, force: bool) -> tuple[str, ...]:
+    """Warns of blocks that need more devices than remain. Raises SafetyRefused if `auto` would keep a single copy."""
+    if not force and any(load.converted and not load.converted.parity for load in loads):
+        raise SafetyRefused(
+            "device.single_copy",
+            "only one copy of the data in auto buckets would remain",
+            hint="add a device first, or pass --force",
+        )
+    if any(load.converted is None and load.profile.parity >= devices for load in loads):
+        return (f"blocks with more than {devices} copies cannot move until you add a device",)
+    return ()
 
 
 def _takes(view: DeviceView, device: DeviceId) -> bool:

@@ -15,7 +15,8 @@ from dwd.blocks.healing.drain_progress import Remaining, remaining_on
 from dwd.blocks.placement.core.layout import Layout
 from dwd.blocks.placement.core.movement import Load
 from dwd.blocks.placement.goals import policy_of
-from dwd.blocks.placement.stored import stored_by_profile
+from dwd.blocks.placement.policies import predict_conversions
+from dwd.blocks.placement.stored import read_loads
 from dwd.blocks.placement.topology import Topology
 from dwd.cluster.decommission.core.departure import Departure, plan_departure
 from dwd.cluster.decommission.core.facts import Facts, GroupFacts, Space
@@ -110,11 +111,14 @@ class Survey:
         except Unavailable:
             return None
 
+    async def predict_loads(self, present: Layout, after: Layout) -> tuple[Load, ...]:
+        """Returns what is stored, with the conversions that the next layout causes."""
+        return predict_conversions(await self._loads(present), after)
+
     async def _loads(self, layout: Layout) -> tuple[Load, ...]:
         """Where nothing is stored nothing is lost."""
         deadline = self.clock.monotonic() + ASK_SECONDS
-        stored = await stored_by_profile(self.meta, layout, deadline=deadline)
-        return tuple(Load(profile=profile, data_bytes=size) for profile, size in stored.items() if size)
+        return tuple(load for load in await read_loads(self.meta, layout, deadline=deadline) if load.data_bytes)
 
 
 def policies_in_use(view: ControlView) -> dict[Policy, str]:

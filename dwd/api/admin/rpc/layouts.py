@@ -168,7 +168,9 @@ def _plan(context: AdminContext, planned: layouts.Planned) -> pb.LayoutPlan:
             bytes_out=moved.bytes_out,
         )
     for survival in movement.survivals:
-        made.survivals.append(_survival(survival, planned.data_bytes.get(survival.profile, 0)))
+        change = (survival.profile, survival.converted)
+        data_bytes = sum(load.data_bytes for load in planned.loads if (load.profile, load.converted) == change)
+        made.survivals.append(_survival(survival, data_bytes))
     return made
 
 

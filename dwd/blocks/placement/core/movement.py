@@ -21,7 +21,7 @@ from functools import cached_property
 
 from dwd.base.frozen import frozen
 from dwd.base.ids import DeviceId, NodeId
-from dwd.base.policy import Goal
+from dwd.base.policy import Goal, Policy
 from dwd.blocks.placement.core.layout import Layout
 from dwd.blocks.placement.core.losses import domains_by_device
 from dwd.blocks.placement.core.profiles import Profile
@@ -33,6 +33,10 @@ class Load:
 
     profile: Profile
     data_bytes: int
+    auto: Policy | None = None
+    """The policy of the buckets, with its tier filled in, if their profile is `auto`."""
+    converted: Profile | None = None
+    """The profile to which the change of layout converts the blocks, if any."""
 
 
 @frozen
@@ -66,6 +70,7 @@ class Survival:
     during: Losses | None
     at_worst: Losses | None
     after: Losses
+    converted: Profile | None = None
 
 
 @frozen
@@ -148,9 +153,28 @@ class Movement:
     @cached_property
     def survivals(self) -> tuple[Survival, ...]:
         """One for each profile of the loads, in their order."""
-        return tuple(self.survival(profile) for profile in dict.fromkeys(load.profile for load in self._loads))
+        changes = dict.fromkeys((load.profile, load.converted) for load in self._loads)
+        return tuple(self.survival(profile, converted) for profile, converted in changes)
 
-    def survival(self, profile: Profile) -> Survival:
+    @cached_property
+    def bytes_after(self) -> dict[DeviceId, int]:
+        """What each device stores once all blocks are moved and converted."""
+        stored = Counter[DeviceId]()
+        for load in self._loads:
+            profile = load.converted or load.profile
+            for _, new in self._pairs(profile.fragments):
+                stored.update(dict.fromkeys(new, load.data_bytes // profile.data))
+        return {device: size // self._partitions for device, size in stored.items()}
+
+    def survival(self, profile: Profile, converted: Profile | None = None) -> Survival:
+        """Returns what the blocks survive. A conversion replaces a block at once, so it has no mixed placement."""
+        if converted is not None and self._before is not None:
+            before = self._losses(profile.parity, {(old,) for old, _ in self._pairs(profile.fragments)})
+            after = self._losses(converted.parity, {(new,) for _, new in self._pairs(converted.fragments)})
+            during = before.least(after)
+            return Survival(
+                profile=profile, before=before, during=during, at_worst=during, after=after, converted=converted
+            )
         pairs = list(set(self._pairs(profile.fragments)))
         parity = profile.parity
         after = self._losses(parity, ((new,) for _, new in pairs))

@@ -18,6 +18,7 @@ from dwd.blocks.placement.core import risk
 from dwd.blocks.placement.core.layout import Layout, LayoutDevice
 from dwd.blocks.placement.core.movement import Movement, Survival
 from dwd.blocks.placement.core.placement import plan_layout
+from dwd.blocks.placement.policies import describe_conversions, predict_conversions
 from dwd.blocks.placement.topology import DeviceHealth, layout_devices
 from dwd.cluster.decommission.core import quorum
 from dwd.cluster.decommission.core.facts import Facts, group_label
@@ -63,6 +64,8 @@ def plan_departure(facts: Facts, node: NodeRow, *, dead: bool = False, successor
     """`dead`: what it holds is rebuilt from others, not moved. `successor` takes its place, as far as it can."""
     changes = quorum.group_changes(facts, node.node)
     after = layout_without(facts, node.node, successor)
+    if after is not None:
+        facts = replace(facts, loads=predict_conversions(facts.loads, after))
     movement = Movement(facts.layout, after, facts.loads) if facts.layout is not None and after is not None else None
     survivals = movement.survivals if movement is not None else ()
     arrivals = _arrivals(facts, movement, node.node) if movement is not None else ()
@@ -219,6 +222,8 @@ def _arrivals(facts: Facts, movement: Movement, node: NodeId) -> tuple[Arrival, 
     """Estimates what each remaining device receives. The layouts give the shares, assuming evenly spread blocks. They
     are scaled to what the rows place on the node, so they add up to the amount reported as moving.
     """
+    if any(load.converted for load in facts.loads):
+        return tuple(_estimate_growth(facts, movement))
     given = sum(moved.bytes_out for moved in movement.devices if moved.node == node)
     arrivals, before, taken = list[Arrival](), 0, 0
     for moved in movement.devices:
@@ -229,6 +234,14 @@ def _arrivals(facts: Facts, movement: Movement, node: NodeId) -> tuple[Arrival, 
             arrivals.append(Arrival(device=moved.device, node=moved.node, takes=upto - taken, free=free))
         taken = upto
     return tuple(arrivals)
+
+
+def _estimate_growth(facts: Facts, movement: Movement) -> Iterator[Arrival]:
+    """Yields how much more each device stores in the end. A conversion replaces all fragments of a block."""
+    for moved in movement.devices:
+        space = facts.spaces.get(moved.device)
+        if space is not None and (growth := movement.bytes_after.get(moved.device, 0) - space.used) > 0:
+            yield Arrival(device=moved.device, node=moved.node, takes=growth, free=space.free)
 
 
 def _lines(
@@ -268,8 +281,12 @@ def _lines(
 def _estimates(facts: Facts, arrivals: tuple[Arrival, ...], *, dead: bool) -> Iterator[str]:
     verb = "will be rebuilt from other nodes" if dead else "will be moved"
     yield f"{format_bytes(facts.held_bytes)} in fragments of {counted(facts.held_blocks, 'block', commas=True)} {verb}"
+    if any(not row.retired for row in facts.topology.layouts[:-1]):
+        yield "blocks that are still moving from an earlier layout may tolerate less for now: see `dwctl status`"
+    conversions = describe_conversions(facts.loads)
+    yield from conversions
     besides = sum(arrival.takes for arrival in arrivals) - facts.held_bytes
-    if besides > 0:
+    if besides > 0 and not conversions:
         yield f"another {format_bytes(besides)} will move between the remaining devices to match the new layout"
     for arrival in sorted(arrivals, key=lambda a: (-a.takes, a.device))[:LISTED_MAX]:
         left = "" if arrival.free is None else f", {format_bytes(max(0, arrival.free - arrival.takes))} free after"

@@ -52,6 +52,7 @@ class Space:
 
     free: int
     total: int
+    used: int = 0
 
 
 @frozen

@@ -47,7 +47,9 @@ class GrpcFleet:
 
         nodes = (row.node for row in self._view.topology().nodes if row.liveness is Liveness.UP)
         return {
-            DeviceId(parse_hex_id(device.id)): Space(free=device.free_bytes, total=device.total_bytes)
+            DeviceId(parse_hex_id(device.id)): Space(
+                free=device.free_bytes, total=device.total_bytes, used=device.used_bytes
+            )
             for reply in (await fan_out(nodes, ask, at_once=ASKED_AT_ONCE)).values()
             for device in reply.devices
             if device.total_bytes

@@ -103,7 +103,7 @@ class GoalChecker:
         if reason := self._quorum(self._now, aim):
             return _at_risk(reason, down)
         for scheme in aim.stock.blocks:
-            if (domain := self._now.fatal_to_blocks(goal, scheme, self._snapshot.in_use)) is not None:
+            if (domain := self._now.fatal_to_blocks(goal, scheme, self._snapshot.list_layouts(scheme))) is not None:
                 lost = self._now.named(goal, domain)
                 reason = f"blocks with profile {scheme.scheme} would be unreadable without {lost}"
                 moving = len(self._now.devices) == len(self._mended.devices)

@@ -85,7 +85,7 @@ class LossAnalysis:
         spares = {
             scheme.scheme: scheme.parity - max(found.then.get(domain, found.now) for found in every)
             for scheme in self.picture.stock.blocks
-            if (every := [self._taken(layout, scheme, level) for layout in self.picture.in_use])
+            if (every := [self._taken(layout, scheme, level) for layout in self.picture.list_layouts(scheme)])
         }
         votes = self._votes_at(level)
         return Cost(

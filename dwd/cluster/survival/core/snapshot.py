@@ -53,6 +53,10 @@ class SurvivalSnapshot:
     stock: BlockCounts
     now_ms: int
 
+    def list_layouts(self, scheme: Profile) -> tuple[Layout, ...]:
+        """Returns the layouts in use that blocks of the scheme can have. After growth, older ones may be too small."""
+        return tuple(layout for layout in self.in_use if len(layout.devices) >= scheme.fragments) or self.in_use
+
 
 def block_counts_of(holdings: Iterable[Holding], silent: Iterable[GroupId] = ()) -> BlockCounts:
     """Sums the shards' counts. Blocks in remote tiers are on no local device, and are omitted."""

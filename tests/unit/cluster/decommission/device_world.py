@@ -8,11 +8,13 @@ import asyncio
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field, replace
 from functools import cached_property
+from types import SimpleNamespace
 from typing import Any
 
 from dwd.base.blocks import StoredBlock
 from dwd.base.errors import Unavailable
 from dwd.base.ids import CONTROL_GROUP, BlockId, DeviceId, GroupId, LayoutEpoch, NodeId, hex_id, stamp_of
+from dwd.base.policy import Policy
 from dwd.blocks.placement.core.layout import Layout, encode_layout
 from dwd.blocks.placement.core.placement import plan_layout
 from dwd.blocks.placement.settings import AUTOMATIC_LAYOUT
@@ -75,6 +77,7 @@ class DeviceWorld:
     readings: dict[DeviceId, Reading] = field(default_factory=dict)
     begun: list[tuple[DeviceId, str, bool]] = field(default_factory=list)
     dropped: list[tuple[NodeId, str]] = field(default_factory=list)
+    profile: str = "replica-3"
     moved_to: int = 0
     """The layout that every row names."""
 
@@ -234,7 +237,7 @@ def kinds(node: JobNode) -> list[JobKind]:
     meta: Any = node
     fleet: Any = WorldFleet(node)
     survey = Survey(meta=meta, topology=ControlTopology(node.id, meta), fleet=fleet, clock=node.clock)
-    meta.buckets = tuple
+    meta.buckets = lambda: (SimpleNamespace(name="b", policy=Policy(profile=world_of(node.cluster).profile)),)
     return [DeviceDrainKind(survey), DeviceUndrainKind(survey), DeviceRetireKind(survey), ScrubKind(meta, fleet)]
 
 

@@ -1,0 +1,37 @@
+"""Computes how much data fits on a set of devices, after redundancy."""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections.abc import Collection, Mapping
+
+from dwd.base.ids import DeviceId, NodeId
+from dwd.blocks.placement.core.domains import domains_of, spread
+from dwd.blocks.placement.core.losses import Located
+from dwd.blocks.placement.core.profiles import Profile
+
+
+def compute_usable_bytes(devices: Collection[Located], space: Mapping[DeviceId, int], profile: Profile) -> int:
+    """Returns the bytes of data that fit into `space` with the full protection of the profile.
+
+    A device holds one fragment of a block at most, and no node or zone holds more than an even spread gives it. So the
+    part of a large disk that the others cannot match is not usable.
+    """
+    if len(devices) < profile.fragments:
+        return 0
+    fullest = spread(domains_of((device.zone, device.node) for device in devices), profile.fragments)
+    zones: dict[str, dict[NodeId, list[int]]] = {}
+    for device in devices:
+        zones.setdefault(device.zone, {}).setdefault(device.node, []).append(space.get(device.device, 0))
+
+    def overflows(fragment_bytes: int) -> bool:
+        """Returns whether the devices are too small for this many bytes in each fragment position."""
+        placed = 0
+        for nodes in zones.values():
+            on_nodes = (sum(min(size, fragment_bytes) for size in sizes) for sizes in nodes.values())
+            in_zone = sum(min(size, fullest.nodes[0] * fragment_bytes) for size in on_nodes)
+            placed += min(in_zone, fullest.zones[0] * fragment_bytes)
+        return placed < profile.fragments * fragment_bytes
+
+    candidates = range(1, min(sum(space.values()) // profile.fragments + 1, 1 << 62))
+    return profile.data * bisect_left(candidates, True, key=overflows)

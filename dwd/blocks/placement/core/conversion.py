@@ -1,0 +1,61 @@
+"""Decides when the stored blocks of a bucket with the profile `auto` are re-encoded, and to which profile.
+
+Invariants:
+* The decision depends on the layout only. Devices that are down stay in the layout, so an outage changes nothing.
+* A conversion never lowers the failures tolerated, unless the layout has too few devices for the block.
+"""
+
+from __future__ import annotations
+
+from functools import lru_cache
+
+from dwd.base.policy import AUTO, Goal, Policy, Tier
+from dwd.blocks.placement.core.choice import choose, profile_keeps, stand_ins
+from dwd.blocks.placement.core.domains import Domains, survived
+from dwd.blocks.placement.core.profiles import Kind, Profile
+
+OVERHEAD_RATIO_MAX = 1.25
+"""Blocks are rewritten to save space only if they use more than this multiple of what `auto` needs."""
+
+
+def is_auto(policy: Policy) -> bool:
+    return policy.profile in {"", AUTO}
+
+
+@lru_cache(maxsize=1024)
+def choose_required_profile(stored: Profile, policy: Policy, domains: Domains, tier: Tier) -> Profile | None:
+    """Returns the profile that a block needs to fit the layout or to gain protection, or None if it can stay."""
+    if not is_auto(policy) or stored.kind is Kind.DEPOT:
+        return None
+    target = choose(policy, domains, tier).profile
+    now, then = (survived(domains, data=profile.data, parity=profile.parity) for profile in (stored, target))
+    is_too_wide = stored.fragments > domains.devices
+    if not (is_too_wide or then.devices > now.devices or then.nodes > now.nodes):
+        return None
+    for candidate in (target, *stand_ins(target), *(stand_ins(stored) if is_too_wide else ())):
+        if candidate.fragments <= domains.devices and _is_as_safe(candidate, stored, policy.goal, domains):
+            return None if candidate.scheme == stored.scheme else candidate
+    return target if is_too_wide else None
+
+
+@lru_cache(maxsize=1024)
+def choose_cheaper_profile(stored: Profile, policy: Policy, domains: Domains, tier: Tier) -> Profile | None:
+    """Returns the choice of `auto` if it is as safe and saves enough space.
+
+    Without this, blocks that were narrowed while a disk was being replaced would stay expensive for ever.
+    """
+    if not is_auto(policy) or stored.kind is Kind.DEPOT:
+        return None
+    target = choose(policy, domains, tier).profile
+    saves_space = stored.overhead > OVERHEAD_RATIO_MAX * target.overhead
+    return target if saves_space and _is_as_safe(target, stored, policy.goal, domains) else None
+
+
+def _is_as_safe(candidate: Profile, stored: Profile, goal: Goal, domains: Domains) -> bool:
+    now, then = (survived(domains, data=profile.data, parity=profile.parity) for profile in (stored, candidate))
+    return (
+        candidate.parity >= stored.parity
+        and then.nodes >= now.nodes
+        and then.zones >= now.zones
+        and profile_keeps(goal, candidate, domains) >= profile_keeps(goal, stored, domains)
+    )
