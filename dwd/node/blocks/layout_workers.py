@@ -17,8 +17,8 @@ import asyncio
 import structlog
 
 from dwd.base.clock import Clock
-from dwd.base.errors import Busy, Conflict, DwError
-from dwd.base.ids import CONTROL_GROUP, LayoutEpoch, stamp_ms
+from dwd.base.errors import Busy, Conflict
+from dwd.base.ids import CONTROL_GROUP, DeviceId, LayoutEpoch, stamp_ms
 from dwd.blocks.devices.ports import DeviceService
 from dwd.blocks.placement.core.layout import Layout, LayoutDevice, decode_layout, encode_layout
 from dwd.blocks.placement.core.placement import plan_layout
@@ -29,6 +29,7 @@ from dwd.meta.client import MetaClient
 from dwd.meta.core.control.commands import ApplyLayout, DropStagedLayout, RetireLayouts, StageLayout
 from dwd.meta.core.shard.commands import FenceLayouts
 from dwd.meta.core.shard.queries import GetCounts
+from dwd.runtime.isolated_steps import IsolatedSteps
 from dwd.runtime.worker import Progress
 
 IDLE_SECONDS = 2.0
@@ -88,7 +89,7 @@ class LayoutWorker:
 
     async def _plan(self, wanted: _Members, previous: Layout | None) -> Layout:
         epoch = LayoutEpoch(1 if previous is None else previous.epoch + 1)
-        widths = widths_in_use(self._meta.view, previous)
+        widths = widths_in_use(self._meta.view, previous, wanted)
         return await asyncio.to_thread(plan_layout, wanted, epoch=epoch, previous=previous, held_for=widths)
 
     async def _apply(self, wanted: _Members, previous: Layout | None) -> Progress:
@@ -173,6 +174,8 @@ class RetireWorker:
         for group in self._meta.shards():
             counts = await self._meta.read_group(group, GetCounts(), deadline=self._deadline())
             oldest = min([oldest, *(use.epoch for use in counts.epochs if use.blocks)])
+            if not self._in_use_below(oldest):
+                break  # nothing can retire, so the other shards need not be woken
         return oldest
 
     def _deadline(self) -> float:
@@ -187,16 +190,10 @@ class FenceWorker:
 
     def __init__(self, *, local: DeviceService, meta: MetaClient) -> None:
         self._local = local
+        self._steps = IsolatedSteps[DeviceId]()
         self._meta = meta
 
     async def work(self) -> Progress:
         in_use = [row.epoch for row in self._meta.view.topology().layouts if not row.retired]
-        failure: DwError | None = None
-        for device in self._local.writable() if in_use else ():
-            try:
-                await self._local.raise_fence(device, in_use[0])
-            except DwError as error:
-                failure = error
-        if failure is not None:
-            raise failure
-        return Progress.IDLE
+        devices = self._local.writable() if in_use else ()
+        return await self._steps.run(devices, lambda device: self._local.raise_fence(device, in_use[0]))
