@@ -71,6 +71,10 @@ class ClientCatalogue:
     def __init__(self, client: MetaClient) -> None:
         self._client = client
 
+    @property
+    def client(self) -> MetaClient:
+        return self._client
+
     def groups(self) -> tuple[GroupId, ...]:
         return tuple(group for group in self._client.shards() if self._client.leads(group))
 

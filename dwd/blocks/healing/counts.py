@@ -28,6 +28,21 @@ class HealthCounts:
     at_risk: int = 0
 
 
+@dataclass(slots=True, kw_only=True)
+class Protection:
+    """What the stored blocks survive, whatever their buckets' profiles promise."""
+
+    single_copy_blocks: int = 0
+    underprotected_blocks: int = 0
+    """Blocks that `auto` has yet to convert to a stronger profile."""
+    unconverted_buckets: set[str] = field(default_factory=set)
+    """Buckets that store single copies, although their profile has redundancy."""
+    tolerances: set[tuple[int, int]] = field(default_factory=set)
+    """As in `WalkCounts`."""
+    is_recounting: bool = False
+    """True if the cluster has changed since some shard was counted."""
+
+
 @dataclass(slots=True)
 class Amount:
     """`bytes` of fragments that are to be written."""
@@ -63,6 +78,8 @@ class WalkCounts:
     """
     degraded_buckets: set[str] = field(default_factory=set)
     """The buckets in which the walk found degraded blocks, up to BUCKETS_MAX of them."""
+    tolerances: set[tuple[int, int]] = field(default_factory=set)
+    """The distinct numbers of device and node failures that the blocks of one shard tolerate."""
 
     def degrade(self, bucket: str) -> None:
         if len(self.degraded_buckets) < BUCKETS_MAX:
@@ -75,6 +92,7 @@ class WalkCounts:
 
     def count(self, row: StoredBlock, verdict: BlockNeeds, since_ms: int) -> None:
         self.blocks += 1
+        self.tolerances.add((verdict.survives, verdict.survives_nodes))
         self.degraded += verdict.degraded
         self.at_risk += verdict.at_risk
         self.unreadable += verdict.survives < 0
@@ -114,7 +132,9 @@ class WalkCounts:
 
     def _todo(self, row: StoredBlock, verdict: BlockNeeds, sign: int) -> None:
         size = parse_scheme(row.profile).fragment_length(row.length)
-        self.todo.setdefault(verdict.urgency, Amount()).add(sign, sign * size * len(verdict.moves))
+        self.todo.setdefault(verdict.urgency, Amount()).add(
+            sign, sign * (size * len(verdict.moves) + verdict.conversion_bytes)
+        )
         for _, source, home in verdict.moves:
             if source is not None:
                 self.outgoing.setdefault(source, Amount()).add(sign, sign * size)

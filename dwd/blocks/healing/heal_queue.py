@@ -1,6 +1,6 @@
 """Queues repairs for the shards led here, most urgent first, and deferred ones. It is bounded, one entry per block.
 
-Losing an entry is harmless, because the next walk over the metadata finds the block again.
+The queue remembers which shards lost entries for lack of room, and the walker finds those blocks again.
 """
 
 from __future__ import annotations
@@ -69,6 +69,8 @@ class HealQueue:
         """The same items by rank, then by shard and target. The line whose turn is next comes first."""
         self._working: set[BlockId] = set()
         self.parked: dict[BlockId, DeferredRepair] = {}
+        self.overflowed: dict[GroupId, set[Urgency]] = {}
+        """The urgencies of each shard's blocks that were refused or displaced."""
         self.retries = 0
         """Counts how often all were to be tried again, so that blocks under way at that moment do not miss it."""
         self.moves_held = False
@@ -91,11 +93,20 @@ class HealQueue:
                 return True
             self._remove(known)
         if len(self._items) >= QUEUE_MAX and not self._make_room(item):
+            self.overflowed.setdefault(item.group, set()).add(item.urgency)
             return False
         self._enter(item)
         if self.on_offer is not None:
             self.on_offer()
         return True
+
+    def count_at_least(self, urgency: Urgency) -> int:
+        """Counts the queued blocks that are at least this urgent."""
+        return sum(len(line) for rank, lines in self._lines.items() if rank[0] <= urgency for line in lines.values())
+
+    def is_idle(self) -> bool:
+        """Returns whether no repair is queued, running or deferred."""
+        return not (self._items or self._working or self.parked)
 
     def exposed_wait(self) -> bool:
         """Tell whether exposed blocks wait, so that `take` returns no others."""
@@ -128,6 +139,7 @@ class HealQueue:
     def keep(self, groups: Iterable[GroupId]) -> None:
         """What other nodes lead is their work."""
         kept = set(groups)
+        self.overflowed = {group: urgencies for group, urgencies in self.overflowed.items() if group in kept}
         for item in [item for item in self._items.values() if item.group not in kept]:
             self._remove(item)
         for block in [b for b, rests in self.parked.items() if rests.item.group not in kept]:
@@ -170,7 +182,9 @@ class HealQueue:
         if worst <= item.rank:
             return False
         line = next(reversed(self._lines[worst].values()))
-        self._remove(next(reversed(line.values())))
+        displaced = next(reversed(line.values()))
+        self._remove(displaced)
+        self.overflowed.setdefault(displaced.group, set()).add(displaced.urgency)
         return True
 
     def _enter(self, item: Item) -> None:

@@ -3,7 +3,7 @@
 A device may return with less than it left with: an older copy of its disk, volumes that were damaged or lost. Nobody
 might read those blocks for long, so the leader of each shard asks, once after any device or its node came, once after
 it began to lead, and once a day, in the course of its walk over the rows (`dwd.blocks.healing.walker`). Repair does the
-rest.
+rest. Large shards remember their passes across restarts (`dwd.blocks.healing.presence_passes`).
 
 Only presence is asked, from the devices' indexes: a walk reads fragments only to salvage an unreadable block.
 """
@@ -71,10 +71,10 @@ class Presence:
             and self._again_at.get(view.device, now) <= now
         }
 
-    def asked(self, group: GroupId, devices: Mapping[DeviceId, int]) -> None:
-        """All rows of the group were checked with these."""
-        now = self._clock.monotonic()
-        self._asked.setdefault(group, {}).update({device: (came, now) for device, came in devices.items()})
+    def asked(self, group: GroupId, devices: Mapping[DeviceId, int], *, age_seconds: float = 0.0) -> None:
+        """Records that all rows of the group were checked with these devices, this long ago."""
+        checked_at = self._clock.monotonic() - age_seconds
+        self._asked.setdefault(group, {}).update({device: (came, checked_at) for device, came in devices.items()})
 
     async def check(self, group: GroupId, page: Sequence[OwnedBlock], devices: dict[DeviceId, int]) -> list[OwnedBlock]:
         """Ask `devices` for the blocks of a page; rows that say more now. Who does not answer is taken out."""

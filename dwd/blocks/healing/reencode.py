@@ -77,6 +77,10 @@ class Reencoder:
             views = await self._store.read(old, owner=owner, offset=0, length=old.length, deadline=deadline)
             stored = await self._store.store_as(b"".join(views), scheme, owner=owner, deadline=deadline)
             del views
+        return await self.swap(old, stored, commit, wanted=wanted)
+
+    async def swap(self, old: StoredBlock, stored: StoredBlock, commit: Commit, *, wanted: str = "") -> ReencodeResult:
+        """Replaces `old` with a new block, which is discarded if that certainly failed. Raises as `reencode`."""
         if (stored.length, stored.crc32c) != (old.length, old.crc32c):
             self._store.discard((stored,))
             raise Corrupt("blocks.block_checksum", f"block {old.block.hex()} changed during re-encoding")

@@ -16,7 +16,6 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
-from enum import Enum
 from itertools import chain
 
 import structlog
@@ -30,12 +29,14 @@ from dwd.base.ids import BlockId, DeviceId, GroupId, LayoutEpoch, NodeId, Stamp,
 from dwd.blocks.devices.fragments import CopyKey, Fragments
 from dwd.blocks.devices.volumes.fragment import FragmentKey
 from dwd.blocks.healing.batch import run_all, update_rows
+from dwd.blocks.healing.converter import Converter
 from dwd.blocks.healing.core.needs import ClusterState, cluster_state_of, maker_of
 from dwd.blocks.healing.gc import delete_all
 from dwd.blocks.healing.rebuild import Rebuilder
 from dwd.blocks.healing.rebuild_messages import BlockOrder, FragmentAt, RebuildOrder, Rebuilds, RebuiltBlock
 from dwd.blocks.healing.recount import Recount
 from dwd.blocks.healing.reencode import Reencoder, ReencodeResult
+from dwd.blocks.healing.repair_result import Outcome, RepairResult
 from dwd.blocks.placement.core.layout import Layout
 from dwd.blocks.placement.core.profiles import parse_scheme
 from dwd.blocks.placement.core.substitutes import substitute
@@ -51,38 +52,6 @@ ORDER_SHARE = 0.5
 """An order gets this share of the time that is left, so that another node can be tried and the rows be changed."""
 
 _log = structlog.get_logger("dwd.blocks")
-
-
-class Outcome(Enum):
-    WHOLE = "whole"
-    """Every fragment is where it belongs."""
-    BETTER = "better"
-    """The block was partly repaired. Some fragment is still on a substitute or unreachable."""
-    WAITING = "waiting"
-    """Nothing can be done before devices come back or the layout changes."""
-    GONE = "gone"
-    """The block was deleted or changed meanwhile."""
-    LATER = "later"
-    """Its turn did not come on the node that is to rebuild it."""
-    FAILED = "failed"
-    """The account's error says why."""
-
-
-@dataclass(slots=True, kw_only=True)
-class RepairResult:
-    """What was done for one block. `read` and `written` are fragments as (index, device)."""
-
-    outcome: Outcome = Outcome.WAITING
-    decoded: bool = False
-    """The whole block was read to make what was missing; else fragments were copied as they are."""
-    read: set[tuple[int, DeviceId]] = field(default_factory=set)
-    written: set[tuple[int, DeviceId]] = field(default_factory=set)
-    read_bytes: int = 0
-    written_bytes: int = 0
-    error: DwError | None = None
-
-    def fail(self, error: DwError) -> None:
-        self.outcome, self.error = Outcome.FAILED, error
 
 
 @frozen
@@ -156,8 +125,9 @@ class Repairer:
         catalogue: BlockCatalogue,
         clock: Clock,
         dead_after_ms: int = DEAD_AFTER_MS,
+        converter: Converter | None = None,
     ) -> None:
-        self._topology, self._fragments = topology, fragments
+        self._topology, self._fragments, self._converter = topology, fragments, converter
         self._rebuilder, self._others, self._anew = rebuilder, others, anew
         self._catalogue, self._clock, self._dead_after_ms = catalogue, clock, dead_after_ms
         self._recount = Recount(topology=topology, fragments=fragments, clock=clock)
@@ -166,6 +136,25 @@ class Repairer:
         self, group: GroupId, blocks: Sequence[OwnedBlock], *, deadline: float, urgent: bool = False
     ) -> list[RepairResult]:
         """Repair up to ORDER_BLOCKS_MAX blocks, and tell what became of each. Raises Unavailable without a layout."""
+        converted: dict[BlockId, RepairResult] = {}
+        if self._converter is not None:
+            converted = await self._converter.convert(group, blocks, deadline=deadline, urgent=urgent)
+        # A block that could not be converted is still rebuilt or moved as it is, if that fits the layout.
+        width = len(self._topology.layout().devices)
+        rest = {
+            owned.stored.block: owned
+            for owned in blocks
+            if (result := converted.get(owned.stored.block)) is None
+            or (result.error is not None and parse_scheme(owned.stored.profile).fragments <= width)
+        }
+        repaired = await self._restore(group, list(rest.values()), deadline=deadline, urgent=urgent)
+        results = dict(zip(rest, repaired, strict=True)) | converted
+        return [results[owned.stored.block] for owned in blocks]
+
+    async def _restore(
+        self, group: GroupId, blocks: Sequence[OwnedBlock], *, deadline: float, urgent: bool
+    ) -> list[RepairResult]:
+        """Brings each block to the profile that its row names, on the newest layout."""
         layout, now_ms = self._topology.layout(), self._clock.unix_ms()
         world = cluster_state_of(layout.epoch, self._topology.devices(), now_ms, self._dead_after_ms)
         world = world.for_exposed_blocks() if urgent else world

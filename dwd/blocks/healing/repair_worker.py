@@ -20,8 +20,9 @@ from dwd.base.limits import BLOCK_COPY_SECONDS_MAX, CALL_SECONDS
 from dwd.blocks.healing.core.needs import Cause, Urgency
 from dwd.blocks.healing.heal_queue import HealQueue, Item
 from dwd.blocks.healing.presence import without
-from dwd.blocks.healing.repair import Outcome, Repairer, RepairResult
+from dwd.blocks.healing.repair import Repairer
 from dwd.blocks.healing.repair_log import Entry, RepairLog, RepairState
+from dwd.blocks.healing.repair_result import Outcome, RepairResult
 from dwd.blocks.healing.walker import Walker
 from dwd.blocks.reports import Reports
 from dwd.meta.catalogue import BlockCatalogue
@@ -145,8 +146,8 @@ class RepairWorker:
                 self._failed(item, account.error, began)
             elif account.outcome is not Outcome.LATER:
                 self._account(item, owned, account, began)
-            elif not self._queue.offer(item):
-                self._walker.dropped(item.group)
+            else:
+                _ = self._queue.offer(item)
             if self._queue.retries != retries:
                 _ = self._queue.unpark(item.block)
         for block in waiting:  # deleted meanwhile, or another node's work now
@@ -186,7 +187,7 @@ class RepairWorker:
             self.healed.untold[item.cause, item.group] += account.outcome is Outcome.WHOLE
             self._note(item, account, began, RepairState.DONE, account.outcome.value, 0)
         if account.outcome is Outcome.WHOLE:
-            self._walker.healed(item.group, owned.stored)
+            self._walker.healed(item.group, owned)
 
     def _note(
         self, item: Item, account: RepairResult, began: float, state: RepairState, reason: str, tries: int

@@ -1,96 +1,72 @@
-"""The walk over the catalogue: from the block rows of the shards led here comes everything that is to be healed.
+"""Schedules the passes over the block rows of the shards led here. They find all repair work, and count the blocks.
 
-One pass over a shard finds, row by row, what is missing, dead, on a substitute, or placed by an older layout
-(`dwd.blocks.healing.core.needs`), hands it to the queue of repairs, advances rows whose fragments need not move, asks
-devices that came back whether they hold what the rows say (`dwd.blocks.healing.presence`), and counts how the blocks
-stand.
+    pass       reads                                     runs
+    count      the rows marked for repair; all rows      when the cluster changes, and after a rest when rows change
+               during an outage, a move or a conversion
+    marked     the rows marked for repair                beside and between counts of all rows
+    refill     the same rows as the count                after the queue overflowed, only as fast as the queue drains
+    presence   all rows                                  daily, and after a device returns
 
-While every device is up and every row names the newest layout, only rows that say themselves that they await repair
-can need anything, and they stand in an index of their own. Else all rows are walked by partition, page by page: again
-from the start when devices or layouts change, and again after a rest that grows with what a walk costs.
-
-It is woken by every change of the control state, so whoever changes devices or layouts has only to wait.
+A small shard checks presence as part of its count. Every change of the control state wakes the worker.
 """
 
 from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field, replace
-
-import structlog
+from dataclasses import dataclass
 
 from dwd.base.blocks import StoredBlock
 from dwd.base.clock import Clock
-from dwd.base.errors import Unavailable
 from dwd.base.frozen import frozen
-from dwd.base.ids import BlockId, DeviceId, GroupId, LogIndex
-from dwd.blocks.healing.core.needs import BlockNeeds, ClusterState, cluster_state_of, maker_of, needs_of
-from dwd.blocks.healing.counts import BUCKETS_MAX, HealthCounts, WalkCounts, summed
-from dwd.blocks.healing.heal_queue import QUEUE_MAX, HealQueue, Item
+from dwd.base.ids import DeviceId, GroupId, LogIndex
+from dwd.base.units import DAY_SECONDS
+from dwd.blocks.healing.core.needs import BlockNeeds, ClusterState, cluster_state_of
+from dwd.blocks.healing.counts import BUCKETS_MAX, HealthCounts, Protection, WalkCounts, summed
+from dwd.blocks.healing.heal_queue import QUEUE_MAX, HealQueue
+from dwd.blocks.healing.inventory import Inventory, ShardInventory
 from dwd.blocks.healing.presence import Presence
+from dwd.blocks.healing.presence_passes import PresencePasses
+from dwd.blocks.healing.row_scanner import PAGE_SECONDS, REST_SHARE, RowScanner, Walk
+from dwd.blocks.placement.core.domains import survived
 from dwd.blocks.placement.core.profiles import parse_scheme
-from dwd.blocks.placement.core.remote_tiers import is_remote_tier
-from dwd.blocks.placement.topology import DeviceHealth, Topology
-from dwd.blocks.reader import locations
+from dwd.blocks.placement.policies import layout_domains
+from dwd.blocks.placement.topology import Topology
 from dwd.meta.catalogue import BlockCatalogue
-from dwd.meta.core.shard.queries import FROM_THE_START, BlockPageAnswer
-from dwd.meta.core.shard.rows import OwnedBlock
+from dwd.meta.core.shard.rows import OwnedBlock, ShardCounts
+from dwd.runtime.passes import Passes
 from dwd.runtime.worker import Progress
 
 PAGE = 512
-PAGE_SECONDS = 10.0
+SMALL_SHARD_ROWS = 20_000
+"""A pass over this many rows takes seconds, so nothing needs to be remembered about it."""
 REFRESH_SECONDS = 60.0
-"""How old a count over all rows may grow while nothing but rows changes."""
-REST_SHARE = 10.0
-"""Rest after a walk over all rows, as a multiple of the time it took."""
+"""The longest rest of a count once the work that it found is done."""
 QUEUE_LOW = QUEUE_MAX // 4
-"""A walk that found more than the queue holds is repeated once it has drained so far."""
-LAST_PLACEMENT = 0xFFFF
-UNREADABLE = -1
-"""What a block survives that cannot be read now."""
-
-_log = structlog.get_logger("dwd.blocks")
+"""A refill waits while this many blocks of its urgency or a higher one are queued."""
 
 
 @dataclass(slots=True, kw_only=True)
-class _Walk:
-    """One pass under way over one shard. `full`: over all its rows, else over those that await repair."""
+class _Shard:
+    """The running passes of one shard, and its last finished count. Times are monotonic seconds."""
 
-    world: ClusterState
-    full: bool
-    quick: bool
-    """Between two passes over all rows: what waits for repair is found, nothing is counted."""
-    asking: dict[DeviceId, int]
-    """Devices that are asked what they hold, and when they came."""
-    began: float
-    position: LogIndex
-    """Where the shard stood then."""
-    devices: object
-    """What was known of devices then: another object when any of it has changed."""
-    after: BlockId = FROM_THE_START
-    counting: WalkCounts = field(default_factory=WalkCounts)
-    overflowed: bool = False
-    lost: set[DeviceId] = field(default_factory=set)
-    """Lost devices that some row still names."""
-
-
-@frozen
-class _Done:
-    """A finished pass; good while its shard and the devices stay as they were, and until `until` (monotonic seconds)
-    unless the world changes.
-    """
-
-    walk: _Walk
-    until: float
+    group: GroupId
+    count: Walk | None = None
+    marked: Walk | None = None
+    refill: Walk | None = None
+    presence: Walk | None = None
+    counted: Walk | None = None
+    counted_at: float = 0.0
+    marked_position: LogIndex | None = None
+    marked_rest_until: float = 0.0
 
 
 @frozen
 class Survival:
-    """How one bucket's blocks in one shard survive. `rows_tell`: every device they name is up, so each survives what
-    its row
-    says. Else `counts`, how many survive how many losses of devices, as found by a walk that long ago; None: it has yet
-    to be made.
+    """The failures that one bucket's blocks in one shard survive.
+
+    With `rows_tell`, all their devices are up, so the shard's counters are exact. Otherwise `counts` maps tolerated
+    device failures to blocks, as of `age_seconds` ago. It is None until they have been counted.
     """
 
     group: GroupId
@@ -114,65 +90,98 @@ class Walker:
         presence: Presence,
         clock: Clock,
         dead_after_ms: int,
+        inventory: Inventory | None = None,
+        passes: Passes | None = None,
     ) -> None:
-        self._catalogue, self._topology, self._queue = catalogue, topology, queue
+        self._catalogue, self._topology, self._queue, self._inventory = catalogue, topology, queue, inventory
         self._presence, self._clock, self._dead_after_ms = presence, clock, dead_after_ms
-        self._walks: dict[GroupId, _Walk] = {}
-        self._finished: dict[GroupId, _Done] = {}
-        self._looked: dict[GroupId, LogIndex] = {}
-        """Where each shard stood when what awaits repair was looked at last."""
-        self._free: dict[GroupId, frozenset[DeviceId]] = {}
-        """Lost devices that no row names any more."""
+        profiles = None if inventory is None else inventory.profiles
+        self._scanner = RowScanner(
+            catalogue=catalogue, topology=topology, queue=queue, presence=presence, profiles=profiles, clock=clock
+        )
+        self._presence_passes = PresencePasses(
+            presence=presence, passes=passes or Passes(clock), topology=topology, clock=clock
+        )
+        self._shards: dict[GroupId, _Shard] = {}
         self._seen: tuple[frozenset[DeviceId], int] = (frozenset(), 0)
 
     def tally(self) -> HealthCounts:
-        """The sum over the shards led here, as last counted."""
+        """Returns the sum over the shards led here, as last counted."""
         total = self.counting()
         return HealthCounts(degraded=total.degraded, at_risk=total.at_risk)
 
     def counting(self) -> WalkCounts:
-        led = set(self._catalogue.groups() if self._finished else ())  # a joining node has no shard map yet
-        return summed(done.walk.counting for group, done in self._finished.items() if group in led)
+        """Sums the last counts. Single copies that await their conversion are at risk too."""
+        walks = self._list_counted()
+        total = summed(walk.counting for walk in walks)
+        for walk in walks:
+            stored = self._get_inventory(walk.group)
+            total.blocks += max(0, stored.schemes.total() - walk.counting.blocks)
+            total.at_risk += sum(blocks for (_, scheme, _), blocks in stored.underprotected.items() if scheme == "none")
+        return total
+
+    def summarize_protection(self) -> Protection:
+        """Returns what the blocks of the shards led here survive, from memory."""
+        total = Protection(is_recounting=bool(self._shards and self.uncounted()))
+        if not self._shards:
+            return total
+        world, domains = self._world(), layout_domains(self._topology.layout())
+        for group in self._catalogue.groups():
+            stored, walk = self._get_inventory(group), self._get_counted(group)
+            total.single_copy_blocks += stored.schemes[parse_scheme("none")]
+            total.underprotected_blocks += stored.underprotected.total()
+            total.unconverted_buckets |= stored.unconverted_buckets
+            if walk is None:
+                continue
+            is_work_done = walk.met_unmarked_work and not any(todo.blocks for todo in walk.counting.todo.values())
+            total.is_recounting |= walk.world != world or (
+                is_work_done and walk.position != self._catalogue.position(group)
+            )
+            total.tolerances |= walk.counting.tolerances
+            for scheme in stored.schemes:  # the blocks that the count skipped, or that were written since
+                nodes = scheme.parity if walk.full else survived(domains, data=scheme.data, parity=scheme.parity).nodes
+                total.tolerances.add((scheme.parity, nodes))
+        return total
 
     def survival(self, bucket: str) -> list[Survival]:
         """Returns, for each shard led here, what is known of the bucket's blocks."""
         world, now = self._world(), self._clock.monotonic()
-        found = []
+        reports = []
         for group in self._catalogue.groups():
-            present, done = self._of(group, world), self._finished.get(group)
-            if not present.down:
-                found.append(Survival(group=group, rows_tell=True))
-            elif done is not None and done.walk.full and done.walk.world.down == present.down:
-                counts = done.walk.counting.survives
+            walk = self._get_counted(group)
+            walk = walk if walk is not None and walk.world.down == world.down else None
+            if not world.down or (walk is not None and not walk.full and not walk.met_down_device):
+                reports.append(Survival(group=group, rows_tell=True))
+            elif walk is not None and walk.full:
+                counts = walk.counting.survives
                 known = counts.get(bucket, Counter[int]()) if len(counts) < BUCKETS_MAX else counts.get(bucket)
-                found.append(Survival(group=group, counts=known, age_seconds=now - done.walk.began))
+                reports.append(Survival(group=group, counts=known, age_seconds=now - walk.began))
             else:
-                found.append(Survival(group=group))
-        return found
+                reports.append(Survival(group=group))
+        return reports
 
     def uncounted(self) -> tuple[GroupId, ...]:
-        """The shards led here that no pass has counted yet: in `counting` nothing is said of them."""
-        return tuple(group for group in self._catalogue.groups() if group not in self._finished)
+        """Returns the shards led here that `counting` omits, because their first count has not finished."""
+        return tuple(group for group in self._catalogue.groups() if self._get_counted(group) is None)
 
     def walking(self) -> tuple[int, int]:
-        """Passes over all rows under way here, and the rows they have seen."""
-        full = [walk for walk in self._walks.values() if walk.full]
+        """Returns the number of running passes over all rows, and the rows that they have seen."""
+        walks = (walk for shard in self._shards.values() for walk in (shard.count, shard.refill, shard.presence))
+        full = [walk for walk in walks if walk is not None and walk.full]
         return len(full), sum(walk.counting.blocks for walk in full)
 
-    def healed(self, group: GroupId, row: StoredBlock) -> None:
-        """A block was made whole: what was counted of it does not wait for the next walk."""
-        done, world = self._finished.get(group), self._world()
-        if done is not None:
-            verdict = self._judge(row, world)
-            if verdict is not None:
-                done.walk.counting.healed(row, verdict)
+    def healed(self, group: GroupId, owned: OwnedBlock) -> None:
+        """Removes a repaired block from the counts, without waiting for the next pass."""
+        shard, row = self._shards.get(group), owned.stored
+        if shard is None or (needs := self.verdict(row)) is None:
+            return
+        running = shard.count if shard.count is not None and shard.count.has_passed(row.block) else None
+        for walk in filter(None, (shard.counted, running)):
+            walk.counting.healed(row, self._scanner.include_conversion(owned, needs, walk))
 
-    def dropped(self, group: GroupId) -> None:
-        """Walk the shard again once the queue has room: it could not take back a block that was handed out."""
-        if group in self._finished:
-            self._finished[group].walk.overflowed = True
-        if group in self._walks:
-            self._walks[group].overflowed = True
+    def verdict(self, row: StoredBlock) -> BlockNeeds | None:
+        """Returns what a walk would find for one block now, or None if its layout is unknown here."""
+        return self._scanner.assess(row, self._world())
 
     async def work(self) -> Progress:
         world, groups = self._world(), self._catalogue.groups()
@@ -180,169 +189,151 @@ class Walker:
         self._unpark(world)
         _ = self._queue.due()
         busy = False
-        for group in groups:
-            walk = self._walks.get(group)
-            if walk is None or (walk.full and walk.world != self._of(group, world)):
-                walk = await self._begin(group, self._of(group, world))
-            if walk is not None:
-                busy |= await self._step(group, walk)
+        for shard in self._shards.values():
+            if self._inventory is not None:
+                await self._inventory.refresh(shard.group)
+            for step in (self._step_count, self._step_marked, self._step_refill, self._step_presence):
+                busy |= await step(shard, world)
         return Progress.BUSY if busy else Progress.IDLE
 
-    def verdict(self, row: StoredBlock) -> BlockNeeds | None:
-        """Returns what a walk would find for one block now, or None if its layout is unknown here."""
-        return self._judge(row, self._world())
+    async def _step_count(self, shard: _Shard, world: ClusterState) -> bool:
+        """Scans one page if the pass is due. Like the other steps, it returns whether to continue at once."""
+        if shard.count is not None and shard.count.world != world:
+            # The outdated pass goes on as a refill, or a flapping node would keep repair from the last rows.
+            shard.count.asking = {}
+            shard.refill, shard.count = shard.refill or shard.count, None
+        walk = shard.count = shard.count or await self._begin_count(shard, world)
+        if walk is None:
+            return False
+        if await self._scanner.scan_page(walk, PAGE):
+            return True
+        shard.count, shard.counted, shard.counted_at = None, walk, self._clock.monotonic()
+        self._presence.asked(shard.group, walk.asking)
+        if walk.full and self._inventory is not None:
+            ruled_out = frozenset(candidate for candidate in walk.candidates if candidate[:2] not in walk.to_convert)
+            await self._inventory.exempt(shard.group, ruled_out)
+        return False
+
+    async def _begin_count(self, shard: _Shard, world: ClusterState) -> Walk | None:
+        walk, last, due = self._create_walk(shard, world), shard.counted, self._presence.due(shard.group)
+        walk.asking = due if due and await self._is_small(shard) else {}
+        is_valid = last is not None and last.world == world and walk.candidates <= last.candidates and not walk.asking
+        if last is not None and is_valid and walk.position == last.position and walk.devices is last.devices:
+            return None
+        walk.full = bool(walk.asking) or await self._needs_full_pass(shard, world)
+        if last is not None and is_valid and walk.full == last.full and self._is_resting(shard, last):
+            return None
+        return walk
+
+    def _is_resting(self, shard: _Shard, last: Walk) -> bool:
+        if not last.full and not last.after:
+            return False  # a single page of marked rows
+        is_work_done = last.met_unmarked_work and shard.refill is None and self._queue.is_idle()
+        rest = min(REST_SHARE * (shard.counted_at - last.began), REFRESH_SECONDS if is_work_done else DAY_SECONDS)
+        return self._clock.monotonic() < shard.counted_at + rest
+
+    async def _needs_full_pass(self, shard: _Shard, world: ClusterState) -> bool:
+        """Returns whether rows without a mark may need work. Devices that left the layout matter only to older rows."""
+        if world.down and any(placed.device in world.down for placed in self._topology.layout().devices):
+            return True
+        if self._get_inventory(shard.group).underprotected:
+            return True
+        return any(use.epoch < world.epoch and use.blocks for use in (await self._read_counts(shard)).epochs)
+
+    async def _step_marked(self, shard: _Shard, world: ClusterState) -> bool:
+        count, position = shard.count or shard.counted, self._catalogue.position(shard.group)
+        if shard.marked is None:
+            if count is None or not count.full or position in {count.position, shard.marked_position}:
+                return False
+            if self._clock.monotonic() < shard.marked_rest_until:
+                return False
+            shard.marked = self._create_walk(shard, world, full=False)
+        walk = shard.marked
+        walk.world = world
+        if await self._scanner.scan_page(walk, PAGE):
+            return True
+        now = self._clock.monotonic()
+        shard.marked, shard.marked_position = None, walk.position
+        shard.marked_rest_until = now + (REST_SHARE * (now - walk.began) if walk.after else 0.0)
+        return False
+
+    async def _step_refill(self, shard: _Shard, world: ClusterState) -> bool:
+        """Queues what found no room, one urgency after the other. So a long rebuild reads each row only a few times."""
+        walk, overflowed = shard.refill, self._queue.overflowed.setdefault(shard.group, set())
+        if walk is not None and walk.urgency is not None and overflowed and min(overflowed) < walk.urgency:
+            overflowed.add(walk.urgency)
+            walk = shard.refill = None
+        if walk is None:
+            if not overflowed:
+                return False
+            walk = shard.refill = self._create_walk(shard, world, full=await self._needs_full_pass(shard, world))
+            walk.urgency = min(overflowed)
+            overflowed.remove(walk.urgency)
+        if walk.urgency is not None and self._queue.count_at_least(walk.urgency) >= QUEUE_LOW:
+            return False
+        walk.world = world
+        if not await self._scanner.scan_page(walk, PAGE):
+            shard.refill = None
+        return True
+
+    async def _step_presence(self, shard: _Shard, world: ClusterState) -> bool:
+        if shard.presence is None and self._presence.due(shard.group) and not await self._is_small(shard):
+            shard.presence = await self._presence_passes.resume(self._create_walk(shard, world))
+        if (walk := shard.presence) is None:
+            return False
+        walk.world = world
+        if await self._scanner.scan_page(walk, PAGE):
+            await self._presence_passes.advance(walk)
+            return True
+        shard.presence = None
+        await self._presence_passes.finish(walk)
+        return False
+
+    def _create_walk(self, shard: _Shard, world: ClusterState, *, full: bool = True) -> Walk:
+        return Walk(
+            group=shard.group,
+            world=world,
+            full=full,
+            began=self._clock.monotonic(),
+            position=self._catalogue.position(shard.group),
+            devices=self._topology.devices(),
+            exposed_before={} if shard.counted is None else shard.counted.counting.exposed,
+            candidates=frozenset(self._get_inventory(shard.group).candidates),
+        )
+
+    async def _is_small(self, shard: _Shard) -> bool:
+        return (await self._read_counts(shard)).blocks <= SMALL_SHARD_ROWS
+
+    async def _read_counts(self, shard: _Shard) -> ShardCounts:
+        return await self._catalogue.counts(shard.group, deadline=self._clock.monotonic() + PAGE_SECONDS)
+
+    def _get_inventory(self, group: GroupId) -> ShardInventory:
+        return ShardInventory() if self._inventory is None else self._inventory.get(group)
+
+    def _get_counted(self, group: GroupId) -> Walk | None:
+        return self._shards[group].counted if group in self._shards else None
+
+    def _list_counted(self) -> list[Walk]:
+        groups = self._catalogue.groups() if self._shards else ()  # a joining node has no shard map yet
+        return [walk for walk in map(self._get_counted, groups) if walk is not None]
 
     def _world(self) -> ClusterState:
         return cluster_state_of(
             self._topology.layout().epoch, self._topology.devices(), self._clock.unix_ms(), self._dead_after_ms
         )
 
-    def _of(self, group: GroupId, world: ClusterState) -> ClusterState:
-        """Without lost devices that no row of the group names: they would be walked for for ever."""
-        free = self._free.get(group)
-        if not free:
-            return world
-        return replace(world, down=world.down - free, dead=world.dead - free)
-
     def _keep(self, groups: Sequence[GroupId]) -> None:
-        """What was found of a shard before it was led elsewhere says nothing now."""
-        self._walks = {group: walk for group, walk in self._walks.items() if group in groups}
-        self._finished = {group: done for group, done in self._finished.items() if group in groups}
-        self._free = {group: free for group, free in self._free.items() if group in groups}
-        self._looked = {group: position for group, position in self._looked.items() if group in groups}
+        """Forgets the shards that are now led elsewhere, because this node misses their changes."""
+        self._shards = {group: self._shards.get(group) or _Shard(group=group) for group in groups}
         self._presence.keep(groups)
+        self._presence_passes.keep(groups)
         self._queue.keep(groups)
+        if self._inventory is not None:
+            self._inventory.keep(groups)
 
     def _unpark(self, world: ClusterState) -> None:
-        """What waits for devices is tried again as soon as one returns or the layout changes."""
+        """Retries deferred repairs as soon as a device returns or the layout changes."""
         up = frozenset(self._topology.devices()) - world.down
         if up - self._seen[0] or world.epoch != self._seen[1]:
             _ = self._queue.unpark()
         self._seen = (up, world.epoch)
-
-    async def _begin(self, group: GroupId, world: ClusterState) -> _Walk | None:
-        """A pass, if something may have changed since the last one."""
-        now, position = self._clock.monotonic(), self._catalogue.position(group)
-        devices, asking, done = self._topology.devices(), self._presence.due(group), self._finished.get(group)
-        quick = False
-        if done is not None and not asking and done.walk.world == world and not self._overflowed(done):
-            if position == self._looked.get(group, done.walk.position) and done.walk.devices is devices:
-                return None
-            quick = done.walk.full and now < done.until
-        full = not quick and (bool(asking or world.down) or await self._has_older_rows(group, world))
-        walk = self._walks[group] = _Walk(
-            world=world, full=full, quick=quick, asking=asking, began=now, position=position, devices=devices
-        )
-        return walk
-
-    def _overflowed(self, done: _Done) -> bool:
-        """There was more than the queue held, and it has room again."""
-        return done.walk.overflowed and len(self._queue) < QUEUE_LOW
-
-    async def _has_older_rows(self, group: GroupId, world: ClusterState) -> bool:
-        counts = await self._catalogue.counts(group, deadline=self._clock.monotonic() + PAGE_SECONDS)
-        return any(use.epoch < world.epoch and use.blocks for use in counts.epochs)
-
-    async def _step(self, group: GroupId, walk: _Walk) -> bool:
-        """One page; True while there are more."""
-        page = await self._page(group, walk)
-        rows = {owned.stored.block: owned for owned in page.blocks}
-        for found in await self._presence.check(group, page.blocks, walk.asking):
-            rows[found.stored.block] = found
-        behind: list[StoredBlock] = []
-        for owned in rows.values():
-            self._look(group, owned, walk, behind)
-        await self._advance(group, walk, behind)
-        if page.more and page.blocks:
-            walk.after = page.blocks[-1].stored.block
-            return True
-        self._finish(group, walk)
-        return False
-
-    async def _page(self, group: GroupId, walk: _Walk) -> BlockPageAnswer:
-        deadline = self._clock.monotonic() + PAGE_SECONDS
-        if walk.full:
-            return await self._catalogue.block_page(
-                group, first=0, last=LAST_PLACEMENT, after=walk.after, limit=PAGE, deadline=deadline
-            )
-        return await self._catalogue.repair_page(group, after=walk.after, limit=PAGE, deadline=deadline)
-
-    def _look(self, group: GroupId, owned: OwnedBlock, walk: _Walk, behind: list[StoredBlock]) -> None:
-        row = owned.stored
-        if is_remote_tier(row.profile):
-            if row.layout_epoch != walk.world.epoch:
-                behind.append(row)  # nothing of it is on devices: its row alone keeps an older layout
-            return
-        verdict = self._judge(row, walk.world)
-        if verdict is None:
-            walk.counting.degraded += 1
-            walk.counting.at_risk += 1
-            walk.counting.survive(owned.bucket, UNREADABLE)
-            walk.counting.degrade(owned.bucket)
-            return
-        since = self._since(group, row, walk, verdict)
-        walk.counting.count(row, verdict, since)
-        walk.counting.survive(owned.bucket, verdict.survives)
-        if verdict.degraded:
-            walk.counting.degrade(owned.bucket)
-        if verdict.advance:
-            behind.append(row)
-        elif verdict.cause is not None:
-            homes = [home for _, _, home in verdict.moves]
-            maker = self._topology.devices().get(maker_of(row, homes)) if homes else None
-            item = Item(
-                group=group,
-                owned=owned,
-                cause=verdict.cause,
-                urgency=verdict.urgency,
-                margin=verdict.margin,
-                since_ms=since,
-                target=None if maker is None else maker.node,
-            )
-            walk.overflowed |= not self._queue.offer(item)
-
-    def _judge(self, row: StoredBlock, world: ClusterState) -> BlockNeeds | None:
-        """None: the row names a layout that is not known here (yet)."""
-        fragments = parse_scheme(row.profile).fragments
-        layout = self._topology.layout_of(row.layout_epoch)
-        if layout is None:
-            _log.warning("block has an unknown layout", block=row.block.hex(), epoch=row.layout_epoch)
-            return None
-        try:
-            where = locations(self._topology, row)
-        except Unavailable:
-            return None
-        nodes = {device: view.node for device, view in self._topology.devices().items()}
-        target = self._topology.layout().places(row.block, fragments)
-        return needs_of(row, where, layout.places(row.block, fragments), target, world, nodes)
-
-    def _since(self, group: GroupId, row: StoredBlock, walk: _Walk, verdict: BlockNeeds) -> int:
-        """When the block came to need it: at the latest when the last of its devices went away, as far as known."""
-        now = self._clock.unix_ms()
-        views = self._topology.devices()
-        names = locations(self._topology, row).values()
-        away = [view for device in names if (view := views.get(device)) and view.health is not DeviceHealth.UP]
-        walk.lost.update(view.device for view in away if view.health is DeviceHealth.LOST)
-        before = self._finished.get(group)
-        known = before.walk.counting.exposed.get(row.block) if before is not None and verdict.exposed else None
-        went = max((view.down_since_ms for view in away), default=now)
-        return min(known if known is not None else now, went, now)
-
-    async def _advance(self, group: GroupId, walk: _Walk, behind: list[StoredBlock]) -> None:
-        if behind:
-            deadline = self._clock.monotonic() + PAGE_SECONDS
-            _ = await self._catalogue.advance(group, tuple(behind), walk.world.epoch, deadline=deadline)
-
-    def _finish(self, group: GroupId, walk: _Walk) -> None:
-        self._walks.pop(group, None)
-        self._looked[group] = walk.position
-        if walk.quick:
-            return
-        now = self._clock.monotonic()
-        took = now - walk.began
-        until = now + min(REFRESH_SECONDS, REST_SHARE * took)
-        self._finished[group] = _Done(walk=walk, until=until)
-        self._presence.asked(group, walk.asking)
-        if walk.full:
-            lost = {v.device for v in self._topology.devices().values() if v.health is DeviceHealth.LOST}
-            self._free[group] = frozenset(lost - walk.lost)

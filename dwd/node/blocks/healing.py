@@ -4,14 +4,18 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from functools import partial
 
 from dwd.base.clock import Clock
-from dwd.base.ids import NodeId
+from dwd.base.ids import DeviceId, NodeId
 from dwd.blocks.devices.core.scrub_schedule import PERIOD_DAYS
 from dwd.blocks.devices.fragments import FragmentRouter, Purpose
+from dwd.blocks.healing.auto_profiles import AutoProfiles
 from dwd.blocks.healing.context import HealContext
+from dwd.blocks.healing.converter import FREE_SHARE_MIN, Converter
 from dwd.blocks.healing.core.heal_settings import PACE
 from dwd.blocks.healing.heal_queue import HealQueue
+from dwd.blocks.healing.inventory import Inventory
 from dwd.blocks.healing.presence import Presence
 from dwd.blocks.healing.rebuild import Rebuilder
 from dwd.blocks.healing.rebuildable import RebuildChecker
@@ -26,7 +30,8 @@ from dwd.blocks.healing.telemetry import watch_healing
 from dwd.blocks.healing.walker import Walker
 from dwd.blocks.placement.topology import Topology
 from dwd.blocks.store import ErasureBlockStore
-from dwd.meta.catalogue import BlockCatalogue
+from dwd.cluster.decommission.rpc.fleet import GrpcFleet
+from dwd.meta.catalogue import BlockCatalogue, ClientCatalogue
 from dwd.meta.client import MetaClient
 from dwd.meta.view import ControlView
 from dwd.node.blocks.device_membership import DeviceMembership
@@ -43,41 +48,33 @@ async def open_healing(
     topology: Topology,
     store: ErasureBlockStore,
     router: FragmentRouter,
-    catalogue: BlockCatalogue,
+    catalogue: ClientCatalogue,
 ) -> AsyncIterator[HealContext]:
     """Put together what heals blocks. Raises StorageFailed: the repair log cannot be opened."""
-    settings, clock = node_context.settings, node_context.clock
-    dead_after_ms = int(settings.blocks.dead_after_seconds * 1000)
-    rebuilder = Rebuilder(
+    settings, clock, meta = node_context.settings, node_context.clock, catalogue.client
+    profiles, queue = AutoProfiles(view=meta.view, topology=topology, store=store), HealQueue(clock)
+    walker = Walker(
+        catalogue=catalogue,
+        topology=topology,
+        queue=queue,
+        presence=_build_presence(topology, store, router, catalogue, clock),
+        clock=clock,
+        dead_after_ms=int(settings.blocks.dead_after_seconds * 1000),
+        inventory=Inventory(meta=meta, profiles=profiles, passes=node_context.passes, clock=clock),
+        passes=node_context.passes,
+    )
+    converter = Converter(
+        profiles=profiles,
+        store=store,
         topology=topology,
         fragments=router,
-        readers={purpose: store.repair_reader(purpose) for purpose in (Purpose.REPAIR, Purpose.URGENT)},
-        memory=store.background,
+        catalogue=catalogue,
+        find_nearly_full=partial(_find_nearly_full, GrpcFleet(topology.local_node, network.channels, meta.view)),
         clock=clock,
-        at_once=settings.repair.concurrent_blocks,
     )
-    serve_rebuilds(network.server, rebuilder, clock)
+    repairer = _build_repairer(node_context, network, topology, store, router, catalogue, converter)
     log = RepairLog(node_context.paths.heal_ledger, vfs=node_context.vfs)
     try:
-        queue = HealQueue(clock)
-        walker = Walker(
-            catalogue=catalogue,
-            topology=topology,
-            queue=queue,
-            presence=_build_presence(topology, store, router, catalogue, clock),
-            clock=clock,
-            dead_after_ms=dead_after_ms,
-        )
-        repairer = Repairer(
-            topology=topology,
-            fragments=router,
-            rebuilder=rebuilder,
-            others=GrpcRebuilds(network.channels, clock),
-            anew=Reencoder(store),
-            catalogue=catalogue,
-            clock=clock,
-            dead_after_ms=dead_after_ms,
-        )
         worker = RepairWorker(
             repairer=repairer, catalogue=catalogue, queue=queue, walker=walker, ledger=log, clock=clock
         )
@@ -91,6 +88,45 @@ async def open_healing(
     finally:
         log.flush(log.take(), clock.unix_ms())
         log.close()
+
+
+def _build_repairer(
+    node_context: NodeContext,
+    network: Network,
+    topology: Topology,
+    store: ErasureBlockStore,
+    router: FragmentRouter,
+    catalogue: BlockCatalogue,
+    converter: Converter,
+) -> Repairer:
+    """Builds the repairer, and serves rebuilds to the other nodes."""
+    settings, clock = node_context.settings, node_context.clock
+    rebuilder = Rebuilder(
+        topology=topology,
+        fragments=router,
+        readers={purpose: store.repair_reader(purpose) for purpose in (Purpose.REPAIR, Purpose.URGENT)},
+        memory=store.background,
+        clock=clock,
+        at_once=settings.repair.concurrent_blocks,
+    )
+    serve_rebuilds(network.server, rebuilder, clock)
+    return Repairer(
+        topology=topology,
+        fragments=router,
+        rebuilder=rebuilder,
+        others=GrpcRebuilds(network.channels, clock),
+        anew=Reencoder(store),
+        catalogue=catalogue,
+        clock=clock,
+        dead_after_ms=int(settings.blocks.dead_after_seconds * 1000),
+        converter=converter,
+    )
+
+
+async def _find_nearly_full(fleet: GrpcFleet) -> set[DeviceId]:
+    """Ignores the space that other programs use on a shared file system."""
+    spaces = await fleet.spaces()
+    return {device for device, space in spaces.items() if space.free < FREE_SHARE_MIN * (space.free + space.used)}
 
 
 def _build_presence(

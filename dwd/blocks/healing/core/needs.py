@@ -32,7 +32,7 @@ class Cause(Enum):
     LOAN = "loan"
     """A fragment lies on another device than its own, whose device takes it again."""
     WEAKER = "weaker"
-    """It had to be stored under a weaker profile than its bucket wants."""
+    """It has a weaker profile than its bucket wants, or more fragments than the layout has devices."""
     MOVE = "rebalance"
     """The newest layout places a fragment elsewhere."""
 
@@ -81,6 +81,10 @@ class BlockNeeds:
     """How many more devices may be lost, as `margin` says of domains."""
     stranded: bool = False
     """It is not degraded, but lies on a device that is to leave, and cannot be moved before other devices come."""
+    survives_nodes: int = 0
+    """How many more nodes may be lost."""
+    conversion_bytes: int = 0
+    """The size of the new fragments, if the block is to be re-encoded."""
 
     @property
     def exposed(self) -> bool:
@@ -169,7 +173,14 @@ def needs_of(
         moves=tuple(moves),
         survives=_margin(there.values(), {device: int(device) for device in there.values()}, scheme.data),
         stranded=cause is None and not degraded and not world.leaving.isdisjoint(there.values()),
+        survives_nodes=margin if domain is nodes else _margin(there.values(), nodes, scheme.data),
     )
+
+
+def add_conversion(needs: BlockNeeds, size: int, *, is_required: bool) -> BlockNeeds:
+    """Returns the needs of a block that is re-encoded into `size` bytes. Saving space is as urgent as a move."""
+    cause = min(needs.cause or Cause.MOVE, Cause.WEAKER if is_required else Cause.MOVE, key=_ORDER.index)
+    return replace(needs, cause=cause, advance=False, stranded=False, moves=(), conversion_bytes=size)
 
 
 _ORDER = tuple(Cause)

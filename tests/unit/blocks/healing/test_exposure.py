@@ -109,7 +109,7 @@ async def test_count_begins_anew_when_another_device_falls_in_its_middle(
     assert (await region.counted()).at_risk == 8
 
 
-@pytest.mark.parametrize(("took", "kept"), [(2.0, 20.0), (100.0, walker.REFRESH_SECONDS)])
+@pytest.mark.parametrize(("took", "kept"), [(2.0, 20.0), (100.0, 1_000.0)])
 async def test_full_count_is_kept_as_long_as_it_was_dear_and_begun_anew_when_another_device_falls(
     region: Region, monkeypatch: pytest.MonkeyPatch, took: float, kept: float
 ) -> None:

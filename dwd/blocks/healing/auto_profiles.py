@@ -1,0 +1,96 @@
+"""Applies the rules of `dwd.blocks.placement.core.conversion` to the buckets and blocks of this cluster."""
+
+from __future__ import annotations
+
+from dwd.base.blocks import StoredBlock
+from dwd.base.frozen import frozen
+from dwd.base.settings.declaration import TIER
+from dwd.blocks.placement.core.choice import choose, shortfall
+from dwd.blocks.placement.core.conversion import choose_cheaper_profile, choose_required_profile, is_auto
+from dwd.blocks.placement.core.domains import Domains, survived
+from dwd.blocks.placement.core.profiles import Profile, parse_scheme
+from dwd.blocks.placement.goals import policy_of
+from dwd.blocks.placement.policies import class_policy, device_domains
+from dwd.blocks.placement.topology import DeviceHealth, Topology
+from dwd.blocks.reader import locations
+from dwd.blocks.store import ErasureBlockStore
+from dwd.meta.core.control.rows import NodeStanding
+from dwd.meta.core.control.state import Part
+from dwd.meta.core.shard.rows import OwnedBlock
+from dwd.meta.view import ControlView
+
+
+@frozen
+class Conversion:
+    """The scheme that a block should have. If the block has it already, only its row's `wanted` is to be cleared."""
+
+    scheme: Profile
+    is_required: bool = True
+    """False if the conversion only saves space."""
+    is_possible: bool = True
+    """False while too many devices are down to write the scheme."""
+
+
+class AutoProfiles:
+    """Answers from this node's copy of the control state. Its methods raise Unavailable without a layout."""
+
+    def __init__(self, *, view: ControlView, topology: Topology, store: ErasureBlockStore) -> None:
+        self._view, self._topology, self._store = view, topology, store
+        self._writable: tuple[int, Domains] | None = None
+
+    @property
+    def revision(self) -> int:
+        """A number that changes whenever an answer may have changed."""
+        return self._view.revision((Part.TOPOLOGY, Part.BUCKETS))
+
+    def find_stronger_profile(self, bucket: str, stored: Profile) -> Profile | None:
+        """Returns the profile to which the bucket's blocks of the standard class are raised, if any."""
+        row, settings, domains = self._view.bucket(bucket), self._view.topology(), self._store.domains()
+        if row is None or stored.fragments > domains.devices:
+            return None
+        return choose_required_profile(stored, policy_of(row, settings), domains, TIER.of(settings))
+
+    def promises_redundancy(self, bucket: str) -> bool:
+        """Returns whether the bucket's new blocks get more than one copy."""
+        row, settings = self._view.bucket(bucket), self._view.topology()
+        if row is None:
+            return False
+        return choose(policy_of(row, settings), self._store.domains(), TIER.of(settings)).profile.parity > 0
+
+    def plan_conversion(self, owned: OwnedBlock) -> Conversion | None:
+        """Returns what `auto` changes about the block, if anything."""
+        row, bucket, settings = owned.stored, self._view.bucket(owned.bucket), self._view.topology()
+        if bucket is None:
+            return None
+        policy = class_policy(owned.storage_class, policy_of(bucket, settings), settings)
+        if not is_auto(policy):
+            return None
+        stored, domains, tier = parse_scheme(row.profile), self._store.domains(), TIER.of(settings)
+        target = required = choose_required_profile(stored, policy, domains, tier)
+        if target is None and row.layout_epoch < self._topology.layout().epoch and not row.wanted:
+            target = choose_cheaper_profile(stored, policy, domains, tier)
+        scheme = stored if target is None else self._store.scheme(target, row.length)
+        if scheme.scheme == row.profile:
+            waits_in_vain = row.wanted and shortfall(parse_scheme(row.wanted), domains)
+            return Conversion(scheme=stored) if waits_in_vain else None
+        if scheme.parity < stored.parity and stored.parity - scheme.parity > self._count_drained(row):
+            return None  # only an operator lowers protection: a lost or read-only device may come back
+        return Conversion(scheme=scheme, is_required=required is not None, is_possible=self._can_write(scheme))
+
+    def _count_drained(self, row: StoredBlock) -> int:
+        """Counts the block's fragments on devices that an operator is taking out of the cluster."""
+        cluster, count = self._view.topology(), 0
+        for device in map(cluster.device, locations(self._topology, row).values()):
+            node = None if device is None else cluster.node(device.node)
+            count += device is None or node is None or device.draining or node.standing is not NodeStanding.ACTIVE
+        return count
+
+    def _can_write(self, scheme: Profile) -> bool:
+        """Returns whether the devices that are up can hold the scheme as safely as the whole layout."""
+        if self._writable is None or self._writable[0] != self.revision:
+            views = (self._topology.devices().get(placed.device) for placed in self._topology.layout().devices)
+            writable = [view for view in views if view and view.health is DeviceHealth.UP and view.writable]
+            self._writable = (self.revision, device_domains(writable))
+        up, whole = self._writable[1], self._store.domains()
+        now, best = (survived(domains, data=scheme.data, parity=scheme.parity) for domains in (up, whole))
+        return up.devices >= scheme.fragments and now.nodes >= best.nodes and now.zones >= best.zones

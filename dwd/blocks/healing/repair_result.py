@@ -1,0 +1,41 @@
+"""The result of one attempt to repair a block."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from enum import Enum
+
+from dwd.base.errors import DwError
+from dwd.base.ids import DeviceId
+
+
+class Outcome(Enum):
+    WHOLE = "whole"
+    """Every fragment is where it belongs."""
+    BETTER = "better"
+    """The block was partly repaired. Some fragment is still on a substitute or unreachable."""
+    WAITING = "waiting"
+    """Nothing can be done before devices come back or the layout changes."""
+    GONE = "gone"
+    """The block was deleted or changed meanwhile."""
+    LATER = "later"
+    """Its turn did not come on the node that is to rebuild it."""
+    FAILED = "failed"
+    """The account's error says why."""
+
+
+@dataclass(slots=True, kw_only=True)
+class RepairResult:
+    """What was done for one block. `read` and `written` are fragments as (index, device)."""
+
+    outcome: Outcome = Outcome.WAITING
+    decoded: bool = False
+    """The whole block was read to make what was missing; else fragments were copied as they are."""
+    read: set[tuple[int, DeviceId]] = field(default_factory=set)
+    written: set[tuple[int, DeviceId]] = field(default_factory=set)
+    read_bytes: int = 0
+    written_bytes: int = 0
+    error: DwError | None = None
+
+    def fail(self, error: DwError) -> None:
+        self.outcome, self.error = Outcome.FAILED, error

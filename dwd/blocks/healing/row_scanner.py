@@ -1,0 +1,184 @@
+"""Scans one page of a shard's block rows: counts the blocks, queues their repairs and advances their layout epochs."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+
+import structlog
+
+from dwd.base.blocks import StoredBlock, placement_of
+from dwd.base.clock import Clock
+from dwd.base.errors import Unavailable
+from dwd.base.ids import BlockId, DeviceId, GroupId, LogIndex, NodeId
+from dwd.blocks.healing.auto_profiles import AutoProfiles
+from dwd.blocks.healing.core.needs import BlockNeeds, ClusterState, Urgency, add_conversion, maker_of, needs_of
+from dwd.blocks.healing.counts import WalkCounts
+from dwd.blocks.healing.heal_queue import HealQueue, Item
+from dwd.blocks.healing.inventory import Candidate
+from dwd.blocks.healing.presence import Presence
+from dwd.blocks.placement.core.profiles import parse_scheme
+from dwd.blocks.placement.core.remote_tiers import is_remote_tier
+from dwd.blocks.placement.topology import DeviceHealth, Topology
+from dwd.blocks.reader import locations
+from dwd.meta.catalogue import BlockCatalogue
+from dwd.meta.core.shard.queries import FROM_THE_START
+from dwd.meta.core.shard.rows import OwnedBlock
+
+PAGE_SECONDS = 10.0
+REST_SHARE = 10.0
+"""The rest after a pass, as a multiple of the time that it took."""
+NO_SPACE_DEFERRED_MAX = 1_000
+"""While this many repairs wait for space, no block is queued only to be converted."""
+LAST_PLACEMENT = 0xFFFF
+UNREADABLE = -1
+"""The loss tolerance reported for an unreadable block."""
+
+_log = structlog.get_logger("dwd.blocks")
+
+
+@dataclass(slots=True, kw_only=True)
+class Walk:
+    """One pass over a shard: over all rows if `full`, or else over those marked for repair."""
+
+    group: GroupId
+    world: ClusterState
+    full: bool
+    began: float
+    position: LogIndex
+    """The shard's applied index when the pass began."""
+    devices: object
+    """The device table at that time. Any change makes it another object."""
+    exposed_before: Mapping[BlockId, int]
+    """Since when blocks have been exposed, according to the last count."""
+    candidates: frozenset[Candidate]
+    asking: dict[DeviceId, int] = field(default_factory=dict)
+    """The devices that are asked what they hold, and when they came up."""
+    urgency: Urgency | None = None
+    """If set, only repairs of this urgency are queued."""
+    after: BlockId = FROM_THE_START
+    counting: WalkCounts = field(default_factory=WalkCounts)
+    to_convert: set[tuple[str, str]] = field(default_factory=set)
+    """The bucket and scheme of the blocks that must be converted."""
+    is_out_of_space: bool = False
+    met_down_device: bool = False
+    met_unmarked_work: bool = False
+    """True if a block needs work that only a full pass finds."""
+
+    def has_passed(self, block: BlockId) -> bool:
+        return bool(self.after) and (placement_of(block), block) <= (placement_of(self.after), self.after)
+
+
+class RowScanner:
+    """Holds no state of its own. Without `profiles`, no block is converted."""
+
+    def __init__(
+        self,
+        *,
+        catalogue: BlockCatalogue,
+        topology: Topology,
+        queue: HealQueue,
+        presence: Presence,
+        profiles: AutoProfiles | None,
+        clock: Clock,
+    ) -> None:
+        self._catalogue, self._topology, self._queue = catalogue, topology, queue
+        self._presence, self._profiles, self._clock = presence, profiles, clock
+
+    async def scan_page(self, walk: Walk, limit: int) -> bool:
+        """Scans the next page, and returns whether more follow. Raises whatever the catalogue raises."""
+        group, deadline = walk.group, self._clock.monotonic() + PAGE_SECONDS
+        if walk.full:
+            page = await self._catalogue.block_page(
+                group, first=0, last=LAST_PLACEMENT, after=walk.after, limit=limit, deadline=deadline
+            )
+        else:
+            page = await self._catalogue.repair_page(group, after=walk.after, limit=limit, deadline=deadline)
+        changed = await self._presence.check(group, page.blocks, walk.asking)
+        rows, nodes = {owned.stored.block: owned for owned in (*page.blocks, *changed)}, self._map_nodes()
+        deferred = sum(repair.code == "blocks.no_space" for repair in self._queue.parked.values())
+        walk.is_out_of_space = deferred >= NO_SPACE_DEFERRED_MAX
+        behind = tuple(owned.stored for owned in rows.values() if self._scan_row(owned, walk, nodes))
+        if behind:
+            deadline = self._clock.monotonic() + PAGE_SECONDS
+            _ = await self._catalogue.advance(group, behind, walk.world.epoch, deadline=deadline)
+        if page.more and page.blocks:
+            walk.after = page.blocks[-1].stored.block
+            return True
+        return False
+
+    def assess(
+        self, row: StoredBlock, world: ClusterState, nodes: Mapping[DeviceId, NodeId] | None = None
+    ) -> BlockNeeds | None:
+        """Returns what the block needs under its present scheme, or None if its layout is unknown here."""
+        fragments = parse_scheme(row.profile).fragments
+        layout = self._topology.layout_of(row.layout_epoch)
+        if layout is None:
+            _log.warning("block has an unknown layout", block=row.block.hex(), epoch=row.layout_epoch)
+            return None
+        try:
+            where = locations(self._topology, row)
+        except Unavailable:
+            return None
+        target = self._topology.layout().places(row.block, fragments)
+        return needs_of(row, where, layout.places(row.block, fragments), target, world, nodes or self._map_nodes())
+
+    def include_conversion(self, owned: OwnedBlock, needs: BlockNeeds, walk: Walk) -> BlockNeeds:
+        """Returns `needs` with the conversion that `auto` can make now, and notes a required one in the walk."""
+        conversion = None if self._profiles is None else self._profiles.plan_conversion(owned)
+        if conversion is None:
+            return needs
+        if conversion.is_required:
+            walk.to_convert.add((owned.bucket, owned.stored.profile))
+        if not conversion.is_possible or needs.survives < 0:
+            return needs
+        if walk.is_out_of_space:
+            walk.met_unmarked_work = True
+            return needs
+        size = conversion.scheme.fragments * conversion.scheme.fragment_length(owned.stored.length)
+        return add_conversion(needs, size, is_required=conversion.is_required)
+
+    def _map_nodes(self) -> dict[DeviceId, NodeId]:
+        return {device: view.node for device, view in self._topology.devices().items()}
+
+    def _scan_row(self, owned: OwnedBlock, walk: Walk, nodes: Mapping[DeviceId, NodeId]) -> bool:
+        """Counts and queues one block. Returns True if only its row's epoch is behind."""
+        row = owned.stored
+        if is_remote_tier(row.profile):
+            return row.layout_epoch != walk.world.epoch
+        needs = self.assess(row, walk.world, nodes)
+        if needs is None:
+            walk.counting.degraded += 1
+            walk.counting.at_risk += 1
+            walk.counting.survive(owned.bucket, UNREADABLE)
+            walk.counting.degrade(owned.bucket)
+            return False
+        needs = self.include_conversion(owned, needs, walk)
+        since_ms = self._find_degraded_since(row, walk, needs) if needs.degraded else self._clock.unix_ms()
+        walk.counting.count(row, needs, since_ms)
+        walk.counting.survive(owned.bucket, needs.survives)
+        if needs.degraded:
+            walk.counting.degrade(owned.bucket)
+        if not needs.advance and needs.cause is not None and walk.urgency in {None, needs.urgency}:
+            homes = [home for _, _, home in needs.moves]
+            item = Item(
+                group=walk.group,
+                owned=owned,
+                cause=needs.cause,
+                urgency=needs.urgency,
+                margin=needs.margin,
+                since_ms=since_ms,
+                target=nodes.get(maker_of(row, homes)) if homes else None,
+            )
+            walk.met_unmarked_work |= not row.not_as_wanted
+            _ = self._queue.offer(item)
+        return needs.advance
+
+    def _find_degraded_since(self, row: StoredBlock, walk: Walk, needs: BlockNeeds) -> int:
+        """Returns when the block became degraded: at the latest when the last of its devices went down."""
+        now = self._clock.unix_ms()
+        views = map(self._topology.devices().get, locations(self._topology, row).values())
+        down_since = [view.down_since_ms for view in views if view and view.health is not DeviceHealth.UP]
+        walk.met_down_device |= bool(down_since)
+        exposed_since = walk.exposed_before.get(row.block, now) if needs.exposed else now
+        return min(exposed_since, max(down_since, default=now), now)
