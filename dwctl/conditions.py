@@ -77,6 +77,9 @@ def _heal(client: Client, _done: str) -> Seen:
     if status.unknown_shards or status.uncounted_shards:
         return Seen(holds=False, found="some shards have not been counted yet")
     left = max(status.degraded + status.stranded, status.parked_count, sum(one.blocks for one in status.classes))
+    left = max(left, status.stored.underprotected_blocks)
+    if status.stored.recounting and not left:
+        return Seen(holds=False, found="blocks are being counted again")
     return Seen(holds=not left, found=f"{counted(left, 'block')} remaining")
 
 

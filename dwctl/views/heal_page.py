@@ -29,8 +29,8 @@ def title(found: heal_pb2.HealStatusReply) -> str:
         return "unknown: some shards have no reachable leader"
     if found.uncounted_shards or not found.HasField("degraded"):
         return "not known yet: blocks are being counted"
-    if not found.degraded and not found.todo_bytes:
-        single = single_copies(found.single_copy_buckets, len(found.nodes))
+    if not found.degraded and not found.todo_bytes and not found.stored.underprotected_blocks:
+        single = single_copies(found.single_copy_buckets, len(found.nodes), found.stored.single_copy_blocks)
         state = f"nothing to repair, but {single}" if single else "all blocks are fully redundant"
         if found.stranded:
             return f"{state}; {found.stranded} cannot be moved until more devices are added"
@@ -56,6 +56,8 @@ def lines(found: heal_pb2.HealStatusReply, now_ms: int) -> Iterator[str]:
     )
     if waiting := found.waiting + found.stranded:
         yield f"waiting for devices: {counted(waiting, 'block')}"
+    if found.stored.underprotected_blocks:
+        yield f"awaiting a stronger profile: {counted(found.stored.underprotected_blocks, 'block')}"
     if found.moves_held:
         yield "rebalancing is paused to protect an error budget: see `dwctl slo status`"
 

@@ -26,7 +26,8 @@ def head(found: admin_pb2.ClusterStatusReply) -> list[str]:
     """Returns the lines on usage and redundancy, which follow the line on health."""
     regions = f"regions: {found.regions}" if found.regions else ""
     upgrade = f"upgrade: {found.upgrade} (dwctl upgrade status)" if found.upgrade else ""
-    lines = (usage_line(found), blocks_line(found), certificates_line(found), regions, upgrade, alerts_line(found))
+    stored = (usage_line(found), blocks_line(found), render_protection(found), render_capacity(found))
+    lines = (*stored, certificates_line(found), regions, upgrade, alerts_line(found))
     return [line for line in lines if line]
 
 
@@ -74,7 +75,7 @@ def blocks_line(found: admin_pb2.ClusterStatusReply) -> str:
     total = counted(blocks.blocks, "block", commas=True)
     if not blocks.HasField("blocks_degraded"):
         return f"{total}: redundancy is being counted, {blocks.gc_pending:,} awaiting GC"
-    if single := single_copies(blocks.single_copy_buckets, len(found.nodes)):
+    if single := single_copies(blocks.single_copy_buckets, len(found.nodes), blocks.stored.single_copy_blocks):
         at_risk = f"{blocks.blocks_at_risk:,} one failure from unreadable, " if blocks.blocks_at_risk else ""
         counts = f"{blocks.blocks_degraded:,} degraded, {at_risk}{blocks.gc_pending:,} awaiting GC"
         return f"{total}: {counts}; {single}"
@@ -82,6 +83,36 @@ def blocks_line(found: admin_pb2.ClusterStatusReply) -> str:
         f"{total}: {blocks.blocks_degraded:,} not fully redundant, {blocks.blocks_at_risk:,} "
         f"one failure from unreadable, {blocks.gc_pending:,} awaiting GC"
     )
+
+
+def render_protection(status: admin_pb2.ClusterStatusReply) -> str:
+    """Renders what the weakest stored block survives. It is empty if that is unknown."""
+    stored, parts = status.redundancy.stored, []
+    if stored.device_failures_tolerated < 0:
+        parts.append("some are unreadable")
+    elif stored.HasField("device_failures_tolerated"):
+        devices, nodes = (
+            counted(stored.device_failures_tolerated, "device"),
+            counted(stored.node_failures_tolerated, "node"),
+        )
+        parts.append(
+            f"all survive the loss of {devices} or {nodes}"
+            if stored.device_failures_tolerated
+            else "some survive no failure"
+        )
+    if stored.underprotected_blocks:
+        parts.append(f"{stored.underprotected_blocks:,} awaiting a stronger profile")
+    return f"stored blocks: {'; '.join(parts)}" if parts else ""
+
+
+def render_capacity(status: admin_pb2.ClusterStatusReply) -> str:
+    """Renders the space for objects after redundancy. It is empty if that is unknown."""
+    if not status.HasField("usable_capacity"):
+        return ""
+    capacity = status.usable_capacity
+    sizes = f"{format_bytes(capacity.free_bytes)} free of {format_bytes(capacity.total_bytes)}"
+    excluded = f", excluding {counted(capacity.devices_excluded, 'device')}" if capacity.devices_excluded else ""
+    return f"usable capacity: {sizes} with profile {capacity.profile}{excluded}"
 
 
 def _last(found: admin_pb2.ClusterStatusReply, was: str) -> str:

@@ -5,8 +5,10 @@ from __future__ import annotations
 from dwd.base.units import counted
 
 
-def single_copies(buckets: int, nodes: int) -> str:
+def single_copies(buckets: int, nodes: int, blocks: int = 0) -> str:
     """Returns a clause that says what is stored only once. It is empty where nothing is."""
     if buckets:
         return f"there is only one copy of the data in {counted(buckets, 'bucket')}"
+    if blocks:
+        return f"there is only one copy of {counted(blocks, 'block', commas=True)}"
     return "there is only one copy of the metadata and the small objects" if nodes == 1 else ""

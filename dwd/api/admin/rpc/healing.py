@@ -11,6 +11,7 @@ from dwd.api.admin.context import PEER_SECONDS, AdminContext
 from dwd.api.admin.filters import bucket_filter, no_match
 from dwd.api.admin.rpc.base import Context, Servicer, ask_nodes
 from dwd.api.admin.rpc.cluster_health import shards_named
+from dwd.api.admin.rpc.protection import report_local_protection, sum_protection
 from dwd.api.admin.rpc.redundancy import bucket_redundancy, encode_redundancy, local_redundancy, survival
 from dwd.api.admin.settings.changes import change, parse_edit
 from dwd.api.admin.why.explanation import RECOVER
@@ -96,6 +97,9 @@ async def cluster_healing(context: AdminContext) -> pb.HealStatusReply:
     answers = await everywhere(context, "HealStatus", asked, status_here(context))
     total = whole_status(context, answers)
     total.single_copy_buckets = single_copy_buckets(context.meta.view, context.topology)
+    replies = [answer for _, answer in answers if answer is not None]
+    if total.HasField("degraded") and all(reply.HasField("stored") for reply in replies):
+        total.stored.CopyFrom(sum_protection([reply.stored for reply in replies]))
     return total
 
 
@@ -122,6 +126,7 @@ def status_here(context: AdminContext) -> pb.HealStatusReply:
         written_bytes=healed.written_bytes,
         read_bytes=healed.read_bytes,
         failures=healed.failures,
+        stored=report_local_protection(context),
     )
     reply.nodes.add(
         id=hex_id(context.node),

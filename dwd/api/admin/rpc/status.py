@@ -14,6 +14,7 @@ from dwd.api.admin.regions import summary
 from dwd.api.admin.rpc.base import Context, Servicer, ask_nodes
 from dwd.api.admin.rpc.cluster_health import assess_health
 from dwd.api.admin.rpc.device_state import full_since_unix_ms, state_of
+from dwd.api.admin.rpc.protection import add_capacity, add_protection, report_local_protection
 from dwd.api.admin.rpc.shard_stats import add_local_stats, add_stats, buckets_known
 from dwd.api.plugins.access import role_name
 from dwd.base.ids import GroupId, NodeId, group_kind, hex_id
@@ -98,6 +99,7 @@ async def node_status(context: AdminContext) -> pb.NodeStatusReply:
     exposure = context.blocks.exposure()
     reply.redundancy.blocks_degraded = exposure.degraded
     reply.redundancy.blocks_at_risk = exposure.at_risk
+    reply.redundancy.stored.CopyFrom(report_local_protection(context))
     reply.uncounted_shards.extend(exposure.uncounted)
     await add_local_stats(context, reply)
     return reply
@@ -124,6 +126,7 @@ async def cluster_status(context: AdminContext) -> pb.ClusterStatusReply:
     reply.authorities.extend(authority_infos(topology, reply.now_unix_ms))
     reply.redundancy.single_copy_buckets = single_copy_buckets(context.meta.view, context.topology)
     add_answers(reply, topology, context.meta.groups(), replies, buckets=buckets_known(context))
+    add_capacity(context, reply)
     reply.reasons.extend(certificate_alarms(reply.nodes, reply.authorities, reply.now_unix_ms))
     _add_operators(reply, context.meta.view.operators().operators)
     for add in await CLUSTER_STATUS.in_use(context):
@@ -150,6 +153,7 @@ def add_answers(
     _add_quarantines(reply, replies)
     add_stats(reply, [group for group in groups if group_kind(group) == "shard"], replies.values(), buckets=buckets)
     assess_health(reply)
+    add_protection(reply, replies.values())
 
 
 def _add_operators(reply: pb.ClusterStatusReply, rows: Iterable[OperatorRow]) -> None:

@@ -112,6 +112,7 @@ async def _capacity(view: View) -> Values:
     return {
         "total": total,
         "free": free,
+        "usable": status.usable_capacity,
         "untold": len(serving) - len(devices),
         "fullest": fullest,
         "fullest_node": next((node.name for node in status.nodes if fullest and node.id == fullest.node), ""),

@@ -74,7 +74,15 @@ async def status(context: FeatureContext) -> Addition:
         for group in found.groups
     )
     objects, certificates = found.usage.objects or found.last_known.usage.objects, tuple(_certificates(context, found))
-    return lambda facts: replace(facts, nodes=nodes, groups=groups, certificates=certificates, objects=objects)
+    return lambda facts: replace(
+        facts,
+        nodes=nodes,
+        groups=groups,
+        certificates=certificates,
+        objects=objects,
+        underprotected_blocks=found.redundancy.stored.underprotected_blocks,
+        unconverted_buckets=tuple(found.redundancy.stored.unconverted_buckets),
+    )
 
 
 def _certificates(context: FeatureContext, found: admin_pb2.ClusterStatusReply) -> Iterator[Certificate]:

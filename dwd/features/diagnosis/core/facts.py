@@ -133,6 +133,9 @@ class Facts:
     groups: tuple[Group, ...] = ()
     certificates: tuple[Certificate, ...] = ()
     objects: int = 0
+    underprotected_blocks: int = 0
+    unconverted_buckets: tuple[str, ...] = ()
+    """Buckets that store single copies, although their profile has redundancy."""
     machines: tuple[Machine, ...] = ()
     closed_ports: tuple[ClosedPort, ...] = ()
     devices: tuple[Device, ...] = ()

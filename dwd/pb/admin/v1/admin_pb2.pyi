@@ -52,6 +52,7 @@ class ClusterStatusReply(_message.Message):
     UNKNOWN_SHARDS_FIELD_NUMBER: _builtins.int
     UNCOUNTED_SHARDS_FIELD_NUMBER: _builtins.int
     LAST_KNOWN_FIELD_NUMBER: _builtins.int
+    USABLE_CAPACITY_FIELD_NUMBER: _builtins.int
     ANSWERED_BY_FIELD_NUMBER: _builtins.int
     RECOVERY_EPOCH_FIELD_NUMBER: _builtins.int
     AUTHORITIES_FIELD_NUMBER: _builtins.int
@@ -105,6 +106,10 @@ class ClusterStatusReply(_message.Message):
         """The last known values of totals that are unknown now. Absent if no responding node has them."""
 
     @_builtins.property
+    def usable_capacity(self) -> Global___UsableCapacity:
+        """Absent if too few devices reported their space."""
+
+    @_builtins.property
     def authorities(self) -> _containers.RepeatedCompositeFieldContainer[Global___Authority]:
         """The certificate authorities of the cluster. The signing CA is first."""
 
@@ -132,6 +137,7 @@ class ClusterStatusReply(_message.Message):
         unknown_shards: _abc.Iterable[_builtins.int] | None = ...,
         uncounted_shards: _abc.Iterable[_builtins.int] | None = ...,
         last_known: Global___LastKnown | None = ...,
+        usable_capacity: Global___UsableCapacity | None = ...,
         answered_by: _builtins.str = ...,
         recovery_epoch: _builtins.int = ...,
         authorities: _abc.Iterable[Global___Authority] | None = ...,
@@ -142,9 +148,9 @@ class ClusterStatusReply(_message.Message):
         alerts: Global___AlertCounts | None = ...,
         upgrade: _builtins.str = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["alerts", b"alerts", "last_known", b"last_known", "redundancy", b"redundancy", "usage", b"usage"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["alerts", b"alerts", "last_known", b"last_known", "redundancy", b"redundancy", "usable_capacity", b"usable_capacity", "usage", b"usage"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["alerts", b"alerts", "answered_by", b"answered_by", "authorities", b"authorities", "by_shard", b"by_shard", "cluster_id", b"cluster_id", "cluster_name", b"cluster_name", "devices", b"devices", "groups", b"groups", "health", b"health", "last_known", b"last_known", "layout_epoch", b"layout_epoch", "nodes", b"nodes", "now_unix_ms", b"now_unix_ms", "operators", b"operators", "reasons", b"reasons", "recovery_epoch", b"recovery_epoch", "redundancy", b"redundancy", "regions", b"regions", "uncounted_shards", b"uncounted_shards", "unknown_shards", b"unknown_shards", "upgrade", b"upgrade", "usage", b"usage"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["alerts", b"alerts", "answered_by", b"answered_by", "authorities", b"authorities", "by_shard", b"by_shard", "cluster_id", b"cluster_id", "cluster_name", b"cluster_name", "devices", b"devices", "groups", b"groups", "health", b"health", "last_known", b"last_known", "layout_epoch", b"layout_epoch", "nodes", b"nodes", "now_unix_ms", b"now_unix_ms", "operators", b"operators", "reasons", b"reasons", "recovery_epoch", b"recovery_epoch", "redundancy", b"redundancy", "regions", b"regions", "uncounted_shards", b"uncounted_shards", "unknown_shards", b"unknown_shards", "upgrade", b"upgrade", "usable_capacity", b"usable_capacity", "usage", b"usage"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -738,17 +744,22 @@ class Redundancy(_message.Message):
     GC_PENDING_FIELD_NUMBER: _builtins.int
     FULLY_REDUNDANT_FIELD_NUMBER: _builtins.int
     SINGLE_COPY_BUCKETS_FIELD_NUMBER: _builtins.int
+    STORED_FIELD_NUMBER: _builtins.int
     blocks: _builtins.int
     """The total number of blocks. Like the other optional fields, it is absent if unknown."""
     blocks_degraded: _builtins.int
     """The number of blocks with handoffs, missing fragments, or fragments on dead devices."""
     blocks_at_risk: _builtins.int
-    """The number of blocks that one more failure would make unreadable."""
+    """The number of blocks that one more failure would make unreadable, except those meant to have only one copy."""
     gc_pending: _builtins.int
     fully_redundant: _builtins.bool
     """True if all data is fully redundant. Also false if a bucket or the metadata has only one copy."""
     single_copy_buckets: _builtins.int
     """The number of buckets whose profile has no redundancy."""
+    @_builtins.property
+    def stored(self) -> Global___StoredProtection:
+        """Absent if unknown."""
+
     def __init__(
         self,
         *,
@@ -758,10 +769,11 @@ class Redundancy(_message.Message):
         gc_pending: _builtins.int | None = ...,
         fully_redundant: _builtins.bool | None = ...,
         single_copy_buckets: _builtins.int = ...,
+        stored: Global___StoredProtection | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_blocks", b"_blocks", "_blocks_at_risk", b"_blocks_at_risk", "_blocks_degraded", b"_blocks_degraded", "_fully_redundant", b"_fully_redundant", "_gc_pending", b"_gc_pending", "blocks", b"blocks", "blocks_at_risk", b"blocks_at_risk", "blocks_degraded", b"blocks_degraded", "fully_redundant", b"fully_redundant", "gc_pending", b"gc_pending"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_blocks", b"_blocks", "_blocks_at_risk", b"_blocks_at_risk", "_blocks_degraded", b"_blocks_degraded", "_fully_redundant", b"_fully_redundant", "_gc_pending", b"_gc_pending", "blocks", b"blocks", "blocks_at_risk", b"blocks_at_risk", "blocks_degraded", b"blocks_degraded", "fully_redundant", b"fully_redundant", "gc_pending", b"gc_pending", "stored", b"stored"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_blocks", b"_blocks", "_blocks_at_risk", b"_blocks_at_risk", "_blocks_degraded", b"_blocks_degraded", "_fully_redundant", b"_fully_redundant", "_gc_pending", b"_gc_pending", "blocks", b"blocks", "blocks_at_risk", b"blocks_at_risk", "blocks_degraded", b"blocks_degraded", "fully_redundant", b"fully_redundant", "gc_pending", b"gc_pending", "single_copy_buckets", b"single_copy_buckets"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_blocks", b"_blocks", "_blocks_at_risk", b"_blocks_at_risk", "_blocks_degraded", b"_blocks_degraded", "_fully_redundant", b"_fully_redundant", "_gc_pending", b"_gc_pending", "blocks", b"blocks", "blocks_at_risk", b"blocks_at_risk", "blocks_degraded", b"blocks_degraded", "fully_redundant", b"fully_redundant", "gc_pending", b"gc_pending", "single_copy_buckets", b"single_copy_buckets", "stored", b"stored"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__blocks: _TypeAlias = _typing.Literal["blocks"]  # noqa: Y015
     _WhichOneofArgType__blocks: _TypeAlias = _typing.Literal["_blocks", b"_blocks"]  # noqa: Y015
@@ -785,6 +797,93 @@ class Redundancy(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType__gc_pending) -> _WhichOneofReturnType__gc_pending | None: ...
 
 Global___Redundancy: _TypeAlias = Redundancy  # noqa: Y015
+
+@_typing.final
+class StoredProtection(_message.Message):
+    """What the stored blocks survive, whatever the profiles of their buckets promise for new objects."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    SINGLE_COPY_BLOCKS_FIELD_NUMBER: _builtins.int
+    UNDERPROTECTED_BLOCKS_FIELD_NUMBER: _builtins.int
+    UNCONVERTED_BUCKETS_FIELD_NUMBER: _builtins.int
+    DEVICE_FAILURES_TOLERATED_FIELD_NUMBER: _builtins.int
+    NODE_FAILURES_TOLERATED_FIELD_NUMBER: _builtins.int
+    RECOUNTING_FIELD_NUMBER: _builtins.int
+    LAYOUT_EPOCH_FIELD_NUMBER: _builtins.int
+    single_copy_blocks: _builtins.int
+    """The number of blocks that were stored with only one copy."""
+    underprotected_blocks: _builtins.int
+    """The number of blocks that `auto` has yet to convert to a stronger profile."""
+    device_failures_tolerated: _builtins.int
+    """How many more devices can fail before a block is unreadable. -1 if one is. Absent if unknown, or without blocks."""
+    node_failures_tolerated: _builtins.int
+    """The same for nodes. The quorum of the metadata is not considered."""
+    recounting: _builtins.bool
+    """True if devices changed or a rebuild ended since the blocks were counted."""
+    layout_epoch: _builtins.int
+    """The layout with which the blocks were compared."""
+    @_builtins.property
+    def unconverted_buckets(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Up to 20 buckets that store single copies, although their profile has redundancy."""
+
+    def __init__(
+        self,
+        *,
+        single_copy_blocks: _builtins.int = ...,
+        underprotected_blocks: _builtins.int = ...,
+        unconverted_buckets: _abc.Iterable[_builtins.str] | None = ...,
+        device_failures_tolerated: _builtins.int | None = ...,
+        node_failures_tolerated: _builtins.int | None = ...,
+        recounting: _builtins.bool = ...,
+        layout_epoch: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_device_failures_tolerated", b"_device_failures_tolerated", "_node_failures_tolerated", b"_node_failures_tolerated", "device_failures_tolerated", b"device_failures_tolerated", "node_failures_tolerated", b"node_failures_tolerated"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_device_failures_tolerated", b"_device_failures_tolerated", "_node_failures_tolerated", b"_node_failures_tolerated", "device_failures_tolerated", b"device_failures_tolerated", "layout_epoch", b"layout_epoch", "node_failures_tolerated", b"node_failures_tolerated", "recounting", b"recounting", "single_copy_blocks", b"single_copy_blocks", "unconverted_buckets", b"unconverted_buckets", "underprotected_blocks", b"underprotected_blocks"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__device_failures_tolerated: _TypeAlias = _typing.Literal["device_failures_tolerated"]  # noqa: Y015
+    _WhichOneofArgType__device_failures_tolerated: _TypeAlias = _typing.Literal["_device_failures_tolerated", b"_device_failures_tolerated"]  # noqa: Y015
+    _WhichOneofReturnType__node_failures_tolerated: _TypeAlias = _typing.Literal["node_failures_tolerated"]  # noqa: Y015
+    _WhichOneofArgType__node_failures_tolerated: _TypeAlias = _typing.Literal["_node_failures_tolerated", b"_node_failures_tolerated"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__device_failures_tolerated) -> _WhichOneofReturnType__device_failures_tolerated | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__node_failures_tolerated) -> _WhichOneofReturnType__node_failures_tolerated | None: ...
+
+Global___StoredProtection: _TypeAlias = StoredProtection  # noqa: Y015
+
+@_typing.final
+class UsableCapacity(_message.Message):
+    """The space for objects after redundancy. Space that is too unevenly spread for the profile does not count."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    PROFILE_FIELD_NUMBER: _builtins.int
+    TOTAL_BYTES_FIELD_NUMBER: _builtins.int
+    FREE_BYTES_FIELD_NUMBER: _builtins.int
+    DEVICES_EXCLUDED_FIELD_NUMBER: _builtins.int
+    profile: _builtins.str
+    """The profile of new buckets, to which the sizes apply."""
+    total_bytes: _builtins.int
+    free_bytes: _builtins.int
+    devices_excluded: _builtins.int
+    """The number of devices that have failed or did not report their space."""
+    def __init__(
+        self,
+        *,
+        profile: _builtins.str = ...,
+        total_bytes: _builtins.int = ...,
+        free_bytes: _builtins.int = ...,
+        devices_excluded: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["devices_excluded", b"devices_excluded", "free_bytes", b"free_bytes", "profile", b"profile", "total_bytes", b"total_bytes"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___UsableCapacity: _TypeAlias = UsableCapacity  # noqa: Y015
 
 @_typing.final
 class Usage(_message.Message):

@@ -4,6 +4,7 @@ isort:skip_file
 Status and control of healing (repair and rebalancing). IDs are in hex, and times are Unix milliseconds."""
 
 from collections import abc as _abc
+from dwd.pb.admin.v1 import admin_pb2 as _admin_pb2
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
 from google.protobuf.internal import containers as _containers
@@ -71,6 +72,7 @@ class HealStatusReply(_message.Message):
     STRANDED_FIELD_NUMBER: _builtins.int
     MOVES_HELD_FIELD_NUMBER: _builtins.int
     SINGLE_COPY_BUCKETS_FIELD_NUMBER: _builtins.int
+    STORED_FIELD_NUMBER: _builtins.int
     answered_by: _builtins.str
     blocks: _builtins.int
     """The number of blocks found by the latest scans of all shards. Like the other optional fields, it is absent if a
@@ -132,6 +134,10 @@ class HealStatusReply(_message.Message):
     def uncounted_shards(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
         """Shards whose leaders are still counting blocks."""
 
+    @_builtins.property
+    def stored(self) -> _admin_pb2.StoredProtection:
+        """Absent if unknown."""
+
     def __init__(
         self,
         *,
@@ -165,10 +171,11 @@ class HealStatusReply(_message.Message):
         stranded: _builtins.int | None = ...,
         moves_held: _builtins.bool = ...,
         single_copy_buckets: _builtins.int = ...,
+        stored: _admin_pb2.StoredProtection | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_at_risk", b"_at_risk", "_blocks", b"_blocks", "_degraded", b"_degraded", "_eta_seconds", b"_eta_seconds", "_exposed", b"_exposed", "_stranded", b"_stranded", "_todo_bytes", b"_todo_bytes", "_waiting", b"_waiting", "at_risk", b"at_risk", "blocks", b"blocks", "degraded", b"degraded", "eta_seconds", b"eta_seconds", "exposed", b"exposed", "stranded", b"stranded", "todo_bytes", b"todo_bytes", "waiting", b"waiting"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_at_risk", b"_at_risk", "_blocks", b"_blocks", "_degraded", b"_degraded", "_eta_seconds", b"_eta_seconds", "_exposed", b"_exposed", "_stranded", b"_stranded", "_todo_bytes", b"_todo_bytes", "_waiting", b"_waiting", "at_risk", b"at_risk", "blocks", b"blocks", "degraded", b"degraded", "eta_seconds", b"eta_seconds", "exposed", b"exposed", "stored", b"stored", "stranded", b"stranded", "todo_bytes", b"todo_bytes", "waiting", b"waiting"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_at_risk", b"_at_risk", "_blocks", b"_blocks", "_degraded", b"_degraded", "_eta_seconds", b"_eta_seconds", "_exposed", b"_exposed", "_stranded", b"_stranded", "_todo_bytes", b"_todo_bytes", "_waiting", b"_waiting", "alarms", b"alarms", "answered_by", b"answered_by", "at_risk", b"at_risk", "blocks", b"blocks", "by_shard", b"by_shard", "classes", b"classes", "degraded", b"degraded", "devices", b"devices", "eta_seconds", b"eta_seconds", "exposed", b"exposed", "failures", b"failures", "healed_blocks", b"healed_blocks", "moves_held", b"moves_held", "nodes", b"nodes", "objective_minutes", b"objective_minutes", "oldest_exposed_ms", b"oldest_exposed_ms", "pace", b"pace", "parked", b"parked", "parked_count", b"parked_count", "rate_blocks", b"rate_blocks", "rate_bytes", b"rate_bytes", "read_bytes", b"read_bytes", "single_copy_buckets", b"single_copy_buckets", "stranded", b"stranded", "todo_bytes", b"todo_bytes", "uncounted_shards", b"uncounted_shards", "unknown_shards", b"unknown_shards", "violated", b"violated", "waiting", b"waiting", "written_bytes", b"written_bytes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_at_risk", b"_at_risk", "_blocks", b"_blocks", "_degraded", b"_degraded", "_eta_seconds", b"_eta_seconds", "_exposed", b"_exposed", "_stranded", b"_stranded", "_todo_bytes", b"_todo_bytes", "_waiting", b"_waiting", "alarms", b"alarms", "answered_by", b"answered_by", "at_risk", b"at_risk", "blocks", b"blocks", "by_shard", b"by_shard", "classes", b"classes", "degraded", b"degraded", "devices", b"devices", "eta_seconds", b"eta_seconds", "exposed", b"exposed", "failures", b"failures", "healed_blocks", b"healed_blocks", "moves_held", b"moves_held", "nodes", b"nodes", "objective_minutes", b"objective_minutes", "oldest_exposed_ms", b"oldest_exposed_ms", "pace", b"pace", "parked", b"parked", "parked_count", b"parked_count", "rate_blocks", b"rate_blocks", "rate_bytes", b"rate_bytes", "read_bytes", b"read_bytes", "single_copy_buckets", b"single_copy_buckets", "stored", b"stored", "stranded", b"stranded", "todo_bytes", b"todo_bytes", "uncounted_shards", b"uncounted_shards", "unknown_shards", b"unknown_shards", "violated", b"violated", "waiting", b"waiting", "written_bytes", b"written_bytes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__at_risk: _TypeAlias = _typing.Literal["at_risk"]  # noqa: Y015
     _WhichOneofArgType__at_risk: _TypeAlias = _typing.Literal["_at_risk", b"_at_risk"]  # noqa: Y015

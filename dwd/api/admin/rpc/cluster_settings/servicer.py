@@ -153,7 +153,7 @@ def _storage(context: AdminContext, proposal: Proposal) -> Iterator[str]:
     ]
     if lines:
         yield from lines
-        yield "Existing objects are not changed; run `dwctl bucket set-profile BUCKET auto` to convert them."
+        yield "Existing objects change only to gain protection; `dwctl bucket set-profile BUCKET auto` converts all."
     else:
         yield f"With {domains}, every bucket keeps its profile."
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from dwd.base.units import format_duration
+from dwd.base.units import counted, format_duration
 from dwd.features.diagnosis.core.check import DoctorFinding, advice, check, critical, warning
 from dwd.features.diagnosis.core.facts import Facts, Source
 
@@ -27,6 +27,15 @@ def no_redundancy(facts: Facts) -> Iterator[DoctorFinding]:
         elif not bucket.survives_devices and len(facts.devices) > 1:
             evidence = f"profile {bucket.profile} cannot tolerate any device failure"
             yield warning(f"bucket {bucket.name}", evidence, f"dwctl bucket set-profile {bucket.name} auto")
+        elif bucket.name in facts.unconverted_buckets:
+            evidence = f"new objects get profile {bucket.profile}, but some stored blocks have only one copy"
+            convert = f"dwctl bucket set-profile {bucket.name} {bucket.profile}"
+            yield warning(
+                f"bucket {bucket.name}", evidence, "dwctl heal status" if facts.underprotected_blocks else convert
+            )
+    if facts.underprotected_blocks:
+        evidence = f"{counted(facts.underprotected_blocks, 'block awaits', 'blocks await')} a stronger profile"
+        yield warning("cluster", evidence, "dwctl heal status")
 
 
 @check(

@@ -1,0 +1,103 @@
+"""Reports what the stored blocks survive, and how much more data fits, in the cluster's status and repair status."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+
+from dwd.api.admin.context import AdminContext
+from dwd.base.errors import Unavailable
+from dwd.base.ids import hex_id
+from dwd.base.policy import Policy
+from dwd.blocks.placement.core.capacity import compute_usable_bytes
+from dwd.blocks.placement.core.layout import Layout
+from dwd.blocks.placement.goals import GOAL
+from dwd.blocks.placement.policies import choice_on
+from dwd.blocks.placement.settings import AUTOMATIC_LAYOUT, DEFAULT_PROFILE
+from dwd.blocks.placement.topology import layout_devices
+from dwd.pb.admin.v1 import admin_pb2 as pb
+
+BUCKETS_NAMED_MAX = 20
+
+
+def report_local_protection(context: AdminContext) -> pb.StoredProtection:
+    """Reports on the shards that this node leads, from memory."""
+    protection, layout = context.healing.walker.summarize_protection(), _find_layout(context)
+    report = pb.StoredProtection(
+        single_copy_blocks=protection.single_copy_blocks,
+        underprotected_blocks=protection.underprotected_blocks,
+        unconverted_buckets=sorted(protection.unconverted_buckets)[:BUCKETS_NAMED_MAX],
+        recounting=protection.is_recounting or (layout is not None and _is_outdated(context, layout)),
+        layout_epoch=0 if layout is None else layout.epoch,
+    )
+    if protection.tolerances:
+        report.device_failures_tolerated = min(devices for devices, _ in protection.tolerances)
+        report.node_failures_tolerated = min(nodes for _, nodes in protection.tolerances)
+    return report
+
+
+def sum_protection(reports: Sequence[pb.StoredProtection]) -> pb.StoredProtection:
+    """Combines the nodes' reports. Tolerances are left out while they may be too high."""
+    epochs = {report.layout_epoch for report in reports}
+    buckets = {bucket for report in reports for bucket in report.unconverted_buckets}
+    total = pb.StoredProtection(
+        single_copy_blocks=sum(report.single_copy_blocks for report in reports),
+        underprotected_blocks=sum(report.underprotected_blocks for report in reports),
+        unconverted_buckets=sorted(buckets)[:BUCKETS_NAMED_MAX],
+        recounting=len(epochs) > 1 or any(report.recounting for report in reports),
+        layout_epoch=max(epochs, default=0),
+    )
+    with_blocks = [report for report in reports if report.HasField("device_failures_tolerated")]
+    if with_blocks and not total.recounting:
+        total.device_failures_tolerated = min(report.device_failures_tolerated for report in with_blocks)
+        total.node_failures_tolerated = min(report.node_failures_tolerated for report in with_blocks)
+    return total
+
+
+def add_protection(reply: pb.ClusterStatusReply, answers: Collection[pb.NodeStatusReply]) -> None:
+    """Adds the protection, unless a shard is uncounted or a node runs release 1.2."""
+    redundancy = reply.redundancy
+    if not redundancy.HasField("blocks_degraded") or not all(
+        answer.redundancy.HasField("stored") for answer in answers
+    ):
+        return
+    redundancy.stored.CopyFrom(sum_protection([answer.redundancy.stored for answer in answers]))
+    if redundancy.stored.single_copy_blocks or redundancy.stored.underprotected_blocks:
+        redundancy.fully_redundant = False
+    if any(device.state == "unreachable" for device in reply.devices) and not redundancy.blocks_degraded:
+        # The shard leaders may not have noticed the failure yet.
+        redundancy.stored.ClearField("device_failures_tolerated")
+        redundancy.stored.ClearField("node_failures_tolerated")
+
+
+def add_capacity(context: AdminContext, reply: pb.ClusterStatusReply) -> None:
+    """Adds the usable capacity under the default profile, unless too few devices reported their space."""
+    layout, settings = _find_layout(context), context.meta.view.topology()
+    if layout is None:
+        return
+    choice = choice_on(Policy(profile=DEFAULT_PROFILE.of(settings), goal=GOAL.of(settings)), layout, settings)
+    profile = choice.meanwhile or choice.profile
+    reported = {info.id: info for info in reply.devices if info.total_bytes and info.state not in {"failed", "hung"}}
+    infos = {placed.device: info for placed in layout.devices if (info := reported.get(hex_id(placed.device)))}
+    free = {device: info.free_bytes for device, info in infos.items()}
+    total = {device: info.free_bytes + info.used_bytes for device, info in infos.items()}
+    capacity = pb.UsableCapacity(
+        profile=profile.scheme,
+        total_bytes=compute_usable_bytes(layout.devices, total, profile),
+        free_bytes=compute_usable_bytes(layout.devices, free, profile),
+        devices_excluded=len(layout.devices) - len(infos),
+    )
+    if capacity.total_bytes or not capacity.devices_excluded:
+        reply.usable_capacity.CopyFrom(capacity)
+
+
+def _is_outdated(context: AdminContext, layout: Layout) -> bool:
+    """Returns whether the layout is about to be replaced, because devices were added or removed."""
+    members = set(layout_devices(list(context.topology.devices().values())))
+    return bool(members) and members != set(layout.devices) and AUTOMATIC_LAYOUT.of(context.meta.view.topology())
+
+
+def _find_layout(context: AdminContext) -> Layout | None:
+    try:
+        return context.topology.layout()
+    except Unavailable:
+        return None
