@@ -142,7 +142,6 @@ def test_pages_about_nodes_work_as_they_are_written(three: Machines) -> None:
     page.values["TOKEN"] = page.through("join-token").split()[0]
     page.through()
     settle(three, devices=4)
-    three.run("dwctl bucket set-profile photos replica-3")
     Reader(three, "remove-a-node").through()
     three.daemons.pop("n3").end(signal.SIGKILL)
     page = Reader(three, "replace-a-dead-node")
