@@ -224,6 +224,11 @@ SEED ?= 1
 power-loss: $(READY) ## test real daemons under power loss (ROUNDS, SEED)
 	$(PY) -m tests.power_loss.campaign --rounds $(ROUNDS) --seed $(SEED)
 
+ageing: $(READY) ## take real daemons through 400 days with disk accidents
+## needs root; NODES=1 DAYS=0 ONLY="hung-disk" is short
+	code=0; $(PY) -m tests.ageing.run --seed $(SEED) $(if $(NODES),--nodes $(NODES)) $(if $(DAYS),--days $(DAYS)) $(if $(ONLY),--only $(ONLY)) || code=$$?; \
+	$(if $(NODES)$(DAYS)$(ONLY),,$(PY) -m perf.blocks.bench_growth;) exit $$code
+
 partitions: $(READY) ## test real daemons on cut, lossy and slow links
 ## ONLY="ring,regions" selects some
 	$(PY) -m tests.partitions.run --only "$(ONLY)"
