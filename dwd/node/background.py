@@ -63,6 +63,7 @@ from dwd.node.job_runner import is_finalizing, job_runner
 from dwd.node.membership.announce import AnnounceWorker
 from dwd.node.membership.removal import ASK_SECONDS, RemovalWorker, write_removed
 from dwd.node.metadata import Metadata
+from dwd.node.metadata_copy.worker import MetadataCopy, open_copy
 from dwd.node.network import Network
 from dwd.node.object_workers import lifecycle_workers, notification_workers
 from dwd.node.objects import block_store, open_objects
@@ -117,6 +118,7 @@ class Background:
     tasks: Tasks
     workers: WorkerRunner
     finder: Finder
+    copy: MetadataCopy
 
     @classmethod
     @asynccontextmanager
@@ -132,6 +134,7 @@ class Background:
             remote = RemoteFragments(network.channels, node_context.clock, network.dialer)
             stack.push_async_callback(remote.close)
             router = FragmentRouter(topology, storage.fragments, remote)
+            copy = await stack.enter_async_context(open_copy(node_context, storage, metadata, router))
             remotes = await stack.enter_async_context(open_remotes(node_context, metadata.client))
             tiers = tiers_on(node_context, metadata.client, remotes)
             store = block_store(node_context, metadata.client, topology, router, tiers)
@@ -174,6 +177,7 @@ class Background:
                 tasks=tasks,
                 workers=workers,
                 finder=discovery_worker(node_context, network, metadata.host),
+                copy=copy,
             )
 
     def start(self, addresses: NodeAddresses) -> None:
@@ -230,7 +234,7 @@ class Background:
         host = self.storage.host
         self._run(removal, self.finder, self.storage.monitor, TrimWorker())
         self._run(*host.upkeep)
-        self._run(host.scrub, pace=PACE_FULL)
+        self._run(host.scrub, self.copy, pace=PACE_FULL)
         if isinstance(host, ProcessHost):
             host.on_restart = partial(self.workers.wake, self.storage.monitor.name)
 
@@ -279,7 +283,14 @@ class Background:
         self._run(
             self.shards.gauges,
             self.shards.balancer,
-            Resharder(node=node, host=host, databases=self.metadata.databases, meta=meta, clock=clock),
+            Resharder(
+                node=node,
+                host=host,
+                databases=self.metadata.databases,
+                meta=meta,
+                clock=clock,
+                before_end=self.copy.flush,
+            ),
             VersionWorker(host=host, client=meta, clock=clock, finalizing=partial(is_finalizing, meta)),
             UpkeepWorker(client=meta, clock=clock),
             wakes_on=WATCHED,

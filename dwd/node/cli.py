@@ -32,10 +32,12 @@ from dwd.node.commands.common import ConfigOption, JsonFlag, refusing_bad_values
 from dwd.node.commands.formats import about, examine, migrate, trial
 from dwd.node.commands.pod import pod
 from dwd.node.commands.quickstart import quickstart
+from dwd.node.commands.restore_metadata import restore_metadata
 from dwd.runtime.importing import importing
 
 if TYPE_CHECKING:
     from dwd.node.setup.initialise import Initialised
+    from dwd.runtime.config.sections import Node
 
 app = typer.Typer(
     name="dwd",
@@ -51,6 +53,7 @@ app.command()(about)
 app.command()(trial)
 app.command()(examine)
 app.command()(migrate)
+app.command()(restore_metadata)
 app.add_typer(slot.app)
 app.add_typer(pod)
 
@@ -116,29 +119,32 @@ def init(
         shards=shards,
         restore=order,
     )
-    _tell_of(made, cluster_name, settings.node.name, config, as_json=as_json)
+    _tell_of(made, cluster_name, settings.node, config, as_json=as_json)
     if order and not as_json:
         say(f"the restore starts once the layout includes {wait_for_nodes} of the nodes; see `dwctl job list`")
 
 
-def _tell_of(made: Initialised, cluster_name: str, node_name: str, config: Path | None, *, as_json: bool) -> None:
+def _tell_of(made: Initialised, cluster_name: str, node: Node, config: Path | None, *, as_json: bool) -> None:
     from dwd.base.ids import hex_id
+    from dwd.net.pki.identity import SEALING_FILE
 
-    folder = made.operator_dir
+    folder, key_file = made.operator_dir, node.identity_dir / SEALING_FILE
     facts = {
         "cluster_id": made.cluster,
         "node_id": hex_id(made.node),
         "operator_dir": str(folder),
         "access_key": made.access_key.id,
+        "key_file": str(key_file),
     }
     named = f" --config {shell_word(config)}" if config else ""
     say(
         json.dumps(facts)
         if as_json
         else f"cluster {made.cluster} ({cluster_name}) is ready to start\n"
-        f"  this node       {hex_id(made.node)} ({node_name})\n"
+        f"  this node       {hex_id(made.node)} ({node.name})\n"
         f"  operator files  {folder}  (cluster.json, certificate and key for dwctl)\n"
         f"  access key      {made.access_key.id}  (secret in {folder / 's3.json'})\n"
+        f"  key file        {key_file}  (keep a copy away from this machine, for dwd restore-metadata)\n"
         f"next: dwd run{named} (or start the service); dwctl context use {shell_word(folder)}; dwctl node join-token"
     )
 

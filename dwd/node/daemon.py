@@ -26,6 +26,7 @@ from dwd.node.feature_host import start_workers
 from dwd.node.features import FEATURES
 from dwd.node.identity.recoveries import audit as audit_recovery
 from dwd.node.metadata import Metadata
+from dwd.node.metadata_copy.search import require_not_behind, require_nothing_to_restore
 from dwd.node.network import Network
 from dwd.node.ports import Ports
 from dwd.node.serving.listeners import Listeners
@@ -67,6 +68,7 @@ class Daemon:
     async def start(self) -> None:
         """Returns once everything listens; readiness comes when the cluster is reached. Raises DwError."""
         stack = self._stack
+        require_nothing_to_restore(self._settings, self._ports.disk.files)
         node_context = load_context(self._settings, self._ports, self._fail)
         stack.callback(node_context.claim.release)
         tasks = await stack.enter_async_context(Tasks("node", self._task_failed))
@@ -77,6 +79,7 @@ class Daemon:
         await network.require_compatible_peers(node_context)
         await stack.enter_async_context(migrated(node_context))
         storage = await stack.enter_async_context(Storage.open(node_context))
+        require_not_behind(self._settings, node_context.files, node_context.identity.node_id, storage.log.recovered())
         metadata = await stack.enter_async_context(Metadata.open(node_context, network, storage.log))
         window = await stack.enter_async_context(guard_version(node_context, metadata))
         audit_recovery(node_context.files, node_context.paths, node_context.identity.credential, metadata.trail)

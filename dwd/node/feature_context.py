@@ -87,7 +87,7 @@ def _components(background: Background) -> Iterator[object]:
     yield from (node.identity, node.descriptors, node.ports.alert_rules, installation_of(node))
     yield from (metadata.databases, metadata.audit, metadata.trail_parts, background.network.server)
     yield from (background.store, background.router, background.purges, background.remotes)
-    yield from (background.runner, background.failover, background.object_context)
+    yield from (background.runner, background.failover, background.object_context, background.copy.status)
 
 
 def _role_of(network: Network, metadata: Metadata, peer: Peer) -> Role:

@@ -501,6 +501,20 @@ def test_missing_backups_a_damaged_repository_and_a_paused_job_raise_alerts(aler
     alerts.resolve("BackupLate", "BackupBlocked", "BackupDamaged", "JobFailed", "JobStuck")
 
 
+@on(1, DWD_BLOCKS_METADATA_COPY="always")
+@proves("MetadataCopyLate")
+def test_metadata_copy_that_cannot_be_written_raises_an_alert(alerts: AlertWatch) -> None:
+    copy = alerts.cluster.device("n1") / "metadata"
+    until("the copy exists", (copy / "manifest").exists)
+    obstacle = copy / ".manifest.new"
+    until("the manifest is not being written", lambda: not obstacle.exists())
+    obstacle.mkdir()
+    alerts.do("bucket", "create", "uncopied")
+    assert "metadata-copy" in alerts.obey(alerts.fires("MetadataCopyLate")).out
+    obstacle.rmdir()
+    alerts.resolve("MetadataCopyLate")
+
+
 @pytest.fixture
 def regions(tmp_path: Path) -> Iterator[Federation]:
     with federation(tmp_path / "world") as world:

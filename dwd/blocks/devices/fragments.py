@@ -6,7 +6,7 @@ Implementations: `LocalFragments` (dwd.blocks.devices.service) on the node that 
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from enum import IntEnum
 from typing import Protocol
 
@@ -17,6 +17,8 @@ from dwd.blocks.devices.volumes.fragment import FragmentHead, FragmentKey
 from dwd.blocks.placement.topology import Topology
 from dwd.runtime.files import Buffer
 
+GARBAGE_AGE_SECONDS_MIN = 5.0
+"""Garbage collection waits longer than this before it deletes a block."""
 BLOCKS_ASKED_MAX = 4_096
 """Blocks of one `held`, keys of one `delete`."""
 
@@ -120,6 +122,8 @@ class FragmentRouter:
 
     def __init__(self, topology: Topology, local: Fragments, remote: NodeFragments) -> None:
         self._topology, self._local, self._remote = topology, local, remote
+        self.before_delete: Callable[[float], Awaitable[None]] | None = None
+        """May delay or refuse a delete. It is told at least how many seconds ago the fragments were given up."""
 
     def put(self, fragment: PutFragment, *, deadline: float) -> Awaitable[None]:
         node = self._node(fragment.device)
@@ -143,6 +147,8 @@ class FragmentRouter:
         return self._remote.get(node, device, key, offset=offset, length=length, deadline=deadline, purpose=purpose)
 
     async def delete(self, device: DeviceId, keys: Sequence[FragmentKey], *, deadline: float) -> None:
+        if self.before_delete is not None:
+            await self.before_delete(GARBAGE_AGE_SECONDS_MIN)
         node = self._node(device)
         if node is None:
             await self._local.delete(device, keys, deadline=deadline)
@@ -150,6 +156,8 @@ class FragmentRouter:
             await self._remote.delete(node, device, keys, deadline=deadline)
 
     async def delete_copies(self, device: DeviceId, copies: Sequence[CopyKey], *, deadline: float) -> None:
+        if self.before_delete is not None:
+            await self.before_delete(0.0)
         node = self._node(device)
         if node is None:
             await self._local.delete_copies(device, copies, deadline=deadline)

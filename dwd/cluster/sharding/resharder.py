@@ -11,7 +11,7 @@ Invariants:
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager, suppress
 from functools import partial
 from typing import Protocol, TypeVar
@@ -79,7 +79,10 @@ class Resharder:
         meta: MetaClient,
         clock: Clock,
         stragglers_seconds: float = STRAGGLERS_SECONDS,
+        before_end: Callable[[], Awaitable[None]] | None = None,
     ) -> None:
+        """`before_end` runs while the parents and the record of the split or merge still exist."""
+        self._before_end = before_end
         self._stragglers_seconds = stragglers_seconds
         self._node, self._host, self._databases, self._meta, self._clock = node, host, databases, meta, clock
         self._local = LocalGroups(host, databases)
@@ -205,6 +208,8 @@ class Resharder:
             running = any(row.job == one.job for row in self._meta.view.live_jobs())
             over = not running and await call_off(self._meta, one, deadline=self._soon())
         if over:
+            if self._before_end is not None:
+                await self._before_end()
             await self._meta.control(EndResharding(resharding=one.id), deadline=self._soon())
 
     async def _tidy(self, shard_map: ShardMap) -> None:

@@ -4,6 +4,8 @@ from dwd.features.alerting.core.conditions.limits import Is, Rate, Threshold
 from dwd.features.alerting.core.conditions.signal import Unit
 from dwd.features.alerting.core.rule import Rule, Severity
 from dwd.features.alerting.rules.signals import HOUR, MINUTE, flag, gain, level
+from dwd.meta.copy_status import LOSS_SECONDS_MAX
+from dwd.runtime.observability.query import NODE
 
 _DEPTHS = "catalogue|content|restore"
 """The gauges of verifications tell of prunes too."""
@@ -107,6 +109,22 @@ RULES = (
         mitigation="Fix what prevents the job from starting, or extend the schedule's window.",
         runbook="docs/how-to/backups.md#back-up-a-cluster",
         group_by=("repo",),
+    ),
+    Rule(
+        name="MetadataCopyLate",
+        condition=Threshold(
+            level("dwd.meta.copy.lag", NODE, unit=Unit.SECONDS), Is.ABOVE, LOSS_SECONDS_MAX, "Behind by {value}"
+        ),
+        severity=Severity.CRITICAL,
+        for_seconds=MINUTE,
+        clear_seconds=MINUTE,
+        summary="The metadata copy of {node} is late or missing",
+        meaning="No other node has this node's metadata, and none of its devices has a current copy.",
+        impact="Losing the metadata disk would lose every change since the last copy.",
+        diagnosis="Check why the devices cannot be written.",
+        command="dwctl doctor",
+        mitigation="Free up space, or replace the failed disks. The first copy of a large store takes some minutes.",
+        runbook="docs/how-to/disks.md#recover-from-a-dead-metadata-disk",
     ),
 )
 SECTIONS = {"Jobs and backups": RULES}

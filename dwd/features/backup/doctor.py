@@ -1,18 +1,20 @@
-"""Checks that objects are backed up, and that the policies keep up."""
+"""Checks that objects are backed up, and that the policies and the metadata copy keep up."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 
 from dwd.base.frozen import frozen
-from dwd.base.units import first_few
+from dwd.base.units import first_few, format_duration
 from dwd.features.backup.api.backups import policy_infos
 from dwd.features.backup.context import dr_context
 from dwd.features.context import FeatureContext
-from dwd.features.diagnosis.core.check import DoctorFinding, FeatureChecks, advice, check, warning
+from dwd.features.diagnosis.core.check import DoctorFinding, FeatureChecks, advice, check, critical, warning
 from dwd.features.diagnosis.core.facts import Facts, Source
+from dwd.meta.copy_status import LOSS_SECONDS_MAX, CopyStatus
 
 SOURCE = "backups"
+COPY_SOURCE = "metadata_copy"
 
 
 @frozen
@@ -75,4 +77,30 @@ def backup_late(facts: Facts) -> Iterator[DoctorFinding]:
             )
 
 
-CHECKS = FeatureChecks(checks=(no_backup, backup_late), after="survival-goal", sources={SOURCE: _gather})
+async def _gather_copy(context: FeatureContext) -> CopyStatus:
+    return context.get(CopyStatus)
+
+
+@check(
+    "metadata-copy",
+    "The metadata copy on the devices is late or missing",
+    "Losing the metadata disk would lose every change since the last copy.",
+    COPY_SOURCE,
+)
+def check_metadata_copy(facts: Facts) -> Iterator[DoctorFinding]:
+    status: CopyStatus | None = facts.of_features.get(COPY_SOURCE)
+    if status is None or status.complete_at is None:
+        return
+    if status.lag_seconds > LOSS_SECONDS_MAX:
+        late = f"the copy is {format_duration(status.lag_seconds)} behind"
+        evidence = "; ".join([late if status.has_copy else "no writable device has a copy", *status.errors])
+        yield critical(facts.asked, evidence, "dwctl device list")
+    elif status.errors:
+        yield warning(facts.asked, f"cannot write a copy to {first_few(status.errors)}", "dwctl device list")
+
+
+CHECKS = FeatureChecks(
+    checks=(no_backup, backup_late, check_metadata_copy),
+    after="survival-goal",
+    sources={SOURCE: _gather, COPY_SOURCE: _gather_copy},
+)

@@ -16,6 +16,7 @@ from dwd.blocks.devices.host import DeviceHost
 from dwd.blocks.devices.purges import Purges
 from dwd.blocks.devices.volumes.fragment import FragmentKey
 from dwd.node.device_processes.messages import Pace, ProcessConfig, Report, Status
+from dwd.node.metadata_copy.directory import CopyDirectory, Reply, Request
 from dwd.node.processes.calls import CALL_SECONDS, IpcClient
 from dwd.node.processes.methods import invoke
 from dwd.runtime.observability import recent_lines
@@ -34,6 +35,7 @@ class DeviceServer:
         self._host, self._config, self._vfs, self._pool = host, config, vfs, pool
         self._id = config.marker.device
         self._device: Device | None = None
+        self._copy: CopyDirectory | None = None
         self._metrics = IncrementTracker()
         self._has_new_purge = self.leaving = False
         host.purges.on_order = self._note_purge
@@ -92,6 +94,14 @@ class DeviceServer:
 
     async def raise_fence(self, epoch: LayoutEpoch) -> None:
         await self._host.fragments.raise_fence(self._id, epoch)
+
+    async def copy_metadata(self, request: Request) -> Reply:
+        if self._device is None:
+            raise Unavailable("blocks.starting", "the device is not open yet")
+        if self._copy is None:
+            config, files = self._config, self._device.files
+            self._copy = CopyDirectory(files, config.path, config.marker.cluster, self._id, config.reserve_share)
+        return await self._copy.handle(request)
 
     async def order_scrub(self, order: str, full_speed: bool) -> Status:
         await self._host.scrub.order(order, {self._id}, full_speed=full_speed)

@@ -31,8 +31,10 @@ from dwd.net.pki.identity import Identity
 from dwd.net.pki.peers import parse_identity
 from dwd.node.config.settings import Settings
 from dwd.node.data_dir.paths import paths_of
+from dwd.node.metadata_copy.search import require_nothing_to_restore
 from dwd.runtime import portable
 from dwd.runtime.config.paths import Paths
+from dwd.runtime.os_files import OsFiles
 from dwd.runtime.private_files import write_private
 
 BOOTSTRAP_CONTEXT = b"cluster bootstrap"
@@ -80,7 +82,8 @@ def initialise(
     restore: bytes = b"",
 ) -> Initialised:
     """Make this machine the first node of a new cluster. Raises AlreadyExists when it is a node already,
-    InvalidArgument, StorageFailed. `restore` is the order to restore a backup, for the first run.
+    SafetyRefused when its devices have a store's metadata, InvalidArgument, StorageFailed.
+    `restore` is the order to restore a backup, for the first run.
     """
     paths = paths_of(settings)
     initial_shards(shards)
@@ -90,6 +93,7 @@ def initialise(
             f"{paths.identity} already contains a node identity",
             hint="start the node with `dwd run`, or use other directories for a second cluster",
         )
+    require_nothing_to_restore(settings, OsFiles())
     cluster = ClusterId(secrets.token_hex(16))
     node = NodeId(rng.bits(ID_BITS))
     authority = create_authority(cluster, clock=clock)

@@ -295,6 +295,12 @@ class Raft(Section):
     )
 
 
+class MetadataCopyMode(Enum):
+    AUTO = "auto"
+    ALWAYS = "always"
+    NEVER = "never"
+
+
 class Blocks(Section):
     """Object data on the devices."""
 
@@ -304,6 +310,13 @@ class Blocks(Section):
             "Run each device in a process of its own, for machines with many cores. auto: on machines where "
             "[gateway] workers = auto starts any, if memory allows. If workers is a number, the default is false. "
             "The limits of [gateway] on a worker's memory and silence apply to these processes too."
+        ),
+    )
+    metadata_copy: MetadataCopyMode = Field(
+        default=MetadataCopyMode.AUTO,
+        description=(
+            "Copy the metadata that no other node has to two devices, for `dwd restore-metadata`. "
+            "auto: only to devices on another file system than data_dir."
         ),
     )
     reserve_percent: float = Field(

@@ -54,7 +54,7 @@ OWN_ACTIONS = frozenset(
         "compliance": "AccessExpired DataDisposed ProtectionEnded SelfTest StateChanged StateConfirmed",
         "console": "SignIn SignOut",
         "kubernetes": "InvitePod",
-        "node": "RecoverIdentity",
+        "node": "RecoverIdentity RestoreMetadata",
         "postgres": "SignIn",
         "security": "Finding",
         "siem": "SinkRewound SinkSkipped Test",

@@ -29,7 +29,9 @@ from dwd.features.diagnosis.core.machine import Disk, Machine, Process
 from dwd.features.diagnosis.points import DOCTOR_CHECKS
 from dwd.features.sql.core.frames import Protection
 from dwd.features.upgrade.doctor import Upgrade
+from dwd.meta.copy_status import CopyStatus
 from tests.fakes.doctor import CHECKS, examine
+from tests.fakes.manual_clock import ManualClock
 
 NOW = 1_000 * DAY_MS
 HOUR = DAY_MS // 24
@@ -61,8 +63,15 @@ SOUND = Facts(
 
 
 def sound(**changes: Any) -> Facts:
-    added = {source: changes.pop(source) for source in ("alerts", "backups", "upgrade") if source in changes}
+    added = {
+        source: changes.pop(source) for source in ("alerts", "backups", "upgrade", "metadata_copy") if source in changes
+    }
     return replace(SOUND, of_features={**SOUND.of_features, **added}, **changes)
+
+
+def with_copy(lag_seconds: float, **fields: Any) -> Facts:
+    clock = ManualClock()
+    return sound(metadata_copy=CopyStatus(clock, clock.monotonic() - lag_seconds, **fields))
 
 
 def second(part: str, of: Facts = SOUND, /, **changes: Any) -> Facts:
@@ -198,6 +207,9 @@ FIRING = [
     ("no-backup", "advice", "the buckets photos", sound(backups=(Backup(name="some", bucket="logs"),))),
     ("backup-late", "warning", "policy p: it failed", sound(backups=(Backup(name="p", alarms=("it failed",)),))),
     ("backup-late", "advice", "only manually", sound(backups=(Backup(name="p", automatic=False),))),
+    ("metadata-copy", "critical", "no writable device", with_copy(60)),
+    ("metadata-copy", "critical", "behind; /d: full", with_copy(60, has_copy=True, errors=("/d: full",))),
+    ("metadata-copy", "warning", "/d: full", with_copy(1, has_copy=True, errors=("/d: full",))),
     ("paused-worker", "critical", "n2", sound(workers=(Worker(node="n2", name="blocks.repair", paused=True),))),
     ("paused-worker", "warning", "n2", sound(workers=(Worker(node="n2", name="blocks.gc", paused=True, error="x"),))),
     ("failing-worker", "warning", "blocks.gc: EIO", sound(workers=(Worker(node="n2", name="blocks.gc", error="EIO"),))),
@@ -267,6 +279,7 @@ QUIET = [
     ("no-backup", sound(backups=(), missing={"backups": "no leader"})),
     ("no-backup", sound(backups=(Backup(name="p", bucket="photos"),))),
     ("backup-late", sound(backups=())),
+    ("metadata-copy", with_copy(1, has_copy=True)),
     ("paused-worker", sound(workers=(Worker(node="n2", name="blocks.repair"),))),
     ("failing-worker", sound(workers=(Worker(node="n2", name="blocks.repair"),))),
     ("stuck-job", job(9 * HOUR)),

@@ -1,0 +1,32 @@
+"""Reports how far the metadata copy on this node's devices is behind (`dwd.node.metadata_copy`)."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from dwd.base.clock import Clock
+from dwd.runtime.observability.metrics import Audience, gauge
+
+LOSS_SECONDS_MAX = 5.0
+
+LAG = gauge(
+    "dwd.meta.copy.lag",
+    "Time since the metadata copy on the devices was last up to date; 0 if the node keeps none",
+    "s",
+    needed_by=Audience.ON_CALL,
+)
+
+
+@dataclass(slots=True)
+class CopyStatus:
+    """The worker updates it in place."""
+
+    clock: Clock
+    complete_at: float | None = None
+    """The monotonic time up to which a copy is complete, or since which one is needed. None if none is needed."""
+    has_copy: bool = False
+    errors: tuple[str, ...] = ()
+
+    @property
+    def lag_seconds(self) -> float:
+        return 0.0 if self.complete_at is None else self.clock.monotonic() - self.complete_at

@@ -1,0 +1,67 @@
+"""The command `dwd restore-metadata`."""
+
+from __future__ import annotations
+
+import json
+import os
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from dwd.base.escaping import shell_word
+from dwd.node.commands.common import ConfigOption, JsonFlag, say
+from dwd.runtime.importing import importing
+
+
+def restore_metadata(
+    *,
+    config: ConfigOption = None,
+    key: Annotated[
+        Path | None, typer.Option(help="Your copy of identity_dir/sealing.key. Needed if identity_dir is lost.")
+    ] = None,
+    force: Annotated[bool, typer.Option("--force", help="Continue although a newer copy may exist.")] = False,
+    as_json: JsonFlag = False,
+) -> None:
+    """Restore a lost data_dir or identity_dir from the copy on this node's devices.
+
+    Run it as root or as the daemon's user, with the daemon stopped. If it is interrupted, run it again.
+    """
+    with importing():
+        from dwd.base.ids import hex_id
+        from dwd.base.units import format_instant
+        from dwd.net.pki.identity import SEALING_FILE
+        from dwd.node.config.load import load
+        from dwd.node.metadata_copy import restore
+        from dwd.runtime.clock import SystemClock, SystemRng
+        from dwd.runtime.observability import logs
+        from dwd.runtime.os_files import OsFiles
+
+    settings = load(config, os.environ)
+    logs.configure(level=logs.Level.ERROR)
+    result = restore.restore_metadata(settings, key, files=OsFiles(), clock=SystemClock(), rng=SystemRng(), force=force)
+    manifest, key_file = result.manifest, settings.node.identity_dir / SEALING_FILE
+    restored = ["identity_dir"] * result.identity + ["data_dir"] * result.data
+    if as_json:
+        facts = {
+            "cluster_id": manifest.cluster,
+            "node_id": hex_id(manifest.node),
+            "device": str(result.device),
+            "restored": restored,
+            "complete_until_unix_ms": manifest.unix_ms if result.data else SystemClock().unix_ms(),
+            "key_file": str(key_file),
+            "warnings": result.warnings,
+        }
+        say(json.dumps(facts))
+        return
+    say(f"restored {' and '.join(restored)} of cluster {manifest.cluster} from {result.device}")
+    if result.data:
+        say(f"  kept      every change acknowledged before {format_instant(manifest.unix_ms)}")
+        say("  lost      later changes: at most the node's last 5 seconds, unless the copy was late")
+        say("            the history of metrics and repairs")
+    else:
+        say("  lost      nothing")
+    say(f"  key file  {key_file}  (unchanged; keep a copy away from this machine)")
+    for warning in result.warnings:
+        say(f"warning: {warning}")
+    say(f"next: dwd run{f' --config {shell_word(config)}' if config else ''} (or start the service)")

@@ -1,0 +1,169 @@
+"""Writes the files of one device's copy. It runs in the device's process, if there is one, and has no keys."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Collection, Sequence
+from contextlib import closing
+from enum import Enum
+from functools import partial
+from pathlib import Path
+from typing import assert_never
+
+from dwd.base.errors import Busy, Corrupt, NoSpace, StorageFailed
+from dwd.base.frozen import frozen
+from dwd.base.ids import ClusterId, DeviceId, GroupId
+from dwd.blocks.devices.marker import read_marker
+from dwd.node.metadata_copy.disk_calls import DiskCalls
+from dwd.node.metadata_copy.manifest import DIRECTORY, MANIFEST, Manifest, Segment, read_manifest, write_manifest
+from dwd.runtime.files import Files
+from dwd.runtime.journal.appender import Appender, Tail
+from dwd.runtime.journal.frames import Frame
+from dwd.runtime.journal.segments import HEADER_BYTES
+
+RECORD_KIND = 1
+Record = tuple[GroupId, bytes]
+
+
+class Action(Enum):
+    LOAD = "load"
+    CLEAR = "clear"
+
+
+@frozen(kw_only=False)
+class Append:
+    segment: Segment
+    records: tuple[Record, ...]
+
+
+@frozen(kw_only=False)
+class Sweep:
+    keep: frozenset[int]
+
+
+Request = Action | Append | Sweep | Manifest
+"""A manifest is a request to commit it."""
+
+
+@frozen
+class Reply:
+    """The manifest that was loaded, or the size of the segment after an append."""
+
+    manifest: Manifest | None = None
+    size: int = 0
+
+
+Send = Callable[[Request], Awaitable[Reply]]
+
+
+class CopyDirectory:
+    """May use half of the device's reserve, so that the copy continues when clients have filled the disk."""
+
+    def __init__(
+        self, files: Files, device: Path, cluster: ClusterId, device_id: DeviceId, reserve_share: float
+    ) -> None:
+        self._files, self._device, self._cluster, self._device_id = files, device, cluster, device_id
+        self._reserve_share = reserve_share / 2
+        self._path = device / DIRECTORY
+        self._calls = DiskCalls()
+
+    async def handle(self, request: Request) -> Reply:
+        """Raises DwError, also if the disk hangs."""
+        if isinstance(request, Action) and not self._calls.is_idle():
+            raise Busy("metadata_copy.timeout", "an earlier write has not finished")
+        return await self._calls.run(partial(self._execute, request))
+
+    def _execute(self, request: Request) -> Reply:
+        match request:
+            case Action.LOAD:
+                return Reply(manifest=self._load())
+            case Append():
+                return Reply(size=self._append(request.segment, request.records))
+            case Manifest():
+                self._commit(request)
+            case Sweep():
+                self._sweep(request.keep)
+            case Action.CLEAR:
+                self._clear()
+            case _:
+                assert_never(request)
+        return Reply()
+
+    def _load(self) -> Manifest | None:
+        """Returns the manifest, unless it is absent, corrupt or lacks files. Removes what a crash left behind."""
+        try:
+            if (manifest := read_manifest(self._files, self._device)) is not None:
+                self._require_segments(manifest)
+        except Corrupt:
+            manifest = None
+        if manifest is None:
+            self._clear()
+        else:
+            self._sweep({segment.number for segment in manifest.segments})
+        return manifest
+
+    def _append(self, segment: Segment, records: Sequence[Record]) -> int:
+        """Appends one batch durably. After a failure, nothing may be appended to this segment again."""
+        frames = [Frame(kind=RECORD_KIND, group=group, replica=0, pieces=(box,)) for group, box in records]
+        self._prepare()
+        self._require_space(sum(len(frame.pieces[0]) for frame in frames))
+        tail = Tail(segment=segment.number, offset=segment.size, sequence=segment.batches + 1)
+        policy = _Policy(self._path)
+        with closing(Appender(files=self._files, policy=policy, journal=segment.journal, tail=tail)) as appender:
+            appender.append(frames)
+            return appender.tail.offset
+
+    def _commit(self, manifest: Manifest) -> None:
+        self._prepare()
+        self._require_segments(manifest)
+        write_manifest(self._files, self._device, manifest)
+
+    def _sweep(self, keep: Collection[int]) -> None:
+        """Removes all other segments, once the manifest that no longer lists them is durable."""
+        names = self._files.list(self._path) if self._files.exists(self._path) else []
+        if unused := [name for name in names if name.isdecimal() and int(name) not in keep]:
+            self._prepare()
+            self._files.sync_directory(self._path)
+        for name in unused:
+            self._files.remove(self._path / name)
+
+    def _clear(self) -> None:
+        if self._files.exists(self._path / MANIFEST):
+            self._prepare()
+            self._files.remove(self._path / MANIFEST)
+        self._sweep(())
+
+    def _require_space(self, size: int) -> None:
+        available, total = self._files.free_bytes(self._device)
+        if available - size < total * self._reserve_share:
+            raise NoSpace("metadata_copy.no_space", "the device is full")
+
+    def _prepare(self) -> None:
+        """Refuses to write where the disk has been unmounted or exchanged."""
+        if read_marker(self._files, self._device, self._cluster).device != self._device_id:
+            raise StorageFailed("metadata_copy.other_device", f"{self._device} now contains another device")
+        self._files.make_directory(self._path)
+
+    def _require_segments(self, manifest: Manifest) -> None:
+        if missing := {str(segment.number) for segment in manifest.segments} - set(self._files.list(self._path)):
+            raise Corrupt("metadata_copy.damaged", f"{self._path / min(missing)} is missing")
+
+
+@frozen(kw_only=False)
+class _Policy:
+    """A `SegmentPolicy` under which a segment is never full and reserves no space ahead."""
+
+    directory: Path
+    segment_bytes: int = 1 << 62
+    allocate_bytes: int = HEADER_BYTES
+
+    def path(self, segment: int) -> Path:
+        return self.directory / str(segment)
+
+    def header_content(self, _segment: int, /) -> bytes:
+        return b""
+
+    def opening(self, _segment: int, /) -> Sequence[Frame]:
+        return ()
+
+    def committed(self, notes: Sequence[object]) -> None:
+        """The manifest records what is durable."""

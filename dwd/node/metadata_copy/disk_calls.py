@@ -1,0 +1,59 @@
+"""Runs calls to a disk that may hang. Each has its own thread, which does not keep the process from exiting."""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+import threading
+from collections.abc import Callable
+from concurrent.futures import Future
+from typing import Any, TypeVar
+
+from dwd.base.errors import DeadlineExceeded
+from dwd.runtime.system_errors import shortage, translated
+
+CALL_SECONDS = 20.0
+CALLS_MAX = 4
+T = TypeVar("T")
+
+
+class DiskCalls:
+    """The calls to one disk."""
+
+    def __init__(self) -> None:
+        self._calls: list[Future[Any]] = []
+
+    def is_idle(self) -> bool:
+        return all(call.done() for call in self._calls)
+
+    async def run(self, work: Callable[[], T]) -> T:
+        """Raises DeadlineExceeded, StorageFailed, Busy, and what `work` raises."""
+        self._calls = [call for call in self._calls if not call.done()]
+        if len(self._calls) >= CALLS_MAX:
+            raise DeadlineExceeded("metadata_copy.timeout", "the disk does not respond")
+        self._calls.append(call := start_call(work))
+        try:
+            async with asyncio.timeout(CALL_SECONDS):
+                return await asyncio.wrap_future(call)
+        except TimeoutError:
+            raise DeadlineExceeded("metadata_copy.timeout", "the disk does not respond") from None
+
+
+def start_call(work: Callable[[], T]) -> Future[T]:
+    """Starts `work` on a new thread. Raises Busy if the system has none left."""
+    call = Future[T]()
+    call.set_running_or_notify_cancel()
+
+    def run() -> None:
+        try:
+            call.set_result(work())
+        except OSError as error:
+            call.set_exception(translated(error, "accessing the metadata copy"))
+        except Exception as error:  # noqa: BLE001 - it belongs to whoever holds the future
+            call.set_exception(error)
+
+    try:
+        threading.Thread(target=run, name="dwd-device-copy", daemon=True).start()
+    except RuntimeError as error:
+        raise shortage(errno.EAGAIN, "starting a thread for the metadata copy") from error
+    return call

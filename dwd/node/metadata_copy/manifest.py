@@ -1,0 +1,142 @@
+"""The manifest, which says what a device's copy of the metadata consists of. Replacing it commits a change.
+
+    DEVICE/metadata/manifest    u32 CRC-32C of the rest | u8 format = 1 | a `Manifest` as JSON       big-endian
+    DEVICE/metadata/NUMBER      a snapshot of one database, or log entries of all groups
+
+The manifest is not encrypted, so that a node without its key can tell that a copy exists.
+
+Invariant: all groups of a manifest are at the positions that they had at one instant.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+
+from dwd.base.checksum import crc32c
+from dwd.base.errors import Corrupt, VersionRefused
+from dwd.base.frozen import frozen
+from dwd.base.ids import ClusterId, DeviceId, GroupId, NodeId, ReplicaId
+from dwd.base.json_form import from_json, to_json
+from dwd.meta.core.control.shard_map import Resharding
+from dwd.net.keys.node_encryption import NodeKeyPair
+from dwd.runtime.files import Files
+
+FORMAT = 1
+DIRECTORY = "metadata"
+MANIFEST = "manifest"
+_CRC_BYTES = 4
+
+
+@frozen
+class Segment:
+    """A file of the copy. Only its first `batches`, which end at byte `size`, count."""
+
+    number: int
+    journal: bytes
+    size: int = 0
+    batches: int = 0
+
+
+@frozen
+class Snapshot:
+    """The pages of a group's database at a log index."""
+
+    segment: Segment
+    index: int
+    stamp: int
+    database_bytes: int
+    unix_ms: int
+
+
+@frozen
+class GroupCopy:
+    """One group: its state at log index `start`, and the entries from there to `index`.
+
+    That state is the `snapshot`. A new shard has none at first, and is derived from the parents of its `origin`.
+    """
+
+    group: GroupId
+    replica: ReplicaId
+    start: int
+    index: int
+    stamp: int = 0
+    """The timestamp of the entry at `index`, or 0 if it is not known yet."""
+    first_segment: int = 0
+    """The oldest log segment that may contain its entries, or 0 if it has none."""
+    snapshot: Snapshot | None = None
+    origin: Resharding | None = None
+
+
+@frozen
+class Manifest:
+    """Contains every change that was acknowledged before `unix_ms`. Without groups, it has only the identity."""
+
+    cluster: ClusterId
+    node: NodeId
+    key_id: str
+    unix_ms: int
+    control_position: tuple[int, int]
+    """The control group's term and index, which order copies whatever the clock did."""
+    nodes: tuple[NodeId, ...]
+    devices: tuple[DeviceId, ...]
+    """The devices that could have taken a later copy."""
+    superseded: bool
+    """The node stopped keeping a copy, so this one and all older ones must not be restored."""
+    node_files: bytes
+    """Encrypted `NodeFiles`."""
+    groups: tuple[GroupCopy, ...]
+    log: tuple[Segment, ...]
+
+    @property
+    def segments(self) -> list[Segment]:
+        return [*self.log, *(copy.snapshot.segment for copy in self.groups if copy.snapshot)]
+
+
+def write_manifest(files: Files, device: Path, manifest: Manifest) -> None:
+    """Replaces the manifest durably. Raises StorageFailed."""
+    content = bytes([FORMAT]) + to_json(manifest)
+    files.write_durably(device / DIRECTORY / MANIFEST, crc32c(content).to_bytes(_CRC_BYTES) + content)
+
+
+def read_manifest(files: Files, device: Path) -> Manifest | None:
+    """Returns None if the device has no copy. Raises Corrupt, VersionRefused, StorageFailed."""
+    path = device / DIRECTORY / MANIFEST
+    if not files.exists(path):
+        return None
+    stored = files.read(path)
+    checksum, content = stored[:_CRC_BYTES], stored[_CRC_BYTES:]
+    if not content or checksum != crc32c(content).to_bytes(_CRC_BYTES):
+        raise Corrupt("metadata_copy.damaged", f"{path} is corrupt")
+    if content[0] > FORMAT:
+        message = f"{path} has format {content[0]}, but this dwd supports formats up to {FORMAT}"
+        raise VersionRefused("metadata_copy.format", message, hint="run the newer dwd that wrote it")
+    return from_json(Manifest, content[1:])
+
+
+def identify_key(key: NodeKeyPair) -> str:
+    """Returns a fingerprint that distinguishes a wrong key from a corrupt copy."""
+    return hashlib.sha256(b"dwd metadata copy\0" + key.public).hexdigest()[:16]
+
+
+def is_restorable(groups: Mapping[GroupId, GroupCopy], group: GroupId) -> bool:
+    """Returns whether the group has a snapshot, or can be derived from groups that do."""
+    copy = groups.get(group)
+    if copy is not None and copy.origin is not None:
+        return all(is_restorable(groups, parent) for parent in copy.origin.parents)
+    return copy is not None and copy.snapshot is not None
+
+
+def sort_newest_first(manifests: Mapping[Path, Manifest]) -> Sequence[Path]:
+    """Orders the devices of one node by the progress of their copies."""
+    group_sets = [{copy.group for copy in manifest.groups} for manifest in manifests.values()]
+    positions = [manifest.control_position for manifest in manifests.values()]
+
+    def measure_progress(device: Path) -> tuple[tuple[int, int], bool, int, int]:
+        manifest = manifests[device]
+        tied = [groups for groups, at in zip(group_sets, positions, strict=True) if at == manifest.control_position]
+        entries = sum(copy.index for copy in manifest.groups if all(copy.group in groups for groups in tied))
+        return manifest.control_position, manifest.superseded, entries, manifest.unix_ms
+
+    return sorted(manifests, key=measure_progress, reverse=True)

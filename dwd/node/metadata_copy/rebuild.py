@@ -1,0 +1,120 @@
+"""Builds the databases and the Raft log in an empty data_dir from one device's copy."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+from contextlib import ExitStack, closing
+from pathlib import Path
+
+from dwd.base.clock import Rng
+from dwd.base.errors import Corrupt
+from dwd.base.ids import LogIndex, Stamp, Term
+from dwd.meta.store.databases import Databases, folder_of
+from dwd.meta.store.generations import Generations
+from dwd.net.keys.node_encryption import NodeKeyPair
+from dwd.node.metadata_copy.manifest import GroupCopy, Manifest, Snapshot
+from dwd.node.metadata_copy.records import read_records
+from dwd.raft.core.configuration_codec import encode_configuration
+from dwd.raft.core.types import NO_REPLICA, Configuration, Entry, EntryKind, HardState, SnapshotMeta
+from dwd.raft.log.records import decode_write
+from dwd.raft.log.store import RaftLog
+from dwd.raft.ports import LogWrite, StateMachine
+from dwd.runtime.config.paths import Paths
+from dwd.runtime.files import Files
+
+TERMS_SKIPPED = 10_000
+"""Makes the restored node's copies newer than any on a device that was absent during the restore."""
+GROUPS_AT_ONCE = 64
+CHECKPOINT_ENTRIES = 10_000
+
+
+class Rebuilder:
+    """Its methods block. They raise Corrupt for a damaged copy, and StorageFailed if data_dir cannot be written."""
+
+    def __init__(self, files: Files, paths: Paths, device: Path, manifest: Manifest, key: NodeKeyPair) -> None:
+        self._files, self._paths, self._device, self._manifest, self._key = files, paths, device, manifest, key
+
+    def run(self, rng: Rng) -> None:
+        writes, groups = [], self._manifest.groups
+        with closing(Databases(self._paths.groups, cluster=self._manifest.cluster, files=self._files)) as databases:
+            with_snapshot = [copy for copy in groups if copy.snapshot]
+            for first in range(0, len(with_snapshot), GROUPS_AT_ONCE):
+                writes += self._restore_groups(databases, with_snapshot[first : first + GROUPS_AT_ONCE])
+            for child in (copy for copy in groups if not copy.snapshot):
+                writes += self._restore_groups(databases, [child])
+        asyncio.run(self._write_log(writes, rng))
+
+    def _restore_groups(self, databases: Databases, copies: Sequence[GroupCopy]) -> list[LogWrite]:
+        """Brings the groups to their positions in one pass over the log, and returns their Raft states."""
+        for copy in copies:
+            self._create_database(databases, copy)
+        with ExitStack() as stack:
+            groups = {copy.group: (copy, stack.enter_context(closing(databases.open(copy.group)))) for copy in copies}
+            for segment in self._manifest.log:
+                for group, record in read_records(self._files, self._device, segment, self._key):
+                    if group in groups and 0 < groups[group][0].first_segment <= segment.number:
+                        _apply_record(*groups[group], record)
+            return [self._finish_group(copy, machine) for copy, machine in groups.values()]
+
+    def _create_database(self, databases: Databases, copy: GroupCopy) -> None:
+        if copy.snapshot is not None:
+            self._unpack(copy.snapshot, Generations(folder_of(self._paths.groups, copy.group), self._files))
+        elif copy.origin is not None:
+            self._files.make_directory(self._paths.snapshots)
+            parents = {parent: self._paths.snapshots / f"parent-{parent}" for parent in copy.origin.parents}
+            for parent, path in parents.items():
+                databases.copy(parent, path)
+            databases.make_child(list(parents.values()), copy.origin, copy.group)
+
+    def _unpack(self, snapshot: Snapshot, generations: Generations) -> None:
+        path, offset = generations.prepare(), 0
+        with closing(self._files.open(path, create=True)) as file:
+            for _, pages in read_records(self._files, self._device, snapshot.segment, self._key):
+                offset += file.write_at(offset, [pages])
+            file.sync()
+        generations.make_live(path)
+
+    def _finish_group(self, copy: GroupCopy, machine: StateMachine) -> LogWrite:
+        position = machine.position()
+        if machine.checkpoint() != copy.index:
+            raise _lacks_entries(copy)
+        term = Term(max(position.term, self._manifest.control_position[0]) + TERMS_SKIPPED)
+        hard_state = HardState(term=term, vote=NO_REPLICA, commit=position.index)
+        entries = _dismiss_others(copy, position, term)
+        return LogWrite(group=copy.group, replica=copy.replica, hard_state=hard_state, reset=position, entries=entries)
+
+    async def _write_log(self, writes: Sequence[LogWrite], rng: Rng) -> None:
+        # A failed sync also fails the write.
+        log = await RaftLog.open(files=self._files, directory=self._paths.log, rng=rng, on_fatal=lambda _: None)
+        try:
+            await log.write(writes)
+        finally:
+            await log.close()
+
+
+def _dismiss_others(copy: GroupCopy, position: SnapshotMeta, term: Term) -> tuple[Entry, ...]:
+    """Removes learners and witnesses, which may have entries that the copy lacks. They rejoin as new replicas."""
+    members = position.configuration.members
+    if len(members) <= 1:
+        return ()
+    payload = encode_configuration(
+        Configuration(members=tuple(peer for peer in members if peer.replica == copy.replica))
+    )
+    index, stamp = LogIndex(position.index + 1), Stamp(position.stamp + 1)
+    return (Entry(index=index, term=term, kind=EntryKind.CONFIGURATION, stamp=stamp, payload=payload),)
+
+
+def _apply_record(copy: GroupCopy, machine: StateMachine, record: bytes) -> None:
+    write, _ = decode_write(copy.group, copy.replica, memoryview(record))
+    applied = machine.position().index
+    if entries := [entry for entry in write.entries if applied < entry.index <= copy.index]:
+        if entries[0].index != applied + 1:
+            raise _lacks_entries(copy)
+        machine.apply(entries)
+        if applied // CHECKPOINT_ENTRIES != entries[-1].index // CHECKPOINT_ENTRIES:
+            machine.checkpoint()
+
+
+def _lacks_entries(copy: GroupCopy) -> Corrupt:
+    return Corrupt("metadata_copy.damaged", f"the copy lacks log entries of group {copy.group}")

@@ -1,0 +1,53 @@
+"""Encodes the records of a copy, which are database pages or WRITE records of the Raft log, and reads them back.
+
+Each is one journal frame. It is compressed with zstd, encrypted for the node's sealing key, and bound to its file,
+batch and group.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import closing
+from itertools import islice
+from pathlib import Path
+
+import zstandard
+
+from dwd.base.errors import Corrupt, StorageFailed
+from dwd.base.ids import GroupId
+from dwd.net.keys.node_encryption import NodeKeyPair, decrypt_box, encrypt_for
+from dwd.node.metadata_copy.directory import RECORD_KIND, Record
+from dwd.node.metadata_copy.manifest import DIRECTORY, Segment
+from dwd.runtime.files import Files
+from dwd.runtime.journal.scan import Gap, SegmentScan
+
+
+def encrypt_record(key: NodeKeyPair, segment: Segment, group: GroupId, content: bytes) -> Record:
+    """Returns a record for the segment's next batch."""
+    compressed = zstandard.ZstdCompressor(level=1).compress(content)
+    return group, encrypt_for(key.public, compressed, context=_bind(segment, segment.batches + 1, group))
+
+
+def read_records(files: Files, device: Path, segment: Segment, key: NodeKeyPair) -> Iterator[Record]:
+    """Yields the verified records of a segment. Raises Corrupt, also if it cannot be read."""
+    path, decompressor, sequence = device / DIRECTORY / str(segment.number), zstandard.ZstdDecompressor(), 0
+    try:
+        with closing(files.open(path, writable=False)) as file:
+            scan = SegmentScan(file, journal=segment.journal, segment=segment.number, sequence=1)
+            for batch in islice(scan, segment.batches):
+                if isinstance(batch, Gap):
+                    break
+                sequence += 1
+                for frame, box in zip(batch.head.frames, batch.payloads, strict=True):
+                    if frame.kind != RECORD_KIND:
+                        continue
+                    compressed = decrypt_box(key, bytes(box), context=_bind(segment, sequence, frame.group))
+                    yield GroupId(frame.group), decompressor.decompress(compressed)
+    except StorageFailed as error:
+        raise Corrupt("metadata_copy.damaged", error.message) from error
+    if sequence != segment.batches:
+        raise Corrupt("metadata_copy.damaged", f"{path} is corrupt")
+
+
+def _bind(segment: Segment, sequence: int, group: int) -> bytes:
+    return b"metadata copy" + segment.journal + sequence.to_bytes(8) + group.to_bytes(8)

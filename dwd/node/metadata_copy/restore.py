@@ -1,0 +1,243 @@
+"""`dwd restore-metadata`: recreates a lost data_dir, a lost identity_dir, or both, from the newest copy.
+
+Invariants:
+* it changes no copy, and replaces neither an identity nor a database;
+* each directory counts only once its marker is there, which is written last. An interrupted restore is run again.
+"""
+
+from __future__ import annotations
+
+import os
+import shutil
+from collections.abc import Mapping, Sequence
+from contextlib import ExitStack, closing
+from functools import partial
+from pathlib import Path
+
+from dwd.base.clock import Clock, Rng
+from dwd.base.errors import Conflict, Corrupt, InvalidArgument, NotFound, SafetyRefused, StorageFailed
+from dwd.base.escaping import shell_word
+from dwd.base.formats.audit.events import AuditEvent, Kind, Outcome, encode_event
+from dwd.base.frozen import frozen
+from dwd.base.ids import hex_id
+from dwd.base.units import format_duration, format_instant
+from dwd.base.user_files import read_secret
+from dwd.blocks.devices.marker import lock_directory, read_marker
+from dwd.features.audit.recording.core.backlog import Batch
+from dwd.features.audit.recording.spool import Spool
+from dwd.meta.copy_status import LOSS_SECONDS_MAX
+from dwd.meta.store.databases import stored_groups
+from dwd.net.keys.node_encryption import NodeKeyPair, key_pair_of
+from dwd.net.pki import identity as identities
+from dwd.node.config.settings import Settings
+from dwd.node.data_dir.ownership import become_owner, caller
+from dwd.node.data_dir.paths import check_owner, paths_of
+from dwd.node.data_dir.starts import StartTokens
+from dwd.node.metadata_copy.disk_calls import CALL_SECONDS
+from dwd.node.metadata_copy.manifest import DIRECTORY, MANIFEST, Manifest, identify_key, sort_newest_first
+from dwd.node.metadata_copy.node_files import decrypt_node_files
+from dwd.node.metadata_copy.rebuild import Rebuilder
+from dwd.node.metadata_copy.search import RESTORING, ask_devices, find_manifests, is_outgrown
+from dwd.runtime.config.paths import Paths
+from dwd.runtime.files import Files
+from dwd.runtime.private_files import PRIVATE_DIRECTORY, write_private
+from dwd.runtime.system_errors import translated
+
+ACTION = "node:RestoreMetadata"
+_KEY_HINT = f"pass --key with your copy of this node's identity_dir/{identities.SEALING_FILE}"
+
+
+@frozen
+class Restored:
+    """The copy that was used, and which directories were recreated from it."""
+
+    device: Path
+    manifest: Manifest
+    identity: bool
+    data: bool
+    warnings: tuple[str, ...]
+
+
+def restore_metadata(
+    settings: Settings, key_file: Path | None, *, files: Files, clock: Clock, rng: Rng, force: bool = False
+) -> Restored:
+    """Restores what is missing. Started as root, the process continues as the owner of the copy.
+
+    Raises Conflict (nothing is missing, or the daemon runs), NotFound (no copy), InvalidArgument (wrong key),
+    SafetyRefused (a newer copy may exist), Corrupt, VersionRefused, StorageFailed.
+    """
+    paths = paths_of(settings)
+    needs_identity = not identities.exists(paths.identity)
+    needs_data = files.exists(paths.data / RESTORING) or not stored_groups(files, paths.groups)
+    if not (needs_identity or needs_data):
+        hint = "start the node; to replace corrupt metadata, first move everything but `devices` out of data_dir"
+        raise Conflict("metadata_copy.not_lost", f"{paths.data} and {paths.identity} are both present", hint=hint)
+    key = _read_key(paths, key_file, has_identity=not needs_identity)
+    manifests, warnings = find_manifests(settings, files, CALL_SECONDS)
+    copies = _select_copies(manifests, warnings, key, needs_data=needs_data)
+    device, manifest = next(iter(copies.items()))
+    if needs_data:
+        warnings += _find_doubts(settings, files, manifest)
+    if warnings and needs_data and not force:
+        message = f"the copy from {format_instant(manifest.unix_ms)} may be outdated: {'; '.join(warnings)}"
+        raise SafetyRefused("metadata_copy.outdated", message, hint="mount all disks, or pass --force to use it anyway")
+    become_owner(device / DIRECTORY)
+    with ExitStack() as locks:
+        for path in copies:
+            locks.enter_context(closing(lock_directory(path)))
+        _prepare_directories(files, paths, manifest)
+        locks.enter_context(closing(lock_directory(paths.data)))
+        if needs_data:
+            device = _rebuild_data(files, paths, copies, key, rng, warnings, force=force)
+            manifest = copies[device]
+            warnings += _find_later_writes(settings, device)
+        _record_restore(files, paths, manifest, clock, rng, with_data=needs_data)
+        if needs_identity:
+            _write_identity(paths, manifest, key)
+        if needs_data:
+            for configured in settings.devices:  # the node replaces a device that was lost with data_dir
+                if configured.path.is_relative_to(paths.data):
+                    files.make_directory(configured.path)
+            StartTokens(paths, files, rng).forget(paths.data)
+            files.rename(paths.data / RESTORING, paths.owner)
+            files.sync_directory(paths.data)
+    return Restored(device=device, manifest=manifest, identity=needs_identity, data=needs_data, warnings=(*warnings,))
+
+
+def _read_key(paths: Paths, key_file: Path | None, *, has_identity: bool) -> NodeKeyPair:
+    """Uses the key of a surviving identity in any case, so that no other node's copy is restored beside it."""
+    path = paths.identity / identities.SEALING_FILE if has_identity or key_file is None else key_file
+    try:
+        return key_pair_of(bytes.fromhex(read_secret(path)))
+    except OSError as error:
+        raise InvalidArgument("metadata_copy.key", f"cannot read {path}: {error.strerror}", hint=_KEY_HINT) from None
+    except (ValueError, Corrupt):
+        raise InvalidArgument("metadata_copy.key", f"{path} is not a node's key file", hint=_KEY_HINT) from None
+
+
+def _select_copies(
+    manifests: Mapping[Path, Manifest], faults: Sequence[str], key: NodeKeyPair, *, needs_data: bool
+) -> dict[Path, Manifest]:
+    """Returns this node's usable copies, the newest first."""
+    own = {device: manifest for device, manifest in manifests.items() if manifest.key_id == identify_key(key)}
+    if manifests and not own:
+        message = f"the key does not belong to the copy on {min(manifests)}"
+        raise InvalidArgument("metadata_copy.key", message, hint=f"move any other identity aside, and {_KEY_HINT}")
+    copies: dict[Path, Manifest] = {}
+    for device in sort_newest_first(own):
+        manifest = own[device]
+        if manifest.superseded and not copies:
+            raise NotFound(
+                "metadata_copy.superseded",
+                f"this node stopped keeping a copy at {format_instant(manifest.unix_ms)}",
+                hint="start the node to fetch the metadata from the other nodes; without its identity, replace it",
+            )
+        if manifest.superseded:
+            break
+        if manifest.groups or not needs_data:
+            copies[device] = manifest
+    if not copies:
+        message = "; ".join(["no device has a copy of the metadata", *faults])
+        hint = "mount the disks and list them as [[device]] in the --config file, or use `dwd init --from-backup`"
+        raise NotFound("metadata_copy.missing", message, hint=hint)
+    return copies
+
+
+def _find_doubts(settings: Settings, files: Files, manifest: Manifest) -> list[str]:
+    read = partial(read_marker, files, cluster=manifest.cluster)
+    markers, _ = ask_devices((device.path for device in settings.devices), read, CALL_SECONDS)
+    missing = set(manifest.devices) - {marker.device for marker in markers.values()}
+    doubts = [f"device {hex_id(device)} is missing and may have a newer copy" for device in sorted(missing)]
+    if is_outgrown(manifest, files, paths_of(settings)):
+        doubts.append("other nodes have joined the cluster, and should have newer metadata")
+    return doubts
+
+
+def _find_later_writes(settings: Settings, used: Path) -> list[str]:
+    """Detects a node that went on without updating the copy, for example under an earlier release."""
+
+    def measure_lead(device: Path) -> float:
+        written = max((volume.stat().st_mtime for volume in (device / "volumes").iterdir()), default=0.0)
+        return written - (used / DIRECTORY / MANIFEST).stat().st_mtime
+
+    leads, _ = ask_devices((device.path for device in settings.devices), measure_lead, CALL_SECONDS)
+    seconds = max(leads.values(), default=0.0)
+    if seconds <= LOSS_SECONDS_MAX:
+        return []
+    return [f"the devices were written {format_duration(seconds)} after the copy, so the loss may be that long"]
+
+
+def _prepare_directories(files: Files, paths: Paths, manifest: Manifest) -> None:
+    if files.exists(paths.owner) or (files.exists(paths.data) and not files.exists(paths.data / RESTORING)):
+        harmless = {paths.lock.name, "devices", "lost+found", f".{RESTORING}.new"}
+        if not harmless.issuperset(files.list(paths.data)):
+            check_owner(files, paths, cluster=manifest.cluster, node=manifest.node)
+    for directory in (paths.identity, paths.data):
+        try:
+            directory.mkdir(mode=PRIVATE_DIRECTORY, parents=True, exist_ok=True)
+        except OSError as error:
+            hint = f"create it for the daemon's user: install -d -o {os.geteuid()} -m 0700 {shell_word(directory)}"
+            message = f"cannot create {directory}: {error.strerror}"
+            raise StorageFailed("node.data_unusable", message, hint=hint) from error
+        files.sync_directory(directory.parent)
+
+
+def _rebuild_data(
+    files: Files,
+    paths: Paths,
+    copies: Mapping[Path, Manifest],
+    key: NodeKeyPair,
+    rng: Rng,
+    warnings: list[str],
+    *,
+    force: bool,
+) -> Path:
+    """Tries the copies in order, and returns the device of the first intact one. Adds the others to `warnings`."""
+    newest = next(iter(copies.values()))
+    for device, manifest in copies.items():
+        if abs(newest.unix_ms - manifest.unix_ms) > LOSS_SECONDS_MAX * 1000 and not force:
+            hint = f"pass --force to use the older copy from {format_instant(manifest.unix_ms)}"
+            raise SafetyRefused("metadata_copy.outdated", "; ".join(warnings), hint=hint)
+        try:
+            contents = dict(decrypt_node_files(key, manifest.node_files).data)
+            files.write_durably(paths.data / RESTORING, contents.pop(paths.owner.name))
+            _remove_partial_data(files, paths)
+            Rebuilder(files, paths, device, manifest, key).run(rng)
+        except Corrupt as error:
+            warnings.append(f"the copy on {device} is unusable ({error.message})")
+            continue
+        for name, content in contents.items():
+            files.make_directory((paths.data / name).parent)
+            files.write_durably(paths.data / name, content)
+        return device
+    raise Corrupt("metadata_copy.damaged", "; ".join(warnings), hint="restore a backup with `dwd init --from-backup`")
+
+
+def _remove_partial_data(files: Files, paths: Paths) -> None:
+    for directory in filter(files.exists, (paths.groups, paths.log, paths.snapshots)):
+        try:
+            shutil.rmtree(directory)
+        except OSError as error:
+            raise translated(error, f"removing {directory}") from error
+
+
+def _write_identity(paths: Paths, manifest: Manifest, key: NodeKeyPair) -> None:
+    contents = decrypt_node_files(key, manifest.node_files).identity
+    write_private(paths.identity / identities.SEALING_FILE, key.private.hex().encode() + b"\n")
+    for name in sorted(contents, key=lambda name: name == identities.IDENTITY_FILE):
+        write_private(paths.identity / name, contents[name])
+
+
+def _record_restore(files: Files, paths: Paths, manifest: Manifest, clock: Clock, rng: Rng, *, with_data: bool) -> None:
+    """Spools an audit event, which the daemon records when it starts."""
+    loss = f"changes and audit records after {format_instant(manifest.unix_ms)} are lost"
+    event = AuditEvent(
+        at_ms=clock.unix_ms(),
+        kind=Kind.ADMIN,
+        outcome=Outcome.OK,
+        action=ACTION,
+        user=f"host/{caller(os.environ)}",
+        detail=loss if with_data else "only the identity was restored",
+    )
+    files.make_directory(paths.audit)
+    Spool(files, paths.audit).write(Batch(stream=rng.bits(63), number=1, since_ms=event.at_ms), [encode_event(event)])

@@ -1,0 +1,102 @@
+"""Finds the copies on a stopped node's devices, and keeps the node from starting without metadata that they have."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping
+from concurrent.futures import wait
+from functools import partial
+from pathlib import Path
+from typing import TypeVar
+
+from dwd.base.errors import DwError, SafetyRefused
+from dwd.base.ids import GroupId, NodeId, Stamp, stamp_ms
+from dwd.meta.copy_status import LOSS_SECONDS_MAX
+from dwd.meta.store.databases import stored_groups
+from dwd.net.pki import identity as identities
+from dwd.node.config.settings import Settings
+from dwd.node.data_dir.paths import load_peers, paths_of
+from dwd.node.metadata_copy.disk_calls import CALL_SECONDS, start_call
+from dwd.node.metadata_copy.manifest import DIRECTORY, Manifest, read_manifest, sort_newest_first
+from dwd.raft.ports import RecoveredLog
+from dwd.runtime.config.paths import Paths
+from dwd.runtime.files import Files
+
+RESTORING = "restoring"
+"""Marks a data_dir that is being restored. The last step renames it to node.json."""
+START_SECONDS = 1.0
+"""How long an ordinary start waits for the manifests."""
+_DISCARD = f"to discard the copy instead, remove the directory `{DIRECTORY}` from each device"
+T = TypeVar("T")
+
+
+def ask_devices(devices: Iterable[Path], read: Callable[[Path], T], seconds: float) -> tuple[dict[Path, T], list[str]]:
+    """Reads from all devices at once. Returns the results, and why the other devices have none."""
+    calls = {device: start_call(partial(read, device)) for device in devices}
+    wait(calls.values(), timeout=seconds)
+    results, faults = {}, []
+    for device, call in calls.items():
+        try:
+            results[device] = call.result(timeout=0)
+        except TimeoutError:
+            faults.append(f"{device} does not respond")
+        except DwError as error:
+            faults.append(error.message)
+    return results, faults
+
+
+def find_manifests(settings: Settings, files: Files, seconds: float) -> tuple[dict[Path, Manifest], list[str]]:
+    """Returns the manifests by device, and the faults of those that cannot be read."""
+    results, faults = ask_devices((device.path for device in settings.devices), partial(read_manifest, files), seconds)
+    return {device: manifest for device, manifest in results.items() if manifest is not None}, faults
+
+
+def is_outgrown(manifest: Manifest, files: Files, paths: Paths) -> bool:
+    """Returns whether nodes have joined since the copy was written."""
+    return bool(load_peers(files, paths).keys() - {manifest.node, *manifest.nodes})
+
+
+def require_nothing_to_restore(settings: Settings, files: Files) -> None:
+    """Raises SafetyRefused if identity_dir or data_dir is empty, and a device has a copy of it. Changes nothing."""
+    paths = paths_of(settings)
+    if files.exists(paths.data / RESTORING):
+        message = f"the restore of {paths.data} was interrupted"
+        raise SafetyRefused("node.metadata_lost", message, hint="run `dwd restore-metadata` again")
+    has_identity = identities.exists(paths.identity)
+    if has_identity and stored_groups(files, paths.groups):
+        return
+    for device, manifest in _find_usable(settings, files, CALL_SECONDS).items():
+        if manifest.groups or not has_identity:
+            lost = f"{paths.data} contains no metadata" if has_identity else f"{paths.identity} contains no identity"
+            key = "" if has_identity else f" --key FILE` with your copy of `{identities.SEALING_FILE}"
+            raise SafetyRefused(
+                "node.metadata_lost",
+                f"{lost}, but {device} has a copy from cluster {manifest.cluster}",
+                hint=f"mount the metadata disk; if it is lost, run `dwd restore-metadata{key}`; {_DISCARD}",
+            )
+
+
+def require_not_behind(settings: Settings, files: Files, node: NodeId, logs: Mapping[GroupId, RecoveredLog]) -> None:
+    """Raises SafetyRefused if data_dir is older than the copy, which a start would overwrite."""
+    for device, manifest in _find_usable(settings, files, START_SECONDS).items():
+        if manifest.node != node:
+            continue
+        ends = {group: log.entries[-1] if log.entries else log.compacted for group, log in logs.items()}
+        newest_ms = max((stamp_ms(end.stamp) for end in ends.values()), default=0)
+        ahead = [copy for copy in manifest.groups if copy.group not in ends or copy.index > ends[copy.group].index]
+        if any(stamp_ms(Stamp(copy.stamp)) > newest_ms + LOSS_SECONDS_MAX * 1000 for copy in ahead):
+            raise SafetyRefused(
+                "node.metadata_lost",
+                f"the metadata in {settings.node.data_dir} is older than its copy on {device}",
+                hint=f"move everything but `devices` out of data_dir, and run `dwd restore-metadata`; {_DISCARD}",
+            )
+
+
+def _find_usable(settings: Settings, files: Files, seconds: float) -> dict[Path, Manifest]:
+    manifests, _ = find_manifests(settings, files, seconds)
+    usable = {}
+    for device in sort_newest_first(manifests):
+        if manifests[device].superseded:
+            break
+        if not is_outgrown(manifests[device], files, paths_of(settings)):
+            usable[device] = manifests[device]
+    return usable

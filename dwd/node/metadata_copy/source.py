@@ -1,0 +1,165 @@
+"""Reads what is copied: the positions of the groups that no other node has, and the pages of their databases.
+
+A snapshot needs no space in data_dir. After a full checkpoint, a read transaction keeps SQLite from changing the
+database file, so the file itself is read while writes go to the WAL.
+
+Hazard: closing any descriptor of a file drops the locks that SQLite holds on it. A descriptor therefore stays open
+until its database is removed or the node stops.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Mapping
+from contextlib import asynccontextmanager, suppress
+from functools import partial
+from pathlib import Path
+
+import apsw
+
+from dwd.base.errors import Busy, Corrupt, Unavailable
+from dwd.base.frozen import frozen
+from dwd.base.ids import ClusterId, DeviceId, GroupId, NodeId
+from dwd.meta.core.control.shard_map import Resharding
+from dwd.meta.core.versions import KNOWN
+from dwd.meta.store import database
+from dwd.meta.store.databases import folder_of
+from dwd.meta.store.generations import Generations
+from dwd.node.metadata_copy.node_files import NodeFiles
+from dwd.raft.core.types import MemberRole, SnapshotMeta
+from dwd.raft.host.host import Host
+from dwd.raft.ports import LogStore, StateMachine
+from dwd.raft.status import GroupStatus
+from dwd.runtime.files import File, Files
+
+REPLICATING_NODES_MIN = 3
+
+
+@frozen
+class Cut:
+    """The node's state at one instant, which a copy is to reach. `Manifest` describes the common fields."""
+
+    monotonic: float
+    unix_ms: int
+    control_position: tuple[int, int]
+    nodes: tuple[NodeId, ...]
+    devices: tuple[DeviceId, ...]
+    superseded: bool
+    node_files: NodeFiles
+    groups: Mapping[GroupId, GroupStatus]
+    reshardings: tuple[Resharding, ...]
+
+    @property
+    def content(self) -> object:
+        """Compares equal while there is nothing new to write."""
+        positions = [(group, status.replica, status.applied) for group, status in self.groups.items()]
+        return () if self.superseded else (positions, self.nodes, self.devices, self.node_files)
+
+
+@frozen
+class PinnedDatabase:
+    """A database file that does not change for now."""
+
+    file: File
+    size: int
+    position: SnapshotMeta
+
+    def read(self, offset: int, length: int) -> bytes:
+        """Blocks. Raises Corrupt, StorageFailed."""
+        length = min(length, self.size - offset)
+        pages = self.file.read_at(offset, length)
+        if len(pages) != length:
+            raise Corrupt("meta.database_damaged", "the database file is truncated")
+        return pages
+
+
+class CopySource:
+    """The groups of this node, whose databases are below `root`."""
+
+    def __init__(self, *, host: Host, log: LogStore, files: Files, root: Path, vfs: str, cluster: ClusterId) -> None:
+        self.host, self.log = host, log
+        self._files, self._root, self._vfs, self._cluster = files, root, vfs, cluster
+        self.copied: set[GroupId] = set()
+        """The groups of the last cut, and of the manifests that were loaded since."""
+        self._replay_ends = {group: host.status(group).last for group in host.groups()}
+        self._descriptors: dict[Path, File] = {}
+        self._pinning = asyncio.Lock()  # one snapshot's read transaction would block the checkpoint of the next
+
+    def find_unreplicated(self, nodes: int) -> dict[GroupId, GroupStatus]:
+        """Returns the groups whose only voter with data is here. A group that has failed keeps its copy."""
+        groups = {}
+        for status in map(self.host.status, self.host.groups()):
+            was_copied = status.group in self.copied
+            if (nodes < REPLICATING_NODES_MIN or was_copied) if status.failed else _is_only_voter(status):
+                groups[status.group] = status
+        self.copied = set(groups)
+        return groups
+
+    def existed_at_start(self, group: GroupId) -> bool:
+        return group in self._replay_ends
+
+    def has_replayed(self, groups: Mapping[GroupId, GroupStatus]) -> bool:
+        """Returns whether the groups have applied the log that they started with. Until then, the copy is ahead."""
+        return all(
+            status.failed or status.applied >= min(status.last, self._replay_ends.get(group, 0))
+            for group, status in groups.items()
+        )
+
+    @asynccontextmanager
+    async def pin(self, group: GroupId) -> AsyncIterator[PinnedDatabase]:
+        """Holds the group's database file still. Raises Busy, NotFound, Unavailable, Corrupt, StorageFailed."""
+        async with self._pinning:
+            connection, pinned = await self.host.examine(group, partial(self._begin_read, group))
+            try:
+                await asyncio.to_thread(self._check, connection, group)
+                yield pinned
+            finally:
+                with suppress(apsw.Error):
+                    await asyncio.to_thread(connection.close)
+
+    def measure(self, group: GroupId) -> int:
+        """Returns the bytes of a database and its WAL, without opening it. Blocks. Raises DwError, OSError."""
+        return sum(path.stat().st_size for path in self._find_database(group).parent.iterdir())
+
+    def release_removed(self) -> None:
+        """Lets the file system reclaim removed databases. Blocks. Raises StorageFailed."""
+        for path in list(self._descriptors):
+            if not self._files.exists(path):
+                self._descriptors.pop(path).close()
+
+    def close(self) -> None:
+        while self._descriptors:
+            self._descriptors.popitem()[1].close()
+
+    def _begin_read(self, group: GroupId, machine: StateMachine) -> tuple[apsw.Connection, PinnedDatabase]:
+        """Runs on the group's work queue, so nothing is written between the checkpoint and the read."""
+        path = self._find_database(group)
+        if path not in self._descriptors:
+            self._descriptors[path] = self._files.open(path, writable=False)
+        machine.checkpoint()
+        with database.translated("starting a snapshot"):
+            connection = database.connect_reader(path, vfs=self._vfs)
+            database.read_position(connection)  # opens the WAL
+            frames, moved = connection.wal_checkpoint(mode=apsw.SQLITE_CHECKPOINT_PASSIVE)
+            if frames != moved:
+                connection.close()
+                raise Busy("raft.checkpoint_held_up", "a long-running read is blocking the checkpoint", group=group)
+            connection.execute("BEGIN")
+            position, size = database.read_position(connection), database.size(connection)
+        return connection, PinnedDatabase(file=self._descriptors[path], size=size, position=position)
+
+    def _check(self, connection: apsw.Connection, group: GroupId) -> None:
+        """Keeps a database that a failing disk has corrupted from replacing a good snapshot."""
+        with database.translated("checking the database"):
+            database.check_identity(connection, cluster=self._cluster, group=group, versions=KNOWN)
+
+    def _find_database(self, group: GroupId) -> Path:
+        path = Generations(folder_of(self._root, group), self._files).live()
+        if path is None:
+            raise Unavailable("meta.not_here", f"group {group} is not on this node", group=group)
+        return path
+
+
+def _is_only_voter(status: GroupStatus) -> bool:
+    """Learners do not count, because the group acknowledges writes however far they lag."""
+    return [peer.replica for peer in status.configuration.members if peer.role is MemberRole.VOTER] == [status.replica]

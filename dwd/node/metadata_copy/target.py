@@ -1,0 +1,212 @@
+"""One device as a place for the copy: runs its writer in the background, and retries after failures."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from collections.abc import Callable, Coroutine, Mapping
+from dataclasses import dataclass
+from enum import Enum
+from typing import Any
+
+import structlog
+
+from dwd.base import backoff
+from dwd.base.errors import Busy, DwError, NotFound, Unavailable
+from dwd.base.ids import GroupId
+from dwd.node.blocks.devices import OwnDevice
+from dwd.node.context import NodeContext
+from dwd.node.device_processes.device import DeviceProcess
+from dwd.node.device_processes.server import DeviceServer
+from dwd.node.metadata_copy.directory import Action, CopyDirectory, Reply, Request
+from dwd.node.metadata_copy.disk_calls import DiskCalls
+from dwd.node.metadata_copy.source import CopySource, Cut
+from dwd.node.metadata_copy.writer import CopyWriter
+from dwd.runtime.config.sections import MetadataCopyMode
+from dwd.runtime.tasks import Tasks
+
+RETRY_SECONDS_MIN = 2.0
+RETRY_SECONDS_MAX = 60.0
+SNAPSHOT_RETRY_SECONDS_MAX = 3600.0
+_log = structlog.get_logger("dwd.node")
+
+
+class Scope(Enum):
+    """What a device can protect, given the file systems that it shares."""
+
+    NOTHING = "nothing"
+    IDENTITY = "identity"
+    EVERYTHING = "everything"
+
+
+@dataclass(slots=True)
+class _Activity:
+    """A task that runs once at a time, and pauses after a failure."""
+
+    pause_seconds_max: float
+    task: asyncio.Task[None] | None = None
+    error: DwError | None = None
+    pause_seconds: float = 0.0
+    retry_at: float = -math.inf
+
+    def is_running(self) -> bool:
+        return self.task is not None and not self.task.done()
+
+    def is_ready(self, now: float) -> bool:
+        return not self.is_running() and now >= self.retry_at
+
+    def back_off(self, now: float) -> None:
+        self.pause_seconds = backoff.doubled(self.pause_seconds, RETRY_SECONDS_MIN, self.pause_seconds_max)
+        self.retry_at = now + self.pause_seconds
+
+    def reset(self) -> None:
+        self.error, self.pause_seconds = None, 0.0
+
+
+class CopyTarget:
+    """No method waits for the disk. `on_progress` is called whenever a background task ends."""
+
+    def __init__(
+        self,
+        context: NodeContext,
+        source: CopySource,
+        tasks: Tasks,
+        *,
+        device: OwnDevice,
+        on_progress: Callable[[], None],
+    ) -> None:
+        self._context, self._source, self._tasks, self._on_progress = context, source, tasks, on_progress
+        self.device, self.path, self.opened = device.id, device.path, device
+        reserve_share = context.settings.blocks.reserve_percent / 100
+        self._directory = CopyDirectory(context.files, self.path, context.identity.cluster_id, device.id, reserve_share)
+        self.scope: Scope | None = None
+        self.file_system = 0
+        self.is_active = False
+        """The device has a copy, or is getting one."""
+        self.has_copy = False
+        self.logged_at = self.committed_at = -math.inf
+        """The monotonic times of the newest cut whose entries are written, and of the newest that can be restored."""
+        self.wants_cut = False
+        """A task has ended, and the next step need not wait for the next tick."""
+        self._calls = DiskCalls()
+        self._writer: CopyWriter | None = None
+        self._update, self._snapshot = _Activity(RETRY_SECONDS_MAX), _Activity(SNAPSHOT_RETRY_SECONDS_MAX)
+
+    @property
+    def error(self) -> DwError | None:
+        return self._update.error or self._snapshot.error
+
+    @property
+    def is_following(self) -> bool:
+        return self.is_active and self._update.error is None
+
+    def load(self) -> None:
+        """Starts to read the device's manifest, unless that is done."""
+        if self._writer is None and self._is_quiet():
+            self._start(self._update, self._load())
+
+    def follow(self, cut: Cut, sizes: Mapping[GroupId, int]) -> None:
+        """Starts whatever brings the copy closer to the cut."""
+        writer = self._writer
+        if writer is None or not self._update.is_ready(cut.monotonic):
+            return
+        if writer.has_reached(cut):
+            self.logged_at = self.committed_at = cut.monotonic
+            self._start_snapshot(writer, cut, sizes)
+        else:
+            self._start(self._update, self._advance(writer, cut, sizes))
+
+    def discard(self) -> None:
+        """Starts to remove the copy. Call it until the target is no longer active."""
+        self._cancel_snapshot()
+        if self._writer is not None and self._is_quiet():
+            self._start(self._update, self._clear())
+
+    def detach(self) -> None:
+        """Stops all work on a device that is no longer open."""
+        self._writer = None
+        self._cancel_snapshot()
+        if self._update.task is not None:
+            self._update.task.cancel()
+
+    def _is_quiet(self) -> bool:
+        is_ready = self._update.is_ready(self._context.clock.monotonic())
+        return is_ready and not self._snapshot.is_running() and self._calls.is_idle()
+
+    def _cancel_snapshot(self) -> None:
+        if self._snapshot.task is not None and not self._snapshot.task.cancelling():
+            self._snapshot.task.cancel()
+
+    def _start(self, activity: _Activity, work: Coroutine[Any, Any, None]) -> None:
+        async def run() -> None:
+            try:
+                await work
+            except DwError as error:
+                if activity.error is None:
+                    _log.warning("cannot copy the metadata to a device", path=str(self.path), error=error.message)
+                activity.error = error
+                activity.back_off(self._context.clock.monotonic())
+                if activity is self._update:
+                    self._writer = None
+                    self._cancel_snapshot()
+
+        activity.task = self._tasks.spawn(run(), name=str(self.path))
+        activity.task.add_done_callback(lambda _: work.close())  # it may be cancelled before it begins
+        activity.task.add_done_callback(lambda _: self._on_progress())
+
+    async def _load(self) -> None:
+        scope, self.file_system = await self._calls.run(self._find_scope)
+        try:
+            stored = (await self._send(Action.LOAD)).manifest
+        finally:  # a device becomes a candidate only when it is known whether it has a copy
+            self.scope = scope
+        self._writer = CopyWriter(self._context, self._source, self._send, stored)
+        self.has_copy = self._writer.stored is not None and not self._writer.stored.superseded
+        self.is_active |= self.has_copy
+        self.wants_cut = True
+        if not self.is_active:
+            self._update.reset()
+
+    async def _advance(self, writer: CopyWriter, cut: Cut, sizes: Mapping[GroupId, int]) -> None:
+        if await writer.advance(cut):
+            self.committed_at = cut.monotonic
+            self.is_active = self.has_copy = not cut.superseded
+        self.logged_at = cut.monotonic
+        self._update.reset()
+        self._start_snapshot(writer, cut, sizes)
+
+    def _start_snapshot(self, writer: CopyWriter, cut: Cut, sizes: Mapping[GroupId, int]) -> None:
+        if self._snapshot.is_ready(cut.monotonic):
+            if (group := writer.choose_snapshot(cut, sizes)) is None:
+                self._snapshot.reset()
+            else:
+                self._start(self._snapshot, self._take_snapshot(writer, group))
+
+    async def _take_snapshot(self, writer: CopyWriter, group: GroupId) -> None:
+        try:
+            await writer.take_snapshot(group)
+        except (Busy, NotFound, Unavailable):  # the group is busy or gone, which is not the device's fault
+            self._snapshot.back_off(self._context.clock.monotonic())
+        else:
+            self._snapshot.reset()
+            self.wants_cut = True
+
+    async def _clear(self) -> None:
+        self._writer, self.committed_at = None, -math.inf
+        await self._send(Action.CLEAR)
+        self.is_active = self.has_copy = False
+        self._update.reset()
+        self._snapshot = _Activity(SNAPSHOT_RETRY_SECONDS_MAX)
+
+    def _find_scope(self) -> tuple[Scope, int]:
+        context, file_system = self._context, self.path.stat().st_dev
+        is_forced = context.settings.blocks.metadata_copy is MetadataCopyMode.ALWAYS
+        if is_forced or file_system != context.paths.groups.stat().st_dev:
+            return Scope.EVERYTHING, file_system
+        return Scope.NOTHING if file_system == context.paths.identity.stat().st_dev else Scope.IDENTITY, file_system
+
+    async def _send(self, request: Request) -> Reply:
+        """Prefers the device's process, because a thread that hangs with its disk keeps the daemon from exiting."""
+        if isinstance(self.opened, DeviceProcess):
+            return await self.opened.call(DeviceServer.copy_metadata, request)
+        return await self._directory.handle(request)

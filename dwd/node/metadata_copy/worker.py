@@ -1,0 +1,277 @@
+"""Chooses the devices that keep the copy, hands them a cut every second, and lets other work wait for the copy."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from collections.abc import AsyncIterator, Callable, Sequence
+from contextlib import asynccontextmanager, closing, suppress
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+
+from dwd.base.errors import Busy, DwError, NoSpace
+from dwd.base.ids import CONTROL_GROUP, DeviceId, GroupId
+from dwd.blocks.devices import device_facts
+from dwd.blocks.devices.fragments import FragmentRouter
+from dwd.meta.copy_status import LAG, LOSS_SECONDS_MAX, CopyStatus
+from dwd.meta.core.control.queries import Topology
+from dwd.meta.core.control.rows import DeviceState
+from dwd.meta.view import ControlView
+from dwd.node.blocks.devices import OwnDevice
+from dwd.node.context import NodeContext
+from dwd.node.metadata import Metadata
+from dwd.node.metadata_copy.disk_calls import DiskCalls
+from dwd.node.metadata_copy.node_files import NodeFiles, read_node_files
+from dwd.node.metadata_copy.source import CopySource, Cut
+from dwd.node.metadata_copy.target import CopyTarget, Scope
+from dwd.node.storage import Storage
+from dwd.raft.host.host import Host
+from dwd.raft.log.store import RaftLog
+from dwd.runtime.config.sections import MetadataCopyMode
+from dwd.runtime.tasks import Tasks
+from dwd.runtime.worker import Progress
+
+COPIES = 2
+TICK_SECONDS = 1.0
+UNNEEDED_TICK_SECONDS = 3.0
+FILES_SECONDS = 3.0
+SIZES_SECONDS = 30.0
+LATE_DEVICES_SECONDS = 30.0
+"""After a start, a device that is still opening may have the second copy. Another one is begun only after this."""
+STOP_SECONDS = 2.0
+DELETES_HELD_SECONDS_MAX = 3600.0
+_LEAVING = frozenset({DeviceState.DRAINING, DeviceState.RETIRED, DeviceState.LOST})
+
+OpenDevices = Callable[[], Sequence[OwnDevice]]
+
+
+class MetadataCopy:
+    """Worker "metadata.copy"."""
+
+    name = "metadata.copy"
+
+    def __init__(
+        self, context: NodeContext, source: CopySource, view: ControlView, devices: OpenDevices, tasks: Tasks
+    ) -> None:
+        self._context, self._source, self._view, self._devices, self._tasks = context, source, view, devices, tasks
+        self._clock = context.clock
+        self.status = CopyStatus(context.clock)
+        self.idle_seconds = TICK_SECONDS
+        self._known: dict[tuple[DeviceId, Path], CopyTarget] = {}
+        self._targets: list[CopyTarget] = []
+        """Those of the known targets whose devices are open and writable."""
+        self._node_files: NodeFiles | None = None
+        self._sizes: dict[GroupId, int] = {}
+        self._files_read_at = self._sizes_read_at = -math.inf
+        self._files_index = 0
+        self._local_calls = DiskCalls()
+        self._waiters: dict[asyncio.Event, Callable[[], bool]] = {}
+        self._wanted_at = -math.inf
+        self._is_closed = False
+
+    @classmethod
+    @asynccontextmanager
+    async def open(
+        cls, context: NodeContext, host: Host, log: RaftLog, view: ControlView, devices: OpenDevices
+    ) -> AsyncIterator[MetadataCopy]:
+        """Copies the last changes on exit, so it must be left before the host stops."""
+        root, cluster = context.paths.groups, context.identity.cluster_id
+        source = CopySource(host=host, log=log, files=context.files, root=root, vfs=context.vfs, cluster=cluster)
+        with closing(source):
+            async with Tasks(cls.name, lambda _name, error: context.on_fatal(error)) as tasks:
+                worker = cls(context, source, view, devices, tasks)
+                log.before_compact = worker.flush
+                unwatch = LAG.watch(lambda: [(worker.status.lag_seconds, {})])
+                try:
+                    yield worker
+                finally:
+                    unwatch()
+                    await worker.flush(STOP_SECONDS)
+                    worker._is_closed = True
+
+    async def work(self) -> Progress:
+        self._advance()
+        return Progress.IDLE
+
+    async def flush(self, seconds: float = LOSS_SECONDS_MAX) -> None:
+        """Waits until every working copy has the entries applied so far, or the time is up. Call it before they go."""
+        now = self._clock.monotonic()
+        await self._wait(lambda: all(target.logged_at >= now for target in self._list_following()), now, seconds)
+
+    async def allow_delete(self, age_seconds: float) -> None:
+        """Waits until a restore would not need fragments that the metadata gave up `age_seconds` ago. Raises Busy.
+
+        Deletes go ahead if the copy lacks space or has long been failing, because otherwise the disks would fill.
+        """
+        since = self._clock.monotonic() - age_seconds
+
+        def is_allowed() -> bool:
+            holders = [target for target in self._targets if target.has_copy and target.scope is Scope.EVERYTHING]
+            is_stuck = all(isinstance(target.error, NoSpace) and not target.is_following for target in holders)
+            is_stuck |= self.status.lag_seconds > DELETES_HELD_SECONDS_MAX
+            return is_stuck or any(target.committed_at >= since for target in holders)
+
+        if self.status.lag_seconds <= LOSS_SECONDS_MAX:
+            await self._wait(is_allowed, since, LOSS_SECONDS_MAX)
+        if not is_allowed():
+            raise Busy("metadata_copy.late", "the metadata copy still references these fragments", hint="try again")
+
+    async def _wait(self, condition: Callable[[], bool], cut_time: float, seconds: float) -> None:
+        if self._is_closed or condition():
+            return
+        reached = asyncio.Event()
+        self._waiters[reached], self._wanted_at = condition, max(self._wanted_at, cut_time)
+        try:
+            self._advance()
+            with suppress(TimeoutError):
+                await asyncio.wait_for(reached.wait(), seconds)
+        finally:
+            del self._waiters[reached]
+
+    def _list_following(self) -> list[CopyTarget]:
+        return [target for target in self._targets if target.is_following and target.scope is Scope.EVERYTHING]
+
+    def _note_progress(self, key: tuple[DeviceId, Path]) -> None:
+        target = self._known[key]
+        if target.wants_cut or (self._waiters and target.logged_at < self._wanted_at):
+            target.wants_cut = False
+            self._advance()
+        else:
+            self._report()
+
+    def _advance(self) -> None:
+        if self._is_closed:
+            return
+        self._update_targets()
+        topology = self._view.topology_or_none()
+        if all(target.scope is Scope.NOTHING and not target.is_active for target in self._known.values()):
+            self.idle_seconds = UNNEEDED_TICK_SECONDS
+        elif topology is not None and (cut := self._take_cut(topology)) is not None:
+            self.idle_seconds = UNNEEDED_TICK_SECONDS if cut.superseded else TICK_SECONDS
+            self._distribute(cut)
+        self._report()
+
+    def _update_targets(self) -> None:
+        before, self._targets = self._targets, []
+        for device in self._devices():
+            key = device.id, device.path
+            if key not in self._known:
+                notify = partial(self._note_progress, key)
+                self._known[key] = CopyTarget(
+                    self._context, self._source, self._tasks, device=device, on_progress=notify
+                )
+            target = self._known[key]
+            target.opened = device
+            if device.state is device_facts.DeviceState.OPEN:
+                self._targets.append(target)
+                target.load()
+            elif device.state is device_facts.DeviceState.READ_ONLY and target.scope is None:
+                target.load()  # it may have a copy that is to be superseded
+        for target in set(before).difference(self._targets):
+            target.detach()
+
+    def _take_cut(self, topology: Topology) -> Cut | None:
+        """Reads all positions without yielding to the event loop. Returns None while the node is still starting."""
+        host, now = self._source.host, self._clock.monotonic()
+        if not host.serves(CONTROL_GROUP):
+            return None
+        is_off = self._context.settings.blocks.metadata_copy is MetadataCopyMode.NEVER
+        groups = {} if is_off else self._source.find_unreplicated(len(topology.nodes))
+        if not groups:
+            self.status.complete_at = None
+        elif self.status.complete_at is None and any(t.scope is Scope.EVERYTHING for t in self._known.values()):
+            self.status.complete_at = now
+        control = host.status(CONTROL_GROUP)
+        self._refresh_files(control.applied, tuple(groups))
+        if self._node_files is None or not self._source.has_replayed(groups):
+            return None
+        leaving = {row.device for row in topology.devices if row.state in _LEAVING}
+        usable = [target for target in self._targets if target.scope is Scope.EVERYTHING]
+        return Cut(
+            monotonic=now,
+            unix_ms=self._clock.unix_ms(),
+            control_position=(control.term, control.applied),
+            nodes=tuple(row.node for row in topology.nodes),
+            devices=tuple(target.device for target in usable if target.device not in leaving),
+            superseded=not groups,
+            node_files=self._node_files,
+            groups=groups,
+            reshardings=topology.shard_map.reshardings,
+        )
+
+    def _distribute(self, cut: Cut) -> None:
+        if cut.superseded:  # every device is told, because one with an old copy may not be writable
+            if any(target.is_active for target in self._known.values()):
+                for target in self._targets:
+                    target.follow(cut, {})
+            return
+        keepers = self._choose_keepers(cut)
+        for target in self._targets:
+            if target.scope is Scope.IDENTITY:
+                target.follow(replace(cut, groups={}), {})
+            elif target in keepers:
+                target.is_active = True
+                target.follow(cut, self._sizes)
+            elif target.is_active:
+                target.discard()
+
+    def _choose_keepers(self, cut: Cut) -> list[CopyTarget]:
+        """Returns the devices that should have a copy. None loses its copy before enough others are up to date."""
+        candidates = [target for target in self._targets if target.device in cut.devices and target.error is None]
+        healthy = [target for target in candidates if target.is_active]
+        current = [target for target in healthy if cut.monotonic - target.committed_at <= LOSS_SECONDS_MAX]
+        if len(current) >= COPIES:
+            return current[:COPIES]
+        keepers = [target for target in self._targets if target.is_active and target.scope is Scope.EVERYTHING]
+        spare = [target for target in candidates if not target.is_active]
+        is_opening = sum(target.scope is not None for target in self._targets) < len(self._context.settings.devices)
+        wanted = COPIES
+        if is_opening and cut.monotonic - self._context.started < LATE_DEVICES_SECONDS:
+            wanted = 1
+        while spare and len(healthy) < wanted:
+            spare.sort(key=lambda target: any(target.file_system == other.file_system for other in healthy))
+            healthy.append(spare[0])
+            keepers.append(spare.pop(0))
+        return keepers
+
+    def _refresh_files(self, control_index: int, groups: Sequence[GroupId]) -> None:
+        """Rereads the node's files now and then, and when the control group changes, as keys and certificates do."""
+        now = self._clock.monotonic()
+        is_due = now - self._files_read_at >= (FILES_SECONDS if groups else SIZES_SECONDS)
+        if (is_due or (groups and control_index != self._files_index)) and self._local_calls.is_idle():
+            self._files_read_at, self._files_index = now, control_index
+            _ = self._tasks.spawn(self._read_files(groups), name="files")
+
+    async def _read_files(self, groups: Sequence[GroupId]) -> None:
+        run, before = self._local_calls.run, self._node_files
+        with suppress(DwError):  # what was read last stays in the copy
+            self._node_files = await run(partial(read_node_files, self._context.files, self._context.paths))
+        if self._node_files != before:
+            self._advance()
+        if self._files_read_at - self._sizes_read_at >= SIZES_SECONDS:
+            self._sizes_read_at, self._sizes = self._files_read_at, {}
+            with suppress(DwError):
+                await run(self._source.release_removed)
+                self._sizes = await run(lambda: {group: self._source.measure(group) for group in groups})
+
+    def _report(self) -> None:
+        targets = [target for target in self._targets if target.scope is Scope.EVERYTHING]
+        if self.status.complete_at is not None:
+            self.status.complete_at = max([self.status.complete_at, *(target.committed_at for target in targets)])
+        self.status.has_copy = any(target.has_copy for target in targets)
+        self.status.errors = tuple(f"{target.path}: {target.error.message}" for target in targets if target.error)
+        for reached, condition in self._waiters.items():
+            if condition():
+                reached.set()
+
+
+@asynccontextmanager
+async def open_copy(
+    context: NodeContext, storage: Storage, metadata: Metadata, router: FragmentRouter
+) -> AsyncIterator[MetadataCopy]:
+    """Opens the worker for a daemon, whose deletes of fragments then wait for the copy."""
+    view, devices = metadata.client.view, storage.devices.open_devices
+    async with MetadataCopy.open(context, metadata.host, storage.log, view, devices) as worker:
+        router.before_delete = worker.allow_delete
+        yield worker

@@ -1,0 +1,240 @@
+"""Brings one device's copy up to date: appends log entries, takes snapshots, and replaces the manifest.
+
+Invariants:
+* a manifest is written only if all its groups can be restored; until then, the previous one and its files stay;
+* a writer is not used after `advance` has failed, and never appends to a segment of an earlier writer.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
+from dataclasses import replace
+from itertools import count
+
+from dwd.base.errors import NotFound
+from dwd.base.ids import GroupId, LogIndex
+from dwd.base.units import DAY_SECONDS, MIB
+from dwd.node.context import ProcessContext
+from dwd.node.metadata_copy.directory import Append, Record, Send, Sweep
+from dwd.node.metadata_copy.manifest import GroupCopy, Manifest, Segment, Snapshot, identify_key, is_restorable
+from dwd.node.metadata_copy.node_files import encrypt_node_files
+from dwd.node.metadata_copy.records import encrypt_record
+from dwd.node.metadata_copy.source import CopySource, Cut
+from dwd.raft.core.types import Entry, EntryKind
+from dwd.raft.host.lifecycle import FIRST_TERM
+from dwd.raft.log.records import encode_write
+from dwd.raft.ports import LogWrite
+from dwd.raft.status import GroupStatus
+from dwd.runtime.journal.segments import JOURNAL_ID_BYTES
+
+ENTRIES_BYTES = MIB // 2
+PAGES_BYTES = 2 * MIB
+LOG_SHARE_MAX = 1 / 8
+"""The log's size relative to the snapshots. It bounds the space, the time of a restore and the cost of snapshots."""
+LOG_BYTES_MIN = MIB
+SPARE_SEGMENTS_MAX = 64
+"""Each snapshot begins a log segment, and so does each restart."""
+SHRUNK_SHARE = 0.75
+SNAPSHOT_AGE_MS_MIN = 60_000
+SNAPSHOT_AGE_MS_MAX = 7 * DAY_SECONDS * 1000
+"""Deleted metadata and unnoticed corruption stay in a copy for at most this long."""
+
+
+class CopyWriter:
+    """Continues the `stored` manifest. One `advance` and one `take_snapshot` may run at the same time."""
+
+    def __init__(self, context: ProcessContext, source: CopySource, send: Send, stored: Manifest | None) -> None:
+        self._context, self._source, self._send = context, source, send
+        self._committed = {segment.number for segment in stored.segments} if stored else set[int]()
+        self._numbers = count(max(self._committed, default=0) + 1)
+        self.stored = stored if stored and stored.key_id == identify_key(context.identity.sealing) else None
+        self._groups = {copy.group: copy for copy in self.stored.groups} if self.stored else {}
+        self._log = {segment.number: segment for segment in self.stored.log} if self.stored else {}
+        source.copied.update(self._groups)
+        self._unverified = set(self._groups)
+        self._tail = self._make_segment()
+        self._partial = 0
+        """The number of the snapshot that is being written."""
+        self._finished: dict[GroupId, tuple[Snapshot, int]] = {}
+        """Snapshots that are not in use yet, each with the log segment that was newest when it began."""
+        self._writing = asyncio.Lock()
+        self._content: object = None
+
+    def has_reached(self, cut: Cut) -> bool:
+        """Returns whether the manifest on the disk has everything in the cut."""
+        return not self._finished and self._content == cut.content
+
+    async def advance(self, cut: Cut) -> bool:
+        """Copies the entries up to the cut, and returns whether it can now be restored. Raises DwError."""
+        async with self._writing:
+            records: list[Record] = []
+            for status in cut.groups.values():
+                if not status.failed:
+                    await self._copy_entries(status, cut, records)
+            await self._append(records)
+            self._adopt_snapshots()
+            self._drop_unused(cut)
+            is_complete = all(is_restorable(self._groups, group) for group in cut.groups)
+            if is_complete:
+                await self._commit(cut)
+            await self._sweep()
+            return is_complete
+
+    def choose_snapshot(self, cut: Cut, sizes: Mapping[GroupId, int]) -> GroupId | None:
+        """Returns a group that needs a new snapshot. `sizes` are the recent sizes of the databases."""
+        snapshot_bytes = sum(copy.snapshot.segment.size for copy in self._groups.values() if copy.snapshot)
+        log_bytes = sum(segment.size for segment in self._log.values())
+        is_log_long = log_bytes > max(LOG_BYTES_MIN, snapshot_bytes * LOG_SHARE_MAX)
+        is_log_long |= len(self._log) > SPARE_SEGMENTS_MAX + 2 * len(self._groups)
+        for copy in sorted(self._groups.values(), key=lambda copy: copy.snapshot is not None):
+            if copy.group in self._finished or copy.group not in cut.groups or cut.groups[copy.group].failed:
+                continue
+            if copy.snapshot is None:
+                return copy.group
+            age_ms, size = abs(cut.unix_ms - copy.snapshot.unix_ms), copy.snapshot.database_bytes
+            has_shrunk = sizes.get(copy.group, size) < size * SHRUNK_SHARE
+            frees_space = has_shrunk or (is_log_long and 0 < copy.first_segment <= min(self._log))
+            if age_ms >= (SNAPSHOT_AGE_MS_MIN if frees_space else SNAPSHOT_AGE_MS_MAX):
+                return copy.group
+        return None
+
+    async def take_snapshot(self, group: GroupId) -> None:
+        """Copies a database, for a later `advance` to commit. Raises DwError."""
+        async with self._writing:
+            if self._tail.batches:  # entries from before the snapshot can be removed only with their whole segment
+                self._tail = self._make_segment()
+            segment, first_segment = self._make_segment(), self._tail.number
+            self._partial = segment.number
+        try:
+            async with self._source.pin(group) as pinned:
+                for offset in range(0, pinned.size, PAGES_BYTES):
+                    pages = await asyncio.to_thread(pinned.read, offset, PAGES_BYTES)
+                    segment = await self._append_to(segment, [(group, pages)])
+        except BaseException:
+            self._content = None  # the next advance removes the partial file
+            raise
+        finally:
+            self._partial = 0
+        snapshot = Snapshot(
+            segment=segment,
+            index=pinned.position.index,
+            stamp=pinned.position.stamp,
+            database_bytes=pinned.size,
+            unix_ms=self._context.clock.unix_ms(),
+        )
+        self._finished[group] = snapshot, first_segment
+
+    async def _copy_entries(self, status: GroupStatus, cut: Cut, records: list[Record]) -> None:
+        group, copy = status.group, self._groups.get(status.group)
+        try:
+            if copy is None or not await self._is_prefix(copy, status):
+                copy = await self._begin_group(status, cut)
+            while copy.index < status.applied:
+                entries = await self._source.log.read(group, LogIndex(copy.index + 1), status.applied, ENTRIES_BYTES)
+                frame, _ = encode_write(LogWrite(group=group, replica=status.replica, entries=entries))
+                records.append((group, b"".join(frame.pieces)))
+                first_segment = copy.first_segment or self._tail.number
+                copy = replace(copy, index=entries[-1].index, stamp=entries[-1].stamp, first_segment=first_segment)
+                if sum(len(content) for _, content in records) >= ENTRIES_BYTES:
+                    await self._append(records)
+        except NotFound:  # the log was compacted while this device was away
+            copy = _begin_at(status, status.applied)
+        self._groups[group] = copy
+
+    async def _is_prefix(self, copy: GroupCopy, status: GroupStatus) -> bool:
+        """Detects a copy with entries that the node lost, such as one that was absent during a restore."""
+        if copy.replica != status.replica or copy.index > status.applied:
+            return False
+        if copy.group in self._unverified:
+            self._unverified.remove(copy.group)
+            with suppress(NotFound):
+                return (await self._read_entry(copy.group, copy.index)).stamp == copy.stamp
+        return True
+
+    async def _begin_group(self, status: GroupStatus, cut: Cut) -> GroupCopy:
+        """Derives a new shard from its parents if its whole log is there, so the copy need not wait for a snapshot."""
+        origin = next((resharding for resharding in cut.reshardings if resharding.bears(status.group)), None)
+        if origin is None or not all(parent in cut.groups for parent in origin.parents):
+            return _begin_at(status, status.applied)
+        if status.last_term != FIRST_TERM:  # a sole voter writes one NOOP per process, before all other entries
+            entry = await self._read_entry(status.group, status.first)
+            if entry.kind is not EntryKind.NOOP or self._source.existed_at_start(status.group):
+                return _begin_at(status, status.applied)
+        return replace(_begin_at(status, status.first - 1), origin=origin)
+
+    async def _read_entry(self, group: GroupId, index: int) -> Entry:
+        return (await self._source.log.read(group, LogIndex(index), LogIndex(index), 1))[0]
+
+    async def _append(self, records: list[Record]) -> None:
+        if records:
+            self._tail = await self._append_to(self._tail, records)
+            self._log[self._tail.number] = self._tail
+            records.clear()
+
+    async def _append_to(self, segment: Segment, records: Iterable[Record]) -> Segment:
+        key = self._context.identity.sealing
+        encrypted = await asyncio.to_thread(lambda: tuple(encrypt_record(key, segment, *record) for record in records))
+        reply = await self._send(Append(segment, encrypted))
+        return replace(segment, size=reply.size, batches=segment.batches + 1)
+
+    def _adopt_snapshots(self) -> None:
+        for group, (snapshot, first_segment) in list(self._finished.items()):
+            copy = self._groups.get(group)
+            if copy is not None and copy.index < snapshot.index:
+                continue
+            del self._finished[group]
+            if copy is not None and copy.start <= snapshot.index:
+                has_entries = copy.index > snapshot.index
+                self._groups[group] = replace(
+                    copy,
+                    snapshot=snapshot,
+                    origin=None,
+                    start=snapshot.index,
+                    stamp=copy.stamp if has_entries else snapshot.stamp,
+                    first_segment=max(first_segment, copy.first_segment) if has_entries else 0,
+                )
+
+    def _drop_unused(self, cut: Cut) -> None:
+        needed = set(cut.groups)
+        for group, copy in sorted(self._groups.items(), reverse=True):  # a child's ID is above those of its parents
+            if group not in needed:
+                del self._groups[group]
+            elif copy.origin is not None:
+                needed.update(copy.origin.parents)
+        oldest = min((copy.first_segment for copy in self._groups.values() if copy.first_segment), default=None)
+        self._log = {number: segment for number, segment in self._log.items() if oldest and number >= oldest}
+        if self._tail.batches and not self._log:
+            self._tail = self._make_segment()
+
+    async def _commit(self, cut: Cut) -> None:
+        identity = self._context.identity
+        manifest = Manifest(
+            cluster=identity.cluster_id,
+            node=identity.node_id,
+            key_id=identify_key(identity.sealing),
+            unix_ms=cut.unix_ms,
+            control_position=cut.control_position,
+            nodes=cut.nodes,
+            devices=cut.devices,
+            superseded=cut.superseded,
+            node_files=b"" if cut.superseded else encrypt_node_files(identity.sealing, cut.node_files),
+            groups=tuple(copy for _, copy in sorted(self._groups.items())),
+            log=tuple(self._log.values()),
+        )
+        await self._send(manifest)
+        self.stored, self._content = manifest, cut.content
+        self._committed = {segment.number for segment in manifest.segments}
+
+    async def _sweep(self) -> None:
+        snapshots = [copy.snapshot for copy in self._groups.values()] + [pair[0] for pair in self._finished.values()]
+        keep = {*self._committed, *self._log, *(snapshot.segment.number for snapshot in snapshots if snapshot)}
+        await self._send(Sweep(frozenset({*keep, self._partial})))
+
+    def _make_segment(self) -> Segment:
+        return Segment(number=next(self._numbers), journal=self._context.rng.token_bytes(JOURNAL_ID_BYTES))
+
+
+def _begin_at(status: GroupStatus, index: int) -> GroupCopy:
+    return GroupCopy(group=status.group, replica=status.replica, start=index, index=index)

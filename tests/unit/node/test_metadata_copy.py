@@ -1,0 +1,311 @@
+"""The copy of the metadata on a node's devices, and the restore from it."""
+
+from __future__ import annotations
+
+import asyncio
+import shutil
+import threading
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from dwd.base.errors import Busy, Conflict, InvalidArgument, NoSpace, NotFound, SafetyRefused, StorageFailed
+from dwd.base.ids import CONTROL_GROUP, GroupId, JobId, NodeId
+from dwd.blocks.devices.device_facts import DeviceState
+from dwd.cluster.sharding.resharder import Resharder
+from dwd.meta.core.control.commands import BeginResharding
+from dwd.meta.core.migrations.commands import BY_FOUNDING
+from dwd.meta.core.shard.resharding.commands import CloseShard, TrimShard
+from dwd.meta.core.versions import NEWEST
+from dwd.node.data_dir.paths import save_peers
+from dwd.node.metadata_copy import search, writer
+from dwd.node.metadata_copy.directory import CopyDirectory
+from dwd.node.metadata_copy.source import CopySource, PinnedDatabase
+from dwd.testing.faulty_files import FaultyFiles
+from tests.fakes.copied_node import CLOCK, FILES, CopiedNode
+from tests.fakes.meta_nodes import soon
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.fixture
+def node(tmp_path: Path) -> CopiedNode:
+    return CopiedNode(tmp_path)
+
+
+async def run_and_add(node: CopiedNode, user: str) -> None:
+    async with node.run():
+        await node.catch_up()
+        await node.add_user(user)
+        await node.catch_up()
+
+
+async def assert_restores(node: CopiedNode) -> None:
+    hashes = node.lose_metadata_disk()
+    await node.restore()
+    assert node.hash_groups() == hashes
+
+
+def read_disks(node: CopiedNode) -> dict[Path, bytes]:
+    return {path: path.read_bytes() for disk in node.disks for path in disk.glob("metadata/*")}
+
+
+async def test_only_a_restore_with_the_key_is_accepted_when_the_metadata_disk_is_lost(node: CopiedNode) -> None:
+    await run_and_add(node, "alexandra")
+    with pytest.raises(Conflict):
+        await node.restore()
+    hashes, stored, key = node.lose_metadata_disk(), read_disks(node), node.key.read_bytes()
+    for secret in (b"alexandra", b"PRIVATE KEY", key.strip()):
+        assert not any(form in content for content in stored.values() for form in (secret, secret.hex().encode()))
+    with pytest.raises(SafetyRefused, match="no identity"):
+        node.initialise()
+    for wrong in ("ab" * 32, "no key", ""):
+        node.key.write_text(wrong)
+        with pytest.raises(InvalidArgument):
+            await node.restore()
+    assert not node.paths.identity.exists()
+    node.key.write_bytes(key)
+    node.disks = [disk.rename(disk.with_suffix(".moved")) for disk in reversed(node.disks)]
+    node.configure()
+    await node.restore()
+    assert node.hash_groups() == hashes
+    assert sorted(read_disks(node).values()) == sorted(stored.values())
+
+
+async def test_identity_is_restored_alone_when_it_vanished_under_the_daemon(node: CopiedNode) -> None:
+    async with node.run():
+        await node.catch_up()
+        shutil.rmtree(node.paths.identity)
+        await node.add_user("ann")
+        await node.catch_up()
+    assert not (await node.restore()).data
+    async with node.run():
+        assert node.meta.view.user("ann")
+
+
+async def test_nothing_is_copied_again_when_the_node_idles_compacts_or_restarts(node: CopiedNode) -> None:
+    await run_and_add(node, "ann")
+    snapshots = node.list_snapshots()
+    async with node.run():
+        await node.catch_up()
+        await node.add_user("bob")
+        await node.host.compact(CONTROL_GROUP)
+        await node.catch_up()
+        stored = read_disks(node)
+        node.clock.advance(3600)
+        await node.copy.flush()
+        assert (read_disks(node), node.copy.status.lag_seconds) == (stored, 0)
+    assert node.list_snapshots() == snapshots
+    await assert_restores(node)
+
+
+@pytest.mark.parametrize("reason", ["long log", "shrunk", "age"])
+async def test_snapshot_replaces_the_log(node: CopiedNode, monkeypatch: pytest.MonkeyPatch, reason: str) -> None:
+    async with node.run():
+        await node.catch_up()
+        await node.add_user("ann")
+        await node.catch_up()
+        snapshots = node.list_snapshots()
+        if reason == "long log":
+            monkeypatch.setattr(writer, "LOG_BYTES_MIN", 0)
+        if reason == "shrunk":
+            monkeypatch.setattr(CopySource, "measure", lambda *_: 1)
+        node.clock.advance(7 * 86_400 if reason == "age" else 60)
+        await node.work_until(lambda: not snapshots & node.list_snapshots())
+        await node.work_until(lambda: len(list(node.root.glob("disk*/metadata/*"))) == 2 * 3)
+    await assert_restores(node)
+
+
+async def test_snapshot_is_consistent_when_the_group_changes_meanwhile(
+    node: CopiedNode, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    loop, read = asyncio.get_running_loop(), PinnedDatabase.read
+
+    async def change() -> None:
+        await node.add_user(f"user{node.host.applied(CONTROL_GROUP)}")
+        await node.host.examine(CONTROL_GROUP, lambda machine: machine.checkpoint())
+
+    def read_after_change(pinned: PinnedDatabase, offset: int, length: int) -> bytes:
+        if offset == length:
+            asyncio.run_coroutine_threadsafe(change(), loop).result()
+        return read(pinned, offset, length)
+
+    monkeypatch.setattr("dwd.meta.store.database.BUSY_MS", 1)
+    monkeypatch.setattr(writer, "PAGES_BYTES", 16_384)
+    monkeypatch.setattr(PinnedDatabase, "read", read_after_change)
+    await run_and_add(node, "ann")
+    await assert_restores(node)
+
+
+async def test_new_shards_are_restored_from_their_parents_before_they_have_snapshots(
+    node: CopiedNode, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async with node.run():
+        meta = node.meta
+        await node.catch_up()
+        for group in node.host.groups():
+            for version in range(meta.version(group) + 1, NEWEST + 1):
+                await meta.set_version(group, version, deadline=soon(), by=BY_FOUNDING)
+        monkeypatch.setattr(writer.CopyWriter, "choose_snapshot", lambda *_: None)
+        monkeypatch.setattr(meta.freshness, "require", lambda: None)
+        resharder = Resharder(
+            node=node.id, host=node.host, databases=node.databases, meta=meta, clock=CLOCK, before_end=node.copy.flush
+        )
+        for job, parents in enumerate([(GroupId(1),), (GroupId(2), GroupId(3))], 1):
+            for child in parents if job > 1 else ():
+                while (await meta.shard(child, TrimShard(limit=100), deadline=soon())).more:
+                    pass
+            begin = BeginResharding(job=JobId(job), parents=parents, cut=b"m", voters=(node.id,))
+            receipt = await meta.control(begin, deadline=soon())
+            await meta.shard(parents[0], CloseShard(resharding=receipt.count), deadline=soon())
+            deadline = soon()
+            while parents[0] in node.host.groups():
+                assert CLOCK.monotonic() < deadline
+                node.clock.advance(0.001)
+                await resharder.work()
+                await asyncio.sleep(0)
+        await node.catch_up()
+    hashes = node.lose_metadata_disk()
+    await node.restore()
+    assert sorted(hashes) == [CONTROL_GROUP, 4]
+    assert hashes.items() <= node.hash_groups().items()
+
+
+async def test_delete_waits_for_one_copy_when_the_other_disk_hangs(
+    node: CopiedNode, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    thawed, execute = threading.Event(), CopyDirectory._execute
+
+    def hang(directory: CopyDirectory, request: Any) -> Any:
+        if directory._device == hung:
+            thawed.wait()
+        return execute(directory, request)
+
+    async with node.run():
+        await node.catch_up()
+        hung, healthy = node.list_current()
+        monkeypatch.setattr(CopyDirectory, "_execute", hang)
+        await node.add_user("ann")
+        await node.copy.allow_delete(0)
+        assert node.list_current() == [healthy]
+        thawed.set()
+
+
+@pytest.mark.parametrize("fault", [StorageFailed, NoSpace])
+async def test_deletes_are_refused_while_no_copy_is_written_unless_space_is_lacking(
+    node: CopiedNode, monkeypatch: pytest.MonkeyPatch, fault: type[StorageFailed]
+) -> None:
+    def fail(*_: object) -> None:
+        raise fault("test.fault", "it failed")
+
+    async with node.run():
+        await node.catch_up()
+        with monkeypatch.context() as patch:
+            patch.setattr(CopyDirectory, "_require_space", fail)
+            await node.add_user("ann")
+            await node.work_until(lambda: len(node.copy.status.errors) == 3)
+            node.clock.advance(6)
+            assert node.copy.status.lag_seconds > 5
+            (outcome,) = await asyncio.gather(node.copy.allow_delete(0), return_exceptions=True)
+            assert outcome is None if fault is NoSpace else isinstance(outcome, Busy)
+        await node.catch_up()
+        await node.work_until(lambda: not node.copy.status.errors)
+    await assert_restores(node)
+
+
+async def test_newest_copy_wins_when_a_disk_was_unmounted_and_the_clock_went_back(node: CopiedNode) -> None:
+    async with node.run():
+        await node.catch_up()
+        disk = node.list_current()[0]
+        unmounted = disk.rename(node.root / "unmounted")
+        disk.mkdir()
+        node.clock.set_unix_ms(node.clock.unix_ms() - 10_000)
+        await node.add_user("ann")
+        await node.catch_up()
+    disk.rmdir()  # nothing was written to the mount point
+    unmounted.rename(disk)
+    await assert_restores(node)
+
+
+async def test_copy_that_missed_a_forced_restore_is_neither_used_nor_continued(node: CopiedNode) -> None:
+    async with node.run():
+        await node.catch_up()
+        ahead, devices = node.list_current()[0], node.devices
+        node.devices = [device for device in devices if device.path == ahead]
+        await node.add_user("lost")
+    node.lose_metadata_disk()
+    absent = ahead.rename(node.root / "absent")
+    with pytest.raises(SafetyRefused, match="may have a newer copy"):
+        await node.restore()
+    await node.restore(force=True)
+    absent.rename(ahead)
+    async with node.run():
+        await node.add_user("ann")
+        await node.catch_up(1)
+    await assert_restores(node)
+
+
+async def test_other_copy_is_used_when_the_newest_is_corrupt(node: CopiedNode) -> None:
+    await run_and_add(node, "ann")
+    hashes = node.lose_metadata_disk()
+    first = await node.restore()
+    node.lose_metadata_disk()
+    log = first.device / "metadata" / str(first.manifest.log[-1].number)
+    log.write_bytes(log.read_bytes()[:4200])
+    second = await node.restore()
+    assert "unusable" in second.warnings[0]
+    assert node.hash_groups() == hashes
+
+
+@pytest.mark.parametrize("stride", [17, pytest.param(1, marks=pytest.mark.campaign)])
+async def test_node_does_not_start_until_an_interrupted_restore_is_repeated(node: CopiedNode, stride: int) -> None:
+    await run_and_add(node, "ann")
+    hashes = node.lose_metadata_disk()
+    for steps in range(0, 1000, stride):
+        files = FaultyFiles(FILES)
+        files.steps = steps
+        await asyncio.gather(node.restore(files=files), return_exceptions=True)
+        if node.paths.owner.exists():
+            break
+        with pytest.raises(SafetyRefused):
+            search.require_nothing_to_restore(node.settings, FILES)
+        await node.restore()
+        assert node.lose_metadata_disk() == hashes
+    assert steps > stride
+    assert node.hash_groups() == hashes
+
+
+async def test_start_is_refused_when_data_dir_is_older_than_the_copy(
+    node: CopiedNode, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(search, "LOSS_SECONDS_MAX", 0)
+    await run_and_add(node, "ann")
+    backup = shutil.copytree(node.root / "meta", node.root / "backup")
+    await run_and_add(node, "bob")
+    node.lose_metadata_disk()
+    backup.rename(node.root / "meta")
+    with pytest.raises(SafetyRefused, match="older than its copy"):
+        await run_and_add(node, "cat")
+
+
+async def test_old_copies_on_read_only_disks_are_refused_once_the_node_keeps_none(node: CopiedNode) -> None:
+    await run_and_add(node, "ann")
+    node.configure("never")
+    for device in node.devices:
+        device.state = DeviceState.READ_ONLY if device.path in node.read_manifests() else DeviceState.OPEN
+    async with node.run():
+        await node.work_until(lambda: len(node.read_manifests()) == 3)
+    node.lose_metadata_disk()
+    search.require_nothing_to_restore(node.settings, FILES)
+    with pytest.raises(NotFound, match="stopped keeping"):
+        await node.restore(force=True)
+
+
+async def test_copy_is_refused_when_nodes_have_joined_since(node: CopiedNode) -> None:
+    await run_and_add(node, "ann")
+    shutil.rmtree(node.paths.data)
+    save_peers(FILES, node.paths, {NodeId(2): "127.0.0.1:1"})
+    search.require_nothing_to_restore(node.settings, FILES)
+    with pytest.raises(SafetyRefused, match="other nodes have joined"):
+        await node.restore()
