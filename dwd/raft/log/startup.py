@@ -98,7 +98,7 @@ def open_log(
 
 
 def _read_size(files: Files, path: Path) -> int:
-    with closing(files.open(path, writable=False)) as file:
+    with closing(files.open(path)) as file:
         return file.size()
 
 
