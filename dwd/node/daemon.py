@@ -27,6 +27,7 @@ from dwd.node.features import FEATURES
 from dwd.node.identity.recoveries import audit as audit_recovery
 from dwd.node.metadata import Metadata
 from dwd.node.metadata_copy.search import require_not_behind, require_nothing_to_restore
+from dwd.node.metadata_disk import follow_disk, start_disk_monitor
 from dwd.node.network import Network
 from dwd.node.ports import Ports
 from dwd.node.serving.listeners import Listeners
@@ -74,6 +75,7 @@ class Daemon:
         tasks = await stack.enter_async_context(Tasks("node", self._task_failed))
         lag = LoopLag(node_context.clock)
         _ = tasks.spawn(lag.run(), name="loop lag")
+        disk = await start_disk_monitor(node_context, tasks)
         network = await stack.enter_async_context(Network.open(node_context))
         await network.require_alone()
         await network.require_compatible_peers(node_context)
@@ -85,6 +87,7 @@ class Daemon:
         audit_recovery(node_context.files, node_context.paths, node_context.identity.credential, metadata.trail)
         collector = await stack.enter_async_context(tracing_to_collector(self._settings, metadata.client.view))
         background = await stack.enter_async_context(Background.open(node_context, network, storage, metadata))
+        stack.callback(follow_disk(disk, node_context, storage.log, metadata, background.workers))
         shutdown = GracefulShutdown(node_context, metadata, background.survival.door, tasks)
         listeners = await stack.enter_async_context(Listeners.open(background, lag, shutdown))
         self._listeners = listeners

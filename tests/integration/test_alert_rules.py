@@ -231,20 +231,22 @@ def test_budget_burns_while_objects_are_exposed_under_a_tight_objective(alerts: 
 
 
 @on(3)
-@proves("NodeFull", "DeviceFull", "DeviceFilling", "HistoryNotKept", "ClockOff", "MetricsMissing")
+@proves("NodeFull", "NodeFilling", "DeviceFull", "DeviceFilling", "HistoryNotKept", "ClockOff", "MetricsMissing")
 def test_full_disk_wrong_clock_and_cut_way_each_raise_their_alerts(alerts: AlertWatch) -> None:
     cluster: Any = alerts.cluster
     alerts.do("bucket", "create", "copies", "--profile", "replica-2")
     alerts.tune("DeviceFilling", 0.001)  # the machine's own disk may be nearly full
+    alerts.tune("NodeFilling", 0.001)
     ill = cluster.follower()
     cluster.obey(full=[cluster.id_of(ill)])
-    for rule in ("DeviceFilling", "DeviceFull", "NodeFull", "HistoryNotKept"):
+    for rule in ("DeviceFilling", "DeviceFull", "NodeFilling", "NodeFull", "HistoryNotKept"):
         alerts.fires(
             rule, lambda: (cluster.put("copies"), cluster.put("copies", body=BODY[:16_000], times=10)), node=ill
         )
     cluster.obey(clock_ms={cluster.id_of(ill): 60_000})
     alerts.fires("ClockOff", node=ill)
     alerts.resolve("NodeFull", "DeviceFull", "DeviceFilling", "HistoryNotKept", meanwhile=lambda: cluster.put("copies"))
+    alerts.resolve("NodeFilling")
     others = [cluster.id_of(name) for name in ("n1", "n2", "n3") if name != ill]
     cluster.obey(delay_ms=[[one, cluster.id_of(ill), 4_000] for one in others])  # so that no detour is faster
     alerts.fires("MetricsMissing", node=ill)

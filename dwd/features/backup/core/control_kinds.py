@@ -130,6 +130,7 @@ RECORDS: Mapping[str, Saved | LeftOut] = {
     "key.used": _HISTORY,
     "audit.shortage": _DERIVED,
     "notifying.room": _DERIVED,
+    "node.disk_shortage": _DERIVED,
     "job.stalls": _DERIVED,
     "backup.deleted_key": _PASSING,
     **dict.fromkeys(("alerts/head", "alerts/history", "alerts/message", "alerts/open/posted"), _HISTORY),
