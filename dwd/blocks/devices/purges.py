@@ -1,6 +1,7 @@
 """Purges: a device searches its volumes for deleted fragments of some buckets, and compacts those that hold any.
 
-A purge is ordered by asking how far it is. The worker "blocks.compaction" carries it out.
+A purge is ordered by asking how far it is. The worker "blocks.compaction" carries it out. Its position is saved
+on the device, because reading a large one can take longer than the node runs.
 
 The search for orphans looks for fragments of some buckets whose blocks no shard has. It deletes none.
 A rewrite or a new profile copies bytes into a block that has no row yet, and leaves it there if it is interrupted.
@@ -9,8 +10,10 @@ Blocks of ordinary writes and deletions have no row for a moment too, so a fragm
 
 from __future__ import annotations
 
+import hashlib
 from collections import deque
 from collections.abc import Callable, Container, Sequence
+from contextlib import suppress
 from itertools import islice
 from math import inf
 from typing import Protocol
@@ -18,7 +21,9 @@ from typing import Protocol
 from dwd.base.blocks import Owner
 from dwd.base.clock import Clock
 from dwd.base.errors import Busy, Conflict, Corrupt, DwError, NotFound, StorageFailed, Unavailable
+from dwd.base.frozen import frozen
 from dwd.base.ids import BlockId, DeviceId, NodeId, Stamp, hex_id, stamp_of
+from dwd.base.json_form import from_json, to_json
 from dwd.base.limits import CALL_SECONDS
 from dwd.blocks.devices.device import Device
 from dwd.blocks.devices.device_facts import DeviceState
@@ -26,6 +31,7 @@ from dwd.blocks.devices.fragments import CopyKey
 from dwd.blocks.devices.volumes.fragment import FragmentKey
 from dwd.blocks.devices.volumes.search import VolumeSearch
 from dwd.blocks.placement.topology import Topology
+from dwd.runtime.passes import PassDirectory, Passes
 
 CLOCK_MARGIN_MS = 60_000
 """The id of a block has the time of its writer, whose clock may be ahead."""
@@ -54,10 +60,22 @@ class NodePurging(Protocol):
     ) -> int: ...
 
 
+@frozen
+class _Position:
+    """The search for orphans continues at `block`. Once that is None, the search of the volumes does at `segment`."""
+
+    block: BlockId | None
+    has_orphans: bool
+    segment: int
+
+
 class Purge:
     """Looks for orphans first. So whatever is deleted during that look is found in the volumes afterwards."""
 
-    def __init__(self, device: Device, buckets: frozenset[str], clock: Clock) -> None:
+    def __init__(self, device: Device, order: int, buckets: frozenset[str], clock: Clock) -> None:
+        self._passes = Passes(clock, PassDirectory(files=device.files, path=device.path / "passes", run=device.run))
+        self._name = f"purge-{order}-{hashlib.sha256(repr(sorted(buckets)).encode()).hexdigest()[:16]}"
+        self._may_resume = not device.lost_places  # a rebuilt index can bring deleted fragments back
         self.volumes, self._buckets = device.volumes, buckets
         self.orphans = OrphanSearch(device, buckets, stamp_of(clock.unix_ms() + CLOCK_MARGIN_MS), clock)
         self.waits = False
@@ -70,11 +88,26 @@ class Purge:
 
     async def step(self, shards: BlockRows) -> int | None:
         """Does as `VolumeSearch.step`."""
+        saved, segment = await self._passes.resume(self._name), None
+        if self._may_resume and saved and saved.cursor:
+            with suppress(Corrupt):
+                self._resume(from_json(_Position, saved.cursor))
+        self._may_resume = False
         if not self.orphans.done:
             self.waits = not await self.orphans.step(shards)
-            return None
-        self._search = self._search or VolumeSearch(self.volumes, self._buckets)
-        return await self._search.step()
+        else:
+            self._search = self._search or VolumeSearch(self.volumes, self._buckets)
+            segment = await self._search.step()
+        first = self._search.first if self._search else 0
+        position = _Position(block=self.orphans.next_block, has_orphans=self.orphans.found, segment=first)
+        await self._passes.advance(self._name, to_json(position))
+        return segment
+
+    def _resume(self, position: _Position) -> None:
+        self.orphans.skip_to(position.block)
+        self.orphans.found = position.has_orphans
+        if self.orphans.done:
+            self._search = VolumeSearch(self.volumes, self._buckets, position.segment)
 
 
 class Purges:
@@ -97,7 +130,7 @@ class Purges:
                 if (done := next((one for one, search in orders.items() if not search.left), None)) is None:
                     raise Busy("blocks.too_many", f"device {hex_id(device.id)} already has {ORDERS_MAX} pending purges")
                 del orders[done]
-            orders[order] = Purge(device, buckets, self._clock)
+            orders[order] = Purge(device, order, buckets, self._clock)
             self.on_order()
         if orders[order].orphans.found and not orders[order].left:
             raise Conflict("blocks.orphans_left", f"device {hex_id(device.id)} has orphaned fragments")
@@ -165,6 +198,15 @@ class OrphanSearch:
     @property
     def done(self) -> bool:
         return self.found or (self._after is None and not self._suspects)
+
+    @property
+    def next_block(self) -> BlockId | None:
+        """The first block that has not been cleared, if any."""
+        unread = [self._after.block] if self._after else []
+        return min([*unread, *(block for block, _, _ in self._suspects)], default=None)
+
+    def skip_to(self, block: BlockId | None) -> None:
+        self._after = None if block is None else FragmentKey(block, -1)
 
     async def step(self, shards: BlockRows) -> bool:
         """Looks at one page. Returns False where it has to wait, for a shard or for blocks without a row."""

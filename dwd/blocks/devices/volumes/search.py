@@ -26,9 +26,10 @@ SEARCH_BYTES = 16 * MIB
 
 
 class VolumeSearch:
-    """Covers what was deleted before it was made. It keeps nothing on disk, so it begins again after a restart."""
+    """Covers what was deleted before it was made. The volumes below `first` have been passed."""
 
-    def __init__(self, volumes: Volumes, buckets: frozenset[str]) -> None:
+    def __init__(self, volumes: Volumes, buckets: frozenset[str], first: int = 0) -> None:
+        self.first = first
         self.volumes, self._buckets, self._end = volumes, buckets, volumes.tail
         self._left: deque[int] | None = None
         self._reading: tuple[File, Iterator[ScannedBatch | Gap]] | None = None
@@ -48,6 +49,7 @@ class VolumeSearch:
             self._close()
             volumes.forget_listing()  # somebody may have removed the file
             raise
+        self.first = self._left[0] if self._left else self._end.segment
         if segment == volumes.tail.segment:
             await volumes.seal()
         return segment
@@ -57,7 +59,7 @@ class VolumeSearch:
         if self._left is None or self._reading is None:
             there = volumes.list_segments()
             if self._left is None:
-                self._left = deque(sorted(one for one in there if one <= self._end.segment))
+                self._left = deque(sorted(segment for segment in there if self.first <= segment <= self._end.segment))
             while self._left and self._left[0] not in there:
                 self._left.popleft()
                 self._found = False

@@ -104,3 +104,23 @@ async def test_purge_waits_for_a_block_without_a_row(
                 await purge(small, 1)
         else:
             assert (await purge(small, 1), holding(small)) == (0, fate == "gets its row")
+
+
+async def test_purge_ends_when_the_device_restarts_every_few_steps(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("dwd.runtime.passes.SAVE_SECONDS", 0)
+    async with SmallDevice(tmp_path, 128 * MIB) as small:
+        for _ in range(8):
+            await small.device.volumes.seal()
+            await small.put(bytes(40_000))
+        await small.delete([await small.put(SECRET[:1_000])])
+        last = small.device.volumes.tail.segment
+        for _ in range(4):
+            await small.device.close()
+            await small.start()
+            await purge(small, 1)
+            for _ in range(6):
+                await small.compaction.work()
+        assert await purge(small, 1) == 0
+        assert last not in small.device.volumes.list_segments()
