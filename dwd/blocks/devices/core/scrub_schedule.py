@@ -68,11 +68,11 @@ class ScrubState:
 
     def is_due(self, now_ms: int, period_days: float, *, holds: bool) -> bool:
         """Returns whether a pass should start: one period after the last one started, or at once if the device was
-        empty then and has data now. An empty device is never due.
+        empty then and has data now. It also starts after the clock was set back. An empty device is never due.
         """
         if self.current.running or not holds:
             return False
-        if self.current.total_bytes == 0:
+        if self.current.total_bytes == 0 or self.current.began_ms > now_ms + DAY_SECONDS * 1000:
             return True
         return now_ms >= self.current.began_ms + int(period_days * DAY_SECONDS * 1000)
 

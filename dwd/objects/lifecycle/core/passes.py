@@ -83,7 +83,7 @@ def digest_of(document: bytes) -> str:
 
 def pass_now(last: Pass | None, rules: str, now_ms: int, calendar: Calendar) -> Pass | None:
     """The pass that is to go on, or to begin, now; None: the last one found all that is due."""
-    if last is None or last.rules != rules:
+    if last is None or last.rules != rules or last.as_of_ms > now_ms + DAY_MS:  # or the clock was set back
         return Pass(rules=rules, as_of_ms=now_ms)
     if not last.ended:
         return last

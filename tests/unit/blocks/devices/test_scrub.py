@@ -232,3 +232,8 @@ def test_a_sample_tells_which_fragment_does_not_belong_when_each_is_sound_by_its
     if scheme == "rs-4-2":
         three = {**whole, **{index: os.urandom(len(whole[index])) for index in (0, 2, 5)}}
         assert odd_fragments(profile, three, len(block), crc32c(block)) is None, "nobody is blamed without proof"
+
+
+def test_scrub_is_due_when_the_clock_was_set_back() -> None:
+    state = ScrubState().begin(400 * DAY_MS, 1).end(400 * DAY_MS)
+    assert [state.is_due(day * DAY_MS, 7.0, holds=True) for day in (1, 401)] == [True, False]
