@@ -1,5 +1,7 @@
 """Rewrites bundles that are less than half alive, and gives members that changed their class blocks of their own.
 
+A daily pass also rewrites those of which an eighth is dead. That copies at most 7 bytes to free one.
+
 The new block is durable before the shard hears of it, and the shard refuses it if a member has gone by then. The
 old block goes to the collector with its last member. Readers that still have its row look again (`dwd.objects.read`).
 """
@@ -27,6 +29,7 @@ from dwd.meta.core.shard.queries import FROM_THE_START
 from dwd.meta.idle_groups import IdleGroups
 from dwd.runtime.observability import metrics
 from dwd.runtime.observability.metrics import Audience
+from dwd.runtime.passes import Passes
 from dwd.runtime.worker import Progress
 
 STEP_SECONDS = 30.0
@@ -47,7 +50,17 @@ class BundleWorker:
     name = "blocks.bundles"
     idle_seconds = 15.0
 
-    def __init__(self, *, meta: MetaClient, store: BlockStore, clock: Clock, young_ms: int = YOUNG_MS) -> None:
+    def __init__(
+        self,
+        *,
+        meta: MetaClient,
+        store: BlockStore,
+        clock: Clock,
+        young_ms: int = YOUNG_MS,
+        passes: Passes | None = None,
+    ) -> None:
+        """Without `passes` there is no daily pass."""
+        self._passes = passes
         self._meta, self._clock, self._young_ms = meta, clock, young_ms
         self._rewriter = BundleRewriter(meta=meta, store=store, clock=clock)
         self._after: dict[GroupId, BlockId] = {}
@@ -65,7 +78,7 @@ class BundleWorker:
                     await self._next(group)
                 except DwError as error:
                     self._trouble = error
-        if any(group in self._after for group in groups):
+        if any(group in self._after for group in groups) or await self._advance_daily_pass(groups):
             return Progress.BUSY
         self._rewriter.unwritable.clear()
         trouble, self._trouble = self._trouble, None
@@ -80,11 +93,38 @@ class BundleWorker:
         if bundle is None:
             if after == FROM_THE_START:
                 self._none.note(group, position)
-        elif int.from_bytes(bundle.name[:8]) <= stamp_of(self._clock.unix_ms() - self._young_ms):
+        elif self._is_old(bundle):
             self._after[group] = bundle.name
-            bucket = self._meta.view.bucket(bundle.owned.bucket)
-            if bucket is not None and bucket.name not in self._rewriter.unwritable:
-                await self._rewriter.rewrite(group, bucket, bundle)
+            await self._rewrite(group, bundle)
+
+    async def _advance_daily_pass(self, groups: Sequence[GroupId]) -> bool:
+        """Takes one step in the first shard whose pass is due. Returns whether there was one."""
+        for group in groups:
+            name = f"bundles-{group}"
+            if self._passes is None or (current := await self._passes.resume(name)) is None:
+                continue
+            query = NextDueBundle(after=BlockId(current.cursor), thorough=True)
+            try:
+                answer = await self._meta.read_group(group, query, deadline=self._clock.monotonic() + STEP_SECONDS)
+                if not answer.searched_to or (answer.bundle and not self._is_old(answer.bundle)):
+                    await self._passes.finish(name)
+                    continue
+                await self._passes.advance(name, answer.searched_to)
+                if answer.bundle:
+                    await self._rewrite(group, answer.bundle)
+            except DwError as error:
+                self._trouble = error
+            else:
+                return True
+        return False
+
+    def _is_old(self, bundle: BundleRow) -> bool:
+        return int.from_bytes(bundle.name[:8]) <= stamp_of(self._clock.unix_ms() - self._young_ms)
+
+    async def _rewrite(self, group: GroupId, bundle: BundleRow) -> None:
+        bucket = self._meta.view.bucket(bundle.owned.bucket)
+        if bucket is not None and bucket.name not in self._rewriter.unwritable:
+            await self._rewriter.rewrite(group, bucket, bundle)
 
 
 class BundleRewriter:

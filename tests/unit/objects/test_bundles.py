@@ -24,6 +24,7 @@ from dwd.objects.core.ranges import RangeRequest
 from dwd.objects.put_batcher import PutBatcher
 from dwd.objects.values import ObjectHeaders, Precondition
 from dwd.pb.admin.v1 import admin_pb2
+from dwd.runtime.passes import Passes
 from dwd.runtime.worker import Progress
 from tests.fakes.dr_node import dr_node
 from tests.fakes.meta_group import SHARD
@@ -263,3 +264,15 @@ async def test_backup_takes_a_member_and_nothing_of_its_neighbours(tmp_path: Pat
         await delete(node, "e")
         await site.restore()
         assert await read(node, "e") == body("e")
+
+
+async def test_daily_pass_rewrites_a_bundle_when_an_eighth_is_dead(node: ObjectNode) -> None:
+    await together(node, *"abcd")
+    worker = BundleWorker(meta=node.meta, store=node.shelf, clock=CLOCK, young_ms=-60_000, passes=Passes(CLOCK))
+    writes = node.shelf.writes
+    for key in "ab":  # the second has to wait for the next day
+        await delete(node, key)
+        while await worker.work() is Progress.BUSY:
+            pass
+        assert node.shelf.writes == writes + 1
+    assert await read(node, "c") == body("c")

@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 from dwd.pb.meta.v1 import shard_pb2 as dwd_dot_meta_dot_v1_dot_shard__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x19\x64wd/meta/v1/bundles.proto\x12\x0b\x64wd.meta.v1\x1a\x17\x64wd/meta/v1/shard.proto\"\xa6\x01\n\x0bMoveMembers\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x0b\n\x03key\x18\x02 \x01(\t\x12\x14\n\x0c\x62ucket_epoch\x18\x03 \x01(\x03\x12(\n\x06stored\x18\x04 \x01(\x0b\x32\x18.dwd.meta.v1.StoredBlock\x12*\n\x07members\x18\x05 \x03(\x0b\x32\x19.dwd.meta.v1.BundleMember\x12\x0e\n\x06source\x18\x06 \x01(\x0c\"\\\n\x0bOwnedMember\x12)\n\x06member\x18\x01 \x01(\x0b\x32\x19.dwd.meta.v1.BundleMember\x12\x0b\n\x03key\x18\x02 \x01(\t\x12\x15\n\rstorage_class\x18\x03 \x01(\t\"}\n\tBundleRow\x12\x0c\n\x04name\x18\x01 \x01(\x0c\x12&\n\x05owned\x18\x02 \x01(\x0b\x32\x17.dwd.meta.v1.OwnedBlock\x12)\n\x07members\x18\x03 \x03(\x0b\x32\x18.dwd.meta.v1.OwnedMember\x12\x0f\n\x07\x63laimed\x18\x04 \x01(\x08\"F\n\x0c\x42undleAnswer\x12+\n\x06\x62undle\x18\x01 \x01(\x0b\x32\x16.dwd.meta.v1.BundleRowH\x00\x88\x01\x01\x42\t\n\x07_bundle\"\x1b\n\nFindBundle\x12\r\n\x05\x62lock\x18\x01 \x01(\x0c\".\n\rNextDueBundle\x12\r\n\x05\x61\x66ter\x18\x01 \x01(\x0c\x12\x0e\n\x06\x62ucket\x18\x02 \x01(\t\"\x1c\n\x0bNamesAnswer\x12\r\n\x05names\x18\x01 \x03(\x0c\"\x1b\n\tFindNames\x12\x0e\n\x06\x62locks\x18\x01 \x03(\x0c\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x19\x64wd/meta/v1/bundles.proto\x12\x0b\x64wd.meta.v1\x1a\x17\x64wd/meta/v1/shard.proto\"\xa6\x01\n\x0bMoveMembers\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x0b\n\x03key\x18\x02 \x01(\t\x12\x14\n\x0c\x62ucket_epoch\x18\x03 \x01(\x03\x12(\n\x06stored\x18\x04 \x01(\x0b\x32\x18.dwd.meta.v1.StoredBlock\x12*\n\x07members\x18\x05 \x03(\x0b\x32\x19.dwd.meta.v1.BundleMember\x12\x0e\n\x06source\x18\x06 \x01(\x0c\"\\\n\x0bOwnedMember\x12)\n\x06member\x18\x01 \x01(\x0b\x32\x19.dwd.meta.v1.BundleMember\x12\x0b\n\x03key\x18\x02 \x01(\t\x12\x15\n\rstorage_class\x18\x03 \x01(\t\"}\n\tBundleRow\x12\x0c\n\x04name\x18\x01 \x01(\x0c\x12&\n\x05owned\x18\x02 \x01(\x0b\x32\x17.dwd.meta.v1.OwnedBlock\x12)\n\x07members\x18\x03 \x03(\x0b\x32\x18.dwd.meta.v1.OwnedMember\x12\x0f\n\x07\x63laimed\x18\x04 \x01(\x08\"[\n\x0c\x42undleAnswer\x12+\n\x06\x62undle\x18\x01 \x01(\x0b\x32\x16.dwd.meta.v1.BundleRowH\x00\x88\x01\x01\x12\x13\n\x0bsearched_to\x18\x02 \x01(\x0c\x42\t\n\x07_bundle\"\x1b\n\nFindBundle\x12\r\n\x05\x62lock\x18\x01 \x01(\x0c\"@\n\rNextDueBundle\x12\r\n\x05\x61\x66ter\x18\x01 \x01(\x0c\x12\x0e\n\x06\x62ucket\x18\x02 \x01(\t\x12\x10\n\x08thorough\x18\x03 \x01(\x08\"\x1c\n\x0bNamesAnswer\x12\r\n\x05names\x18\x01 \x03(\x0c\"\x1b\n\tFindNames\x12\x0e\n\x06\x62locks\x18\x01 \x03(\x0c\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -39,13 +39,13 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_BUNDLEROW']._serialized_start=330
   _globals['_BUNDLEROW']._serialized_end=455
   _globals['_BUNDLEANSWER']._serialized_start=457
-  _globals['_BUNDLEANSWER']._serialized_end=527
-  _globals['_FINDBUNDLE']._serialized_start=529
-  _globals['_FINDBUNDLE']._serialized_end=556
-  _globals['_NEXTDUEBUNDLE']._serialized_start=558
-  _globals['_NEXTDUEBUNDLE']._serialized_end=604
-  _globals['_NAMESANSWER']._serialized_start=606
-  _globals['_NAMESANSWER']._serialized_end=634
-  _globals['_FINDNAMES']._serialized_start=636
-  _globals['_FINDNAMES']._serialized_end=663
+  _globals['_BUNDLEANSWER']._serialized_end=548
+  _globals['_FINDBUNDLE']._serialized_start=550
+  _globals['_FINDBUNDLE']._serialized_end=577
+  _globals['_NEXTDUEBUNDLE']._serialized_start=579
+  _globals['_NEXTDUEBUNDLE']._serialized_end=643
+  _globals['_NAMESANSWER']._serialized_start=645
+  _globals['_NAMESANSWER']._serialized_end=673
+  _globals['_FINDNAMES']._serialized_start=675
+  _globals['_FINDNAMES']._serialized_end=702
 # @@protoc_insertion_point(module_scope)

@@ -57,6 +57,8 @@ class BundleRow:
 @frozen
 class BundleAnswer:
     bundle: BundleRow | None
+    searched_to: bytes = b""
+    """Where a thorough search continues. It is empty at the end."""
 
 
 @frozen
@@ -73,6 +75,8 @@ class NextDueBundle(ShardQuery[BundleAnswer]):
     after: BlockId
     bucket: str = ""
     """Asks instead for one of this bucket that has any dead byte. That raises Busy while a split is being trimmed."""
+    thorough: bool = False
+    """Asks instead for one of which an eighth is dead. No index has those, so it searches only the next page."""
 
 
 @frozen

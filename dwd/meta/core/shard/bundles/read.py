@@ -42,8 +42,19 @@ def answer(reader: Reader, query: FindBundle | NextDueBundle) -> BundleAnswer:
         return BundleAnswer(bundle=_bundle(reader, row[0]) if row else None)
     if bounds.trimming_to(reader) is not None:  # it is not known yet which members other shards use
         return BundleAnswer(bundle=None)
+    if query.thorough:
+        return _search_page(reader, query.after)
     due = [row[0] for one in _DUE if (row := reader.row(f"{one} AND bundle > ? ORDER BY 1 LIMIT 1", (query.after,)))]
     return BundleAnswer(bundle=_bundle(reader, min(due)) if due else None)
+
+
+def _search_page(reader: Reader, after: BlockId) -> BundleAnswer:
+    statement = "SELECT bundle, 8 * live <= 7 * length FROM bundles WHERE bundle > ? ORDER BY 1 LIMIT ?"
+    page = list(reader.rows(statement, (after, QUERY_PAGE_MAX)))
+    for name, is_due in page:
+        if is_due:
+            return BundleAnswer(bundle=_bundle(reader, name), searched_to=name)
+    return BundleAnswer(bundle=None, searched_to=page[-1][0] if page else b"")
 
 
 def find_names(reader: Reader, query: FindNames) -> NamesAnswer:
