@@ -14,12 +14,9 @@ from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, NodeId
 from dwd.blocks.devices.fragments import FragmentRouter
 from dwd.blocks.devices.purges import PurgeRouter
-from dwd.blocks.devices.volume_workers import CompactionWorker, SweptHere
+from dwd.blocks.devices.volume_workers import CompactionWorker
 from dwd.blocks.healing.bad_fragment_worker import BadFragmentWorker
-from dwd.blocks.healing.bundle_worker import BundleWorker
 from dwd.blocks.healing.context import HealContext
-from dwd.blocks.healing.gc import GcOptions, GcWorker, LeftoverWorker
-from dwd.blocks.healing.orphans import OrphanOptions, OrphanWorker
 from dwd.blocks.healing.repair_log import RepairLogWorker
 from dwd.blocks.healing.repair_worker import ReportWorker
 from dwd.blocks.healing.sample import SampleWorker
@@ -56,6 +53,7 @@ from dwd.node.blocks.layout_workers import FenceWorker, LayoutWorker, RetireWork
 from dwd.node.blocks.owner import MetaBlockOwner
 from dwd.node.blocks.remote_tiers import open_remotes, tiers_on
 from dwd.node.blocks.reports import NodeBlockReports
+from dwd.node.blocks.space_workers import build_space_workers
 from dwd.node.context import NodeContext
 from dwd.node.device_processes.host import ProcessHost
 from dwd.node.identity.renewal import certificate_worker
@@ -298,7 +296,7 @@ class Background:
         leaderships, loads = GrpcLeaderships(node, host, channels, clock), self.shards.balancer.notable_loads
         self._run(LeadershipWorker(client=meta, leaderships=leaderships, loads=loads, clock=clock))
         self._run(ClaimsWorker(meta=meta, clock=clock), DeletionWorker(client=meta, clock=clock))
-        self._run(ScanWorker(host=host, audit=self.metadata.audit), pace=SCAN_PACE)
+        self._run(ScanWorker(host=host, audit=self.metadata.audit, clock=clock, passes=context.passes), pace=SCAN_PACE)
         checkpoints = CheckpointWorker(
             node=node,
             host=host,
@@ -312,12 +310,11 @@ class Background:
 
     def _start_object_workers(self) -> None:
         context, meta = self.node_context, self.metadata.client
-        self._run(*lifecycle_workers(meta, self.catalogue, self.store, self.tiers, context.clock))
+        self._run(*lifecycle_workers(meta, self.catalogue, self.store, self.tiers, context.clock, context.passes))
         self._run(*notification_workers(context, meta, self.tasks), pace=PACE_FULL, wakes_on=WATCHED)
 
     def _start_block_workers(self) -> None:
-        settings, clock = self.node_context.settings, self.node_context.clock
-        view = self.metadata.client.view
+        clock, view = self.node_context.clock, self.metadata.client.view
         self._run(self.healing.walker, wakes_on=WATCHED)
         self._run(self.healing.worker, pace=PACE_FULL)  # the devices pace it: dwd.blocks.devices.pacing
         self.healing.queue.on_offer = partial(self.workers.wake, self.healing.worker.name)
@@ -340,6 +337,7 @@ class Background:
                 reports=self.store.reports,
                 topology=self.topology,
                 shards=self.metadata.client,
+                tasks=self.tasks,
                 clock=clock,
             ),
             ReportWorker(
@@ -348,22 +346,15 @@ class Background:
                 group_of=lambda owner: view.group_of(owner.bucket, owner.key),
                 clock=clock,
             ),
-            GcWorker(
-                catalogue=self.catalogue,
+            *build_space_workers(
+                self.node_context,
+                meta=self.metadata.client,
                 topology=self.topology,
+                store=self.store,
                 fragments=self.router,
-                clock=clock,
-                options=GcOptions(blocks_per_second=settings.gc.deletes_per_second),
-                depots=self.tiers,
-            ),
-            BundleWorker(meta=self.metadata.client, store=self.store, clock=clock),
-            LeftoverWorker(leftovers=self.store.leftovers, fragments=self.router, clock=clock),
-            OrphanWorker(
-                local=SweptHere(self.storage.fragments),
-                owner=MetaBlockOwner(self.metadata.client, self.catalogue),
-                topology=self.topology,
-                clock=clock,
-                options=OrphanOptions(grace_seconds=settings.gc.orphan_grace_seconds),
+                local=self.storage.fragments,
+                tiers=self.tiers,
+                tasks=self.tasks,
             ),
         )
 

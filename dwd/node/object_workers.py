@@ -23,19 +23,25 @@ from dwd.objects.notifications.webhook import HttpPoster, Webhook
 from dwd.objects.notifications.worker import NotifyWorker
 from dwd.objects.tiering.orphan_sweep import TierSweep
 from dwd.objects.tiering.remote_tiers import RemoteTiers
+from dwd.runtime.passes import Passes
 from dwd.runtime.tasks import Tasks
 from dwd.runtime.worker import Worker
 
 
 def lifecycle_workers(
-    meta: MetaClient, catalogue: BlockCatalogue, store: ErasureBlockStore, tiers: RemoteTiers, clock: Clock
+    meta: MetaClient,
+    catalogue: BlockCatalogue,
+    store: ErasureBlockStore,
+    tiers: RemoteTiers,
+    clock: Clock,
+    passes: Passes,
 ) -> tuple[Worker, ...]:
     """Each of them rests on nodes that lead no shard."""
     return (
         LifecycleWorker(meta=meta, clock=clock),
         ClassWorker(meta=meta, catalogue=catalogue, store=store, clock=clock),
         RestoreWorker(meta=meta, clock=clock),
-        TierSweep(meta=meta, depots=tiers, clock=clock),
+        TierSweep(meta=meta, depots=tiers, clock=clock, passes=passes),
     )
 
 

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from dwd.base.blocks import Owner, StoredBlock, placement_of
+from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, NotFound
 from dwd.base.ids import BlockId, GroupId, LayoutEpoch, LogIndex, Stamp
 from dwd.meta.core.shard.commands import NEVER, UpdateBlock
@@ -116,8 +117,11 @@ class MemoryCatalogue:
 class CatalogueOwner:
     """`BlockOwner` over the rows in memory."""
 
-    def __init__(self, catalogue: MemoryCatalogue) -> None:
-        self._catalogue = catalogue
+    def __init__(self, catalogue: MemoryCatalogue, clock: Clock) -> None:
+        self._catalogue, self._clock = catalogue, clock
+
+    async def read_times(self, owners: Sequence[Owner], *, deadline: float) -> list[int]:
+        return [self._clock.unix_ms()]
 
     async def rows(self, blocks: Sequence[tuple[BlockId, Owner]], *, deadline: float) -> dict[BlockId, StoredBlock]:
         return await self._catalogue.rows_of(blocks, deadline=deadline)

@@ -7,20 +7,26 @@ it is found only when somebody looks.
 
 from __future__ import annotations
 
-from collections import deque
+import math
+from collections import Counter, deque
 
+from dwd.base.clock import Clock
 from dwd.base.errors import Corrupt, NotFound, Unavailable
-from dwd.base.ids import GroupId
+from dwd.base.ids import CONTROL_GROUP, GroupId
+from dwd.base.units import DAY_SECONDS
 from dwd.meta.state_check import StateChecker
 from dwd.raft.host.host import Host
 from dwd.raft.ports import Scan, StateMachine
 from dwd.runtime.observability.metrics import Audience, counter
+from dwd.runtime.passes import Passes
 from dwd.runtime.worker import Progress
 
 ROWS_A_STEP = 128
 """A millisecond or so of the group's work queue, which applies nothing meanwhile."""
-REST_SECONDS = 6 * 3600.0
-"""Between rounds over all replicas; the round itself takes what the pace says, so a day is enough for both."""
+REST_SECONDS = 3600.0
+"""Between two looks for replicas that are due."""
+SMALL_ROWS = 10_000
+"""A replica that had fewer rows takes a second, so it is also read at every start. So is the control group."""
 SCAN_PACE = 8.0
 """A ninth of the time: some 10,000 rows a second, of 864 million a day."""
 
@@ -28,35 +34,55 @@ SCANNED = counter("dwd.meta.rows_scanned", "Rows scanned for corruption", "{row}
 
 
 class ScanWorker:
-    """Each call after a rest begins a round: an operator who pauses and resumes it has everything read now."""
+    """Reads each replica once a day. A restart repeats only the replica that was being read.
+
+    A call before the rest is over reads all of them, so an operator who pauses and resumes it has everything read now.
+    """
 
     name = "meta.scan"
     idle_seconds = REST_SECONDS
 
-    def __init__(self, *, host: Host, audit: StateChecker) -> None:
+    def __init__(self, *, host: Host, audit: StateChecker, clock: Clock, passes: Passes | None = None) -> None:
+        self._clock, self._passes = clock, passes or Passes(clock)
+        self._rests_until = -math.inf
+        self._rows: Counter[GroupId] = Counter()
         self._host = host
         self._checker = audit
         self._left: deque[GroupId] = deque()
 
     async def work(self) -> Progress:
         if not self._left:
-            self._left.extend(self._host.groups())
+            last_ms = {group: (await self._passes.read(f"scan-{group}")).saved_ms for group in self._host.groups()}
+            oldest_first = sorted(last_ms, key=last_ms.__getitem__)
+            self._left.extend([group for group in oldest_first if await self._is_due(group)])
         while self._checker.scan_first:
             group = self._checker.scan_first.pop()
             if group in self._left:
                 self._left.remove(group)
             self._left.appendleft(group)
+        self._rests_until = self._clock.monotonic() + REST_SECONDS - 1
         while self._left:
             group = self._left[0]
             step = await self._step(group)
             if step is not None and not step.finished:
                 SCANNED.add(step.rows)
+                self._rows[group] += step.rows
                 return Progress.BUSY
             self._left.popleft()
             if step is not None:
                 self._checker.scanned(group, step.found)
+                rows = self._rows.pop(group, 0)
+                if await self._passes.resume(f"scan-{group}", 0):
+                    # A finding is kept in memory. Counted as small, the replica is read again after a restart.
+                    await self._passes.finish(f"scan-{group}", 0 if step.found else rows)
                 return Progress.BUSY if self._left else Progress.IDLE
         return Progress.IDLE
+
+    async def _is_due(self, group: GroupId) -> bool:
+        is_small = group == CONTROL_GROUP or (await self._passes.read(f"scan-{group}")).done < SMALL_ROWS
+        if self._clock.monotonic() < self._rests_until or (is_small and self._rests_until == -math.inf):
+            return True
+        return await self._passes.resume(f"scan-{group}", DAY_SECONDS) is not None
 
     async def _step(self, group: GroupId) -> Scan | None:
         """None: there is nothing here to be scanned."""

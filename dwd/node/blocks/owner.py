@@ -9,6 +9,7 @@ from dwd.base.blocks import Owner, StoredBlock
 from dwd.base.ids import BlockId, GroupId
 from dwd.meta.catalogue import BlockCatalogue
 from dwd.meta.client import MetaClient
+from dwd.meta.shard_time import read_shard_times
 
 
 class MetaBlockOwner:
@@ -31,3 +32,7 @@ class MetaBlockOwner:
             answer = await self._catalogue.find(group, tuple(wanted), deadline=deadline)
             found.update({owned.stored.block: owned.stored for owned in answer.blocks})
         return found
+
+    async def read_times(self, owners: Sequence[Owner], *, deadline: float) -> list[int]:
+        groups = {self._meta.view.group_of(owner.bucket, owner.key) for owner in owners}
+        return await read_shard_times(self._meta, groups, deadline=deadline)

@@ -1,34 +1,37 @@
 """Deletes orphans from remote tiers: blocks that were stored there, but never entered the metadata because a node died
 in between.
 
-Once a day the leader of the control group lists each tier. A block is deleted if no shard has it in two passes that are
-the orphan grace period apart. A block that old can no longer get its first reference (dwd.meta.core.shard.blocks). A
-new leader starts over.
+Once a day the leader of the control group lists each tier. A block is deleted if no shard has it in two checks that are
+the orphan grace period apart. A block that old can no longer get its first reference (dwd.meta.core.shard.blocks).
+Each node resumes its own pass when it leads again.
 """
 
 from __future__ import annotations
 
+import hashlib
 import re
 from collections.abc import Sequence
 
 import structlog
 
 from dwd.base.clock import Clock
+from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, BlockId
 from dwd.base.limits import CALL_SECONDS, ORPHAN_GRACE_SECONDS
 from dwd.blocks.placement.core.remote_tiers import is_remote_tier
 from dwd.meta.client import MetaClient
 from dwd.meta.core.shard.queries import QUERY_PAGE_MAX, FindBlocks
+from dwd.meta.shard_time import PROVEN_SHARE, read_shard_times
 from dwd.objects.tiering.remote_tiers import RemoteTiers
 from dwd.runtime.observability import metrics
 from dwd.runtime.observability.metrics import Audience
+from dwd.runtime.passes import Passes
 from dwd.runtime.worker import Progress
 
-PASS_SECONDS = ORPHAN_GRACE_SECONDS + 60.0
 AGAIN_SECONDS = 3600.0
 """The delay before a failed page is retried."""
-NOTED_MAX = 100_000
-"""The most suspected orphans that are remembered. The others wait for the next pass."""
+BLOCKS_PER_DAY = 5_000_000
+"""A pass over a larger tier takes several days."""
 _NAME = re.compile(r"[0-9a-f]{32}")
 _REMOVED = metrics.counter(
     "dwd.depots.orphans",
@@ -39,76 +42,82 @@ _REMOVED = metrics.counter(
 _log = structlog.get_logger("dwd.transfer")
 
 
+@frozen
+class _Suspects:
+    """Blocks that no shard had, and the shards' time then."""
+
+    names: tuple[str, ...]
+    shard_ms: int
+
+
 class TierSweep:
     """Worker "blocks.depots"."""
 
     name = "blocks.depots"
     idle_seconds = 60.0
 
-    def __init__(self, *, meta: MetaClient, depots: RemoteTiers, clock: Clock) -> None:
+    def __init__(self, *, meta: MetaClient, depots: RemoteTiers, clock: Clock, passes: Passes | None = None) -> None:
         self._meta, self._depots, self._clock = meta, depots, clock
-        self._next_at: dict[str, float] = {}
-        """When a remote tier is to be walked again."""
-        self._after: dict[str, str] = {}
-        self._disowned: dict[str, float] = {}
-        """When (monotonic seconds) a block was found to belong to nothing first."""
+        self._passes = passes or Passes(clock)
+        self._retry_at: dict[str, float] = {}
 
     async def work(self) -> Progress:
         """Sweeps one page of one tier."""
         if not self._meta.leads(CONTROL_GROUP):
-            self._next_at, self._after, self._disowned = {}, {}, {}
             return Progress.IDLE
         await self._meta.freshness.ensure()  # it says which shards there are
         now = self._clock.monotonic()
         for row in self._meta.view.topology().settings:
-            if is_remote_tier(row.name) and self._next_at.get(row.name, now) <= now:
-                self._next_at[row.name] = now + AGAIN_SECONDS
-                more = await self._page(row.name)
-                self._next_at[row.name] = now if more else now + PASS_SECONDS
-                return Progress.BUSY
+            if is_remote_tier(row.name) and self._retry_at.get(row.name, now) <= now:
+                self._retry_at[row.name] = now + AGAIN_SECONDS
+                has_worked = await self._step(row.name)
+                del self._retry_at[row.name]
+                if has_worked:
+                    return Progress.BUSY
         return Progress.IDLE
 
-    async def _page(self, scheme: str) -> bool:
-        """Returns whether more pages may follow."""
-        after = self._after.get(scheme, "")
+    async def _step(self, scheme: str) -> bool:
+        name = f"tier-{hashlib.sha256(scheme.encode()).hexdigest()[:16]}"
+        if due := await self._passes.read_due_note(name, _Suspects, ORPHAN_GRACE_SECONDS):
+            note_id, suspects = due
+            await self._check_again(scheme, suspects)
+            await self._passes.remove_note(name, note_id)
+        elif current := await self._passes.resume(name, per_day=BLOCKS_PER_DAY):
+            await self._sweep_page(scheme, name, current.cursor.decode())
+        else:
+            return False
+        return True
+
+    async def _sweep_page(self, scheme: str, pass_name: str, after: str) -> None:
         names = await self._depots.names(scheme, after)
         if not names or names[-1] <= after:
             if names:
                 _log.warning("remote listing does not continue: only the first page is swept", depot=scheme)
-            self._after.pop(scheme, None)
-            return False
+            await self._passes.finish(pass_name)
+            return
         for at in range(0, len(names), QUERY_PAGE_MAX):  # a server may list more in a page than it deletes at once
-            await self._sweep(scheme, [name for name in names[at : at + QUERY_PAGE_MAX] if _NAME.fullmatch(name)])
-        self._after[scheme] = names[-1]
-        return True
+            if unowned := await self._find_unowned(list(filter(_NAME.fullmatch, names[at : at + QUERY_PAGE_MAX]))):
+                await self._passes.add_note(pass_name, _Suspects(names=unowned, shard_ms=max(await self._read_times())))
+        await self._passes.advance(pass_name, names[-1].encode(), len(names))
 
-    async def _sweep(self, scheme: str, names: Sequence[str]) -> None:
-        """Checks at most QUERY_PAGE_MAX blocks, and deletes those that have been orphans for long enough."""
-        orphans = await self._orphans(names)
-        if orphans:
+    async def _check_again(self, scheme: str, suspects: _Suspects) -> None:
+        if min(await self._read_times()) - suspects.shard_ms < ORPHAN_GRACE_SECONDS * 1000 * PROVEN_SHARE:
+            return
+        if orphans := await self._find_unowned(suspects.names):
             left = await self._depots.remove(scheme, orphans)
-            for name in orphans:
-                self._disowned.pop(name, None)
             _REMOVED.add(len(orphans) - len(left))
             _log.info("orphaned blocks found in a remote tier", depot=scheme, count=len(orphans) - len(left))
 
-    async def _orphans(self, names: Sequence[str]) -> list[str]:
-        asked_at = self._clock.monotonic()
-        nobodys = {BlockId(bytes.fromhex(name)): name for name in names}
+    async def _read_times(self) -> list[int]:
+        return await read_shard_times(self._meta, self._meta.shards(), deadline=self._clock.monotonic() + CALL_SECONDS)
+
+    async def _find_unowned(self, names: Sequence[str]) -> tuple[str, ...]:
+        unowned = {BlockId(bytes.fromhex(name)): name for name in names}
         for group in self._meta.shards():
-            if not nobodys:
+            if not unowned:
                 break
-            query = FindBlocks(blocks=tuple(nobodys))
+            query = FindBlocks(blocks=tuple(unowned))
             answer = await self._meta.read_group(group, query, deadline=self._clock.monotonic() + CALL_SECONDS)
             for owned in answer.blocks:
-                self._disowned.pop(nobodys.pop(owned.stored.block), None)
-        if len(self._disowned) >= NOTED_MAX:  # what is long due and was not seen again went some other way
-            seen, long_ago = set(nobodys.values()), asked_at - 2 * ORPHAN_GRACE_SECONDS
-            self._disowned = {name: at for name, at in self._disowned.items() if name in seen or at > long_ago}
-        due = []
-        for name in nobodys.values():
-            if name not in self._disowned and len(self._disowned) < NOTED_MAX:
-                self._disowned[name] = self._clock.monotonic()
-            elif asked_at - self._disowned.get(name, asked_at) >= ORPHAN_GRACE_SECONDS:
-                due.append(name)
-        return due
+                del unowned[owned.stored.block]
+        return tuple(unowned.values())

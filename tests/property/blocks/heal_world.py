@@ -26,7 +26,7 @@ from dwd.base.limits import ORPHAN_GRACE_SECONDS
 from dwd.blocks.devices.fragments import CopyKey, Fetched, HeldFragment, Purpose, PutFragment
 from dwd.blocks.devices.volumes.fragment import FragmentKey, decode_head
 from dwd.blocks.healing.gc import GcOptions, GcWorker
-from dwd.blocks.healing.orphans import OrphanOptions, OrphanWorker
+from dwd.blocks.healing.orphans import OrphanWorker
 from dwd.blocks.healing.rebuild import Rebuilder
 from dwd.blocks.healing.rebuild_messages import RebuildOrder, RebuildReport
 from dwd.blocks.healing.repair import DEAD_AFTER_MS, Repairer
@@ -45,6 +45,7 @@ from dwd.meta.core.shard.rows import OwnedBlock
 from dwd.meta.core.versions import NEWEST, OLDEST
 from dwd.runtime.budget import ByteBudget
 from dwd.runtime.tasks import Tasks
+from dwd.runtime.worker import Progress
 from tests.fakes.manual_clock import ManualClock
 from tests.fakes.memory_blocks import MemoryTopology, NodeTopology, SeededRng
 from tests.fakes.meta_group import Group
@@ -270,12 +271,16 @@ class World:
     def sweep(self, device: DeviceId | None = None) -> None:
         """Of one device, or of any."""
         number = self.random.randrange(len(self.sweeps)) if device is None else list(self.shelves).index(device)
-        self._start(self.sweeps[number].work())
+        self._start(self.run_sweep(self.sweeps[number]))
+
+    async def run_sweep(self, worker: OrphanWorker) -> None:
+        while await worker.work() is not Progress.IDLE:
+            pass
 
     def _sweep(self, device: DeviceId) -> OrphanWorker:
         local: Any = SweptShelf(self, device)
         return OrphanWorker(
-            local=local, owner=SimOwner(self), topology=self.topology(), clock=self.clock, options=OrphanOptions()
+            local=local, owner=SimOwner(self), topology=self.topology(), clock=self.clock, fragments=self.fragments()
         )
 
     def fragments(self) -> SimFragments:
@@ -526,6 +531,9 @@ class SimOwner:
         wanted = tuple(block for block, _ in blocks)
         answer = await self._world.wire.send(lambda: self._world.shard.ask(FindBlocks(blocks=wanted)))
         return {owned.stored.block: owned.stored for owned in answer.blocks}
+
+    async def read_times(self, owners: Sequence[Owner], *, deadline: float) -> list[int]:
+        return [await self._world.wire.send(self._world.clock.unix_ms)]
 
 
 class SweptShelf:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -11,7 +11,6 @@ from typing import Any
 import pytest
 
 from dwd.base.ids import Stamp
-from dwd.blocks.devices.fragments import CopyKey
 from dwd.blocks.devices.volumes.fragment import FragmentKey
 from dwd.blocks.healing import repair
 from dwd.blocks.healing.batch import update_rows
@@ -170,7 +169,7 @@ async def converge(world: World) -> None:
         await world.drain()
     for _ in range(3):
         for worker in world.sweeps:
-            world._start(worker.work())
+            world._start(world.run_sweep(worker))
             await world.drain()
         world.clock.advance(GRACE * 1.01)
 
@@ -258,11 +257,13 @@ def a_batch_is_never_refused(patch: pytest.MonkeyPatch) -> None:
 
 def one_proof_is_enough(patch: pytest.MonkeyPatch) -> None:
     """The orphan sweep removes what was disowned once."""
+    find_unnamed = OrphanWorker._find_unnamed
 
-    async def hasty(self: OrphanWorker, device: Any, disowned: Sequence[CopyKey], asked_at: float) -> None:
-        await device.delete_copies(disowned, deadline=asked_at + 60)
+    async def hasty(self: OrphanWorker, device: Any, owners: Any) -> Any:
+        await self._local.devices()[0].delete_copies(list(await find_unnamed(self, device, owners)), deadline=0)
+        return {}
 
-    patch.setattr(OrphanWorker, "_remove", hasty)
+    patch.setattr(OrphanWorker, "_find_unnamed", hasty)
 
 
 @pytest.mark.campaign

@@ -35,7 +35,7 @@ class Auditor:
         self.audit = StateChecker(node.host)
         self.rescans = 0
         self._all = all_of_them
-        self.scan = ScanWorker(host=node.host, audit=self.audit)
+        self.scan = ScanWorker(host=node.host, audit=self.audit, clock=CLOCK)
         self.checkpoint = CheckpointWorker(
             node=node.id,
             host=node.host,

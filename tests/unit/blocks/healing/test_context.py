@@ -15,15 +15,13 @@ from dwd.base.ids import BlockId, GroupId, LayoutEpoch, NodeId
 from dwd.base.policy import Policy
 from dwd.blocks.core.breaker import FAILURES_MAX
 from dwd.blocks.devices.bad_fragments import BadFragments
-from dwd.blocks.devices.fragments import CopyKey, Purpose, PutFragment
+from dwd.blocks.devices.fragments import Purpose, PutFragment
 from dwd.blocks.devices.scrub_worker import ScrubWorker
 from dwd.blocks.devices.scrubber import PIECE_BYTES
-from dwd.blocks.devices.volume_workers import SweptHere
 from dwd.blocks.devices.volumes.fragment import FragmentKey
-from dwd.blocks.healing import gc, orphans
+from dwd.blocks.healing import gc
 from dwd.blocks.healing.gc import GcOptions, GcWorker, LeftoverWorker
 from dwd.blocks.healing.heal_queue import HealQueue
-from dwd.blocks.healing.orphans import OrphanOptions, OrphanWorker
 from dwd.blocks.healing.presence import Presence
 from dwd.blocks.healing.recount import FragmentState, Recount
 from dwd.blocks.healing.reencode import Reencoder
@@ -40,7 +38,7 @@ from dwd.runtime.budget import ByteBudget
 from dwd.runtime.clock import SystemClock
 from dwd.runtime.worker import Progress
 from tests.fakes.memory_blocks import MemoryCluster, NodeTopology
-from tests.fakes.memory_catalogue import CatalogueOwner, MemoryCatalogue
+from tests.fakes.memory_catalogue import MemoryCatalogue
 from tests.fakes.memory_rebuilds import MemoryRebuilds
 
 OWNER = Owner(bucket="b", key="k")
@@ -257,32 +255,6 @@ async def test_leftover_is_collected_when_its_put_lands_after_the_delete(
         assert await heal.fragments() == 0
 
 
-async def test_orphans_go_only_when_disowned_twice_a_grace_apart(tmp_path: Path) -> None:
-    async with MemoryCluster(tmp_path) as cluster:
-        heal = Heal(cluster)
-        kept = await heal.put()
-        orphan = await heal.store.write(BIG, policy=Policy(profile="rs-4-2"), owner=OWNER, deadline=cluster.soon)
-        workers = [
-            OrphanWorker(
-                local=SweptHere(service),
-                owner=CatalogueOwner(heal.catalogue),
-                clock=cluster.clock,
-                topology=NodeTopology(cluster.topology, NODE),
-                options=OrphanOptions(grace_seconds=0.0),
-            )
-            for service in cluster.wire.services.values()
-        ]
-        while cluster.clock.unix_ms() <= int.from_bytes(orphan.block[:8]) >> 16:
-            pass
-        for worker in workers:
-            await heal.run(worker)
-        assert await heal.fragments() == 12
-        for worker in workers:
-            await heal.run(worker)
-        assert await heal.fragments() == 6
-        assert await heal.get(kept) == BIG
-
-
 async def test_a_device_is_not_touched_when_its_marker_is_missing(tmp_path: Path) -> None:
     async with MemoryCluster(tmp_path, nodes=1) as cluster:
         (tmp_path / "empty").mkdir()
@@ -383,29 +355,6 @@ async def test_devices_are_asked_to_delete_once_when_another_one_is_away(tmp_pat
         cluster.revive(NodeId(2))
         await heal.run(heal.gc)
         assert not heal.catalogue.gc
-        assert await heal.fragments() == 0
-
-
-async def test_orphans_are_found_when_others_that_were_noted_went_some_other_way(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(orphans, "NOTED_MAX", 1)
-    async with MemoryCluster(tmp_path) as cluster:
-        heal = Heal(cluster)
-        orphan = await heal.store.write(BIG[:10], policy=Policy(profile="none"), owner=OWNER, deadline=cluster.soon)
-        (device,) = locations(heal.repairer._topology, orphan).values()
-        clock = LaterClock()
-        worker = OrphanWorker(
-            local=SweptHere(cluster.wire.services[cluster.topology.views[device].node]),
-            owner=CatalogueOwner(heal.catalogue),
-            topology=NodeTopology(cluster.topology, NODE),
-            clock=clock,
-            options=OrphanOptions(grace_seconds=100.0),
-        )
-        worker._disowned[device, CopyKey(FragmentKey(BlockId(b"x" * 16), 0), 1)] = clock.monotonic()
-        for _ in range(4):
-            clock.hours += 1
-            await heal.run(worker)
         assert await heal.fragments() == 0
 
 

@@ -160,14 +160,15 @@ async def test_strays_go_after_two_answers_when_a_node_returns_late(tmp_path: Pa
         clock = LaterClock()
         worker = OrphanWorker(
             local=SweptHere(cluster.wire.services[NodeId(7)]),
-            owner=CatalogueOwner(heal.catalogue),
+            owner=CatalogueOwner(heal.catalogue, clock),
+            fragments=cluster.router(NODE),
             topology=NodeTopology(cluster.topology, NODE),
             clock=clock,
             options=OrphanOptions(grace_seconds=100.0),
         )
         clock.hours += 1
         await heal.run(worker)
-        assert await on(cluster, NodeId(7)) == strays == worker.noted
+        assert await on(cluster, NodeId(7)) == strays
         clock.hours += 1
         await heal.run(worker)
         assert await on(cluster, NodeId(7)) == 0

@@ -4,15 +4,18 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator
 from pathlib import Path
+from typing import Any
 
 import pytest
 
 from dwd.meta.core.shard.queries import BlockPageAnswer
-from dwd.objects.s3client.ports import RemoteObject
+from dwd.meta.shard_time import read_shard_times
 from dwd.objects.tiering import orphan_sweep
 from dwd.objects.tiering.orphan_sweep import TierSweep
 from dwd.objects.values import ObjectHeaders
 from dwd.runtime.clock import SystemClock
+from dwd.runtime.os_files import OsFiles
+from dwd.runtime.passes import PassDirectory, Passes
 from dwd.runtime.worker import Progress
 from tests.fakes.meta_nodes import soon
 from tests.fakes.tier_node import ADMIN, DELETED_MAX, TierNode, finish, tier_node
@@ -26,8 +29,20 @@ class Passing(SystemClock):
 
     days = 0
 
-    def monotonic(self) -> float:
-        return super().monotonic() + self.days * 90_000
+    def unix_ms(self) -> int:
+        return super().unix_ms() + self.days * 90_000_000
+
+
+@pytest.fixture
+def clock(monkeypatch: pytest.MonkeyPatch) -> Passing:
+    """A clock that the shards seem to follow."""
+    passing = Passing()
+
+    async def read_later(*arguments: Any, deadline: float) -> list[int]:
+        return [ms + passing.days * 90_000_000 for ms in await read_shard_times(*arguments, deadline=deadline)]
+
+    monkeypatch.setattr(orphan_sweep, "read_shard_times", read_later)
+    return passing
 
 
 @pytest.fixture
@@ -45,14 +60,13 @@ async def is_whole(at: TierNode) -> bool:
     return b"".join([bytes(piece) async for piece in reader.chunks()]) == DATA
 
 
-async def test_block_that_no_row_names_is_swept_in_the_next_pass(tiered: TierNode) -> None:
+async def test_block_that_no_row_names_is_swept_in_the_next_pass(tiered: TierNode, clock: Passing) -> None:
     (named,) = await tiered.keys_there()
     directory, _, name = named.rpartition("/")
     stray = f"{directory}/{name[:-1]}{'0' if name[-1] != '0' else '1'}"
     foreign = f"{directory}/notes"
     for key in (stray, foreign):
         await tiered.far.put(key, BytesBody(b"x"))
-    clock = Passing()
     sweep = TierSweep(meta=tiered.node.meta, depots=tiered.depots, clock=clock)
     await finish(sweep)
     assert len(await tiered.keys_there()) == 3
@@ -62,13 +76,12 @@ async def test_block_that_no_row_names_is_swept_in_the_next_pass(tiered: TierNod
     assert await is_whole(tiered)
 
 
-async def test_named_block_stays_when_the_server_lists_thousands_at_once(tiered: TierNode) -> None:
+async def test_named_block_stays_when_the_server_lists_thousands_at_once(tiered: TierNode, clock: Passing) -> None:
     (named,) = await tiered.keys_there()
     directory = named.rpartition("/")[0]
     for number in range(DELETED_MAX + 1):
         await tiered.far.put(f"{directory}/{number:032x}", BytesBody(b"x"))
     tiered.far.lavish = True
-    clock = Passing()
     sweep = TierSweep(meta=tiered.node.meta, depots=tiered.depots, clock=clock)
     await finish(sweep)
     clock.days = 1
@@ -78,9 +91,8 @@ async def test_named_block_stays_when_the_server_lists_thousands_at_once(tiered:
 
 
 async def test_block_named_since_it_was_noted_survives_one_wrong_answer(
-    tiered: TierNode, monkeypatch: pytest.MonkeyPatch
+    tiered: TierNode, clock: Passing, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    clock = Passing()
     sweep = TierSweep(meta=tiered.node.meta, depots=tiered.depots, clock=clock)
 
     async def nobodys(*_: object, **__: object) -> BlockPageAnswer:
@@ -94,19 +106,17 @@ async def test_block_named_since_it_was_noted_survives_one_wrong_answer(
     assert await is_whole(tiered)
 
 
-async def test_notes_of_what_went_some_other_way_make_room(tiered: TierNode, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(orphan_sweep, "NOTED_MAX", 1)
+@pytest.mark.parametrize("shards_follow", [True, False])
+async def test_orphan_goes_across_restarts_only_when_a_day_has_passed_in_the_shards(
+    tiered: TierNode, clock: Passing, tmp_path: Path, shards_follow: bool
+) -> None:
     (named,) = await tiered.keys_there()
-    clock = Passing()
-    sweep = TierSweep(meta=tiered.node.meta, depots=tiered.depots, clock=clock)
-    strays = [f"{named.rpartition('/')[0]}/{number:032x}" for number in range(2)]
-    await tiered.far.put(strays[0], BytesBody(b"x"))
-    await finish(sweep)
-    await tiered.far.delete([RemoteObject(key=strays[0], size=1, etag="", modified_unix_ms=0)])
-    await tiered.far.put(strays[1], BytesBody(b"x"))
-    for clock.days in (3, 4):
-        await finish(sweep)
-    assert await tiered.keys_there() == (named,)
+    await tiered.far.put(f"{named.rpartition('/')[0]}/{1:032x}", BytesBody(b"x"))
+    own = clock if shards_follow else Passing()
+    for own.days in range(2):
+        passes = Passes(own, PassDirectory(files=OsFiles(), path=tmp_path / "passes"))
+        await finish(TierSweep(meta=tiered.node.meta, depots=tiered.depots, clock=own, passes=passes))
+    assert len(await tiered.keys_there()) == (1 if shards_follow else 2)
 
 
 async def test_pass_ends_when_the_server_begins_each_listing_anew(tiered: TierNode) -> None:

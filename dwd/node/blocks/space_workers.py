@@ -1,0 +1,56 @@
+"""Builds the workers that delete the fragments and bundles that are no longer needed."""
+
+from __future__ import annotations
+
+from dwd.blocks.devices.fragments import Fragments
+from dwd.blocks.devices.ports import DeviceService
+from dwd.blocks.devices.volume_workers import SweptHere
+from dwd.blocks.healing.bundle_worker import BundleWorker
+from dwd.blocks.healing.gc import GcOptions, GcWorker, LeftoverWorker
+from dwd.blocks.healing.orphans import OrphanOptions, OrphanWorker
+from dwd.blocks.placement.topology import Topology
+from dwd.blocks.remote_tiers import TierStore
+from dwd.blocks.store import ErasureBlockStore
+from dwd.meta.catalogue import ClientCatalogue
+from dwd.meta.client import MetaClient
+from dwd.node.blocks.owner import MetaBlockOwner
+from dwd.node.context import NodeContext
+from dwd.runtime.tasks import Tasks
+from dwd.runtime.worker import Worker
+
+
+def build_space_workers(
+    context: NodeContext,
+    *,
+    meta: MetaClient,
+    topology: Topology,
+    store: ErasureBlockStore,
+    fragments: Fragments,
+    local: DeviceService,
+    tiers: TierStore,
+    tasks: Tasks,
+) -> tuple[Worker, ...]:
+    clock, settings, catalogue = context.clock, context.settings.gc, ClientCatalogue(meta)
+    return (
+        GcWorker(
+            catalogue=catalogue,
+            topology=topology,
+            fragments=fragments,
+            clock=clock,
+            options=GcOptions(blocks_per_second=settings.deletes_per_second),
+            depots=tiers,
+            tasks=tasks,
+        ),
+        BundleWorker(meta=meta, store=store, clock=clock, passes=context.passes),
+        LeftoverWorker(leftovers=store.leftovers, fragments=fragments, clock=clock, tasks=tasks),
+        OrphanWorker(
+            local=SweptHere(local),
+            owner=MetaBlockOwner(meta, catalogue),
+            topology=topology,
+            fragments=fragments,
+            clock=clock,
+            options=OrphanOptions(grace_seconds=settings.orphan_grace_seconds),
+            passes=context.passes,
+            tasks=tasks,
+        ),
+    )
