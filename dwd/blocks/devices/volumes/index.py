@@ -23,6 +23,7 @@ import threading
 from collections import OrderedDict
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
+from pathlib import Path
 from typing import Any
 
 import apsw
@@ -31,6 +32,8 @@ from dwd.base.errors import NoSpace, StorageFailed
 from dwd.base.frozen import frozen
 from dwd.base.ids import BLOCK_ID_BYTES, BlockId
 from dwd.blocks.devices.volumes.fragment import FragmentKey
+from dwd.runtime.failed_syncs import raise_checkpoint_errors, reload_wal, skip_closing_checkpoint
+from dwd.runtime.os_files import OsFiles
 from dwd.runtime.sqlite_errors import short_of
 from dwd.runtime.system_errors import shortage
 
@@ -119,6 +122,7 @@ class FragmentIndex:
         self.live_bytes = 0
         self._uses: dict[int, VolumeUse] | None = None
         self._recent: OrderedDict[FragmentKey, Place] = OrderedDict()
+        reload_wal(OsFiles(), Path(path))
         with _translated():
             self._db = apsw.Connection(path, vfs=vfs or None)
             try:
@@ -218,7 +222,11 @@ class FragmentIndex:
     def shrink(self) -> None:
         """Gives back free pages and the write-ahead log, which also makes the index durable."""
         with contextlib.suppress(NoSpace), self._using():
-            self._db.execute("PRAGMA incremental_vacuum(2048); PRAGMA wal_checkpoint(TRUNCATE)").fetchall()
+            try:
+                self._db.execute("PRAGMA incremental_vacuum(2048); PRAGMA wal_checkpoint(TRUNCATE)").fetchall()
+            except apsw.IOError:
+                skip_closing_checkpoint(self._db)
+                raise
 
     def clear(self) -> None:
         with self._using(), self._db:
@@ -313,6 +321,7 @@ class FragmentIndex:
             self._db.pragma("auto_vacuum", "INCREMENTAL")
         self._db.execute("PRAGMA journal_mode = WAL")
         self._db.execute("PRAGMA synchronous = NORMAL")
+        raise_checkpoint_errors(self._db)
         version = next(iter(self._db.execute("PRAGMA user_version").fetchone() or (0,)))
         application = next(iter(self._db.execute("PRAGMA application_id").fetchone() or (0,)))
         if version not in FORMATS or application != APPLICATION_ID:

@@ -63,7 +63,7 @@ def recover(files: Files, directory: Path, journal: bytes, index: FragmentIndex,
     checkpoint = index.checkpoint()
     if checkpoint is None:
         index.clear()
-    elif writable and segments:
+    if writable and segments:
         _settle(files, directory / volume_name(segments[-1]))
     return _Scan(files, directory, segments, journal, index, writable=writable).run(checkpoint)
 
