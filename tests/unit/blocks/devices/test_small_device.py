@@ -233,7 +233,7 @@ async def test_volumes_stay_closed_when_a_device_opens_and_looks_for_sparse_ones
             await small.start()
             await small.delete([1])
             assert await sparse_volume(small.device.volumes) == 1
-        assert len({call.args[0] for call in opens.call_args_list}) <= SIZES_CHECKED
+        assert len({call.args[0] for call in opens.call_args_list if "volume-" in call.args[0].name}) <= SIZES_CHECKED
 
 
 async def test_tombstones_do_not_pile_up_when_the_oldest_volume_stays(tmp_path: Path) -> None:
