@@ -27,6 +27,7 @@ QUICK = {
     "workers": "--seconds 2 --rounds 1",
     "fairness": "--seconds 5",
     "overload": "--seconds 3",
+    "growth": "--volumes 2_000 --rounds 1 --seconds 5",
     "slow_device": "--seconds 3 --rounds 1",
     "exchange": "--count 500",
     "snapshot": "--mib 128 --seconds 3",
