@@ -35,6 +35,8 @@ DEVICE_SHARE = 2
 """One device may have half of either, so that one that hangs does not hold up the others."""
 PIECE_SECONDS = 60.0
 """How long a worker's next piece waits for memory."""
+HUNG_SECONDS = 2.0
+"""The memory of a piece that takes longer is lent to the other devices."""
 
 
 class LocalFragments:
@@ -201,7 +203,8 @@ class LocalFragments:
     @asynccontextmanager
     async def piece(self, device: DeviceId, size: int) -> AsyncIterator[None]:
         """Reserves memory for the next piece that a worker reads from a device. Raises Busy."""
-        async with self.background.holding(size, deadline=self.background.soon(PIECE_SECONDS), line=device):
+        deadline = self.background.soon(PIECE_SECONDS)
+        async with self.background.holding(size, deadline=deadline, line=device, lend_after=HUNG_SECONDS):
             yield
 
     async def stats(self, *, recount: bool = True) -> tuple[DeviceStats, ...]:
