@@ -99,7 +99,7 @@ class DeviceScrub:
         piece = await volumes.run(lambda: _read(volumes, current))
         if self.state.current.number != current.number:  # an operator ordered a new pass meanwhile
             return piece.size
-        self._note(piece, self.state.current, self._clock.monotonic() - began)
+        self._note(piece, self.state.current, volumes.index.live_bytes, self._clock.monotonic() - began)
         for key, error in piece.bad:
             told = self.device.unreadable(key, error) if isinstance(error, StorageFailed) else error
             self._bad_fragments.add(self.device.id, key, f"scrub:{told.code}")
@@ -113,7 +113,8 @@ class DeviceScrub:
             await self.save()
         return piece.size
 
-    def _note(self, piece: _Piece, current: Pass, seconds: float) -> None:
+    def _note(self, piece: _Piece, current: Pass, live_bytes: int, seconds: float) -> None:
+        """The total follows `live_bytes`, so that a pass speeds up when the device fills."""
         done = current.done_bytes + piece.size
         self.state = replace(
             self.state,
@@ -122,7 +123,7 @@ class DeviceScrub:
                 segment=piece.segment,
                 offset=piece.offset,
                 done_bytes=done,
-                total_bytes=max(current.total_bytes, done),
+                total_bytes=max(current.total_bytes, done, live_bytes),
                 fragments=current.fragments + piece.fragments,
                 found=current.found + len(piece.bad),
             ),

@@ -237,3 +237,14 @@ def test_a_sample_tells_which_fragment_does_not_belong_when_each_is_sound_by_its
 def test_scrub_is_due_when_the_clock_was_set_back() -> None:
     state = ScrubState().begin(400 * DAY_MS, 1).end(400 * DAY_MS)
     assert [state.is_due(day * DAY_MS, 7.0, holds=True) for day in (1, 401)] == [True, False]
+
+
+async def test_pass_grows_when_the_device_fills_meanwhile(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("dwd.blocks.devices.scrubber.PIECE_FRAGMENTS", 1)
+    async with MemoryCluster(tmp_path, nodes=1) as cluster:
+        device = await only_device(cluster)
+        scrub = DeviceScrub(device, BadFragments(), SystemClock())
+        await scrub.begin()
+        await device.put([fragment(device, number) for number in range(3)])
+        await scrub.step()
+        assert scrub.state.current.total_bytes == (await device.stats()).live_bytes
