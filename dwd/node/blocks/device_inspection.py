@@ -10,6 +10,7 @@ from dwd.base.frozen import frozen
 from dwd.base.ids import ClusterId, hex_id
 from dwd.blocks.devices.marker import MARKER, Marker, read_marker
 from dwd.node.blocks.known_devices import KnownDevice
+from dwd.node.data_dir.starts import StartTokens
 from dwd.runtime.files import Files
 from dwd.runtime.mounts import find_mount
 
@@ -27,6 +28,8 @@ class Inspection:
     has_files: bool
     mount: Path
     inner_path: str
+    is_newest: bool
+    """It has a start token that this node still expects, so it is no older copy."""
 
     def require_empty_disk(self, known: KnownDevice, *, may_be_absent: bool) -> None:
         """Raises StorageFailed unless a directory without a marker could be a replacement for `known`."""
@@ -60,7 +63,7 @@ class Inspection:
         return is_deeper and self.inner_path.endswith(known.inner_path.rstrip("/"))
 
 
-def inspect_directory(files: Files, path: Path, cluster: ClusterId) -> Inspection:
+def inspect_directory(files: Files, path: Path, cluster: ClusterId, starts: StartTokens) -> Inspection:
     """Blocks for as long as the disk hangs. Raises what `read_marker` raises, and OSError."""
     exists = files.exists(path)
     names = set(files.list(path) if exists else ()) - {"lost+found"}
@@ -70,6 +73,7 @@ def inspect_directory(files: Files, path: Path, cluster: ClusterId) -> Inspectio
         exists=exists,
         has_files=bool(names),
         mount=next((above for above in (path, *path.parents) if _is_mounted(above)), _ROOT),
+        is_newest=starts.has_current_token(path),
         inner_path=_find_inner_path(path),
     )
 

@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 import math
 from collections.abc import Awaitable, Callable, Set
+from dataclasses import replace
 
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict
@@ -20,6 +21,7 @@ from dwd.meta.core.control.lookup import node_name
 from dwd.meta.core.control.nodes import FINAL_STATES
 from dwd.meta.core.control.rows import DeviceRow, DeviceState, Liveness, NodeStanding
 from dwd.node.blocks.device_monitor import DeviceMonitor
+from dwd.node.blocks.device_opener import REMOVE_COPY
 from dwd.node.blocks.devices import Content, DeviceDir, OwnDevice
 from dwd.runtime.worker import Progress
 
@@ -29,7 +31,7 @@ START_SECONDS = 15.0
 COPY_AFTER_SECONDS = 60.0
 """A disk is a copy if its device has worked on another node for this long while the disk was here."""
 COPY_WAITS_MS = 600_000
-"""A copy takes over only when the original has been away for this long, and so not during a restart."""
+"""A copy takes over only when the original has been failed for this long, and not while its node is just down."""
 
 
 class DeviceMembership:
@@ -54,7 +56,6 @@ class DeviceMembership:
         self._decide_by = -math.inf if self._has_decided else clock.monotonic() + START_SECONDS
         self._seen: dict[DeviceDir, tuple[OwnDevice, float]] = {}
         """The device that is open in each directory, and since when."""
-        self._copies: set[DeviceDir] = set()
 
     def why_starting(self) -> str:
         """Returns a reason until a replacement disk has joined, so that a script does not wait for repair too early."""
@@ -83,18 +84,29 @@ class DeviceMembership:
     async def _take_back(self, slot: DeviceDir, device: OwnDevice) -> None:
         """Asks the cluster to use a device that it has given up, or that it knows on another node."""
         row = self._meta.view.topology().device(device.id)
-        if slot not in self._seen or self._seen[slot][0] is not device:
-            # A retired disk that comes back may have the last fragments of some blocks. It is then drained.
-            if row and row.state is DeviceState.RETIRED and not await self._can_rebuild({device.id}):
+        is_new = slot not in self._seen or self._seen[slot][0] is not device
+        if row is not None and row.state is DeviceState.RETIRED and not self._is_excluded(slot):
+            # It may have been retired in its absence, and have the last fragments of some blocks. It is then drained.
+            if is_new and not await self._can_rebuild({device.id}):
                 await self._propose_return(slot, device.id, even_retired=True)
+                return
+            self._set_excluded(slot, excluded=True)
+        if is_new:
             self._seen[slot] = (device, self._clock.monotonic())
-            self._copies.discard(slot)
         if row is None or (row.node == self._node and row.state is not DeviceState.LOST):
             slot.rejected = ""
+            self._set_excluded(slot, excluded=row is not None and row.state is DeviceState.RETIRED)
         elif reason := self._why_not_back(slot, row):
             slot.rejected = f"device {hex_id(device.id)} {reason}"
         else:
             await self._propose_return(slot, device.id, even_retired=False)
+
+    def _is_excluded(self, slot: DeviceDir) -> bool:
+        return self._opener.known.entries[slot.path].excluded
+
+    def _set_excluded(self, slot: DeviceDir, *, excluded: bool) -> None:
+        known = self._opener.known
+        known.update(slot.path, replace(known.entries[slot.path], excluded=excluded))
 
     def _why_not_back(self, slot: DeviceDir, row: DeviceRow) -> str:
         topology = self._meta.view.topology()
@@ -105,13 +117,13 @@ class DeviceMembership:
             return "cannot return to a node that is leaving; see `dwctl node undrain`"
         if owner is None or row.state is DeviceState.LOST:
             return ""
-        is_copy = f"belongs to {node_name(topology, row.node)}, so this disk is a copy; remove it or empty it"
+        is_copy = f"belongs to {node_name(topology, row.node)}, so one of the two is a clone; {REMOVE_COPY}"
         if owner.liveness is Liveness.UP and row.state is not DeviceState.FAILED:
             if self._clock.monotonic() - self._seen[slot][1] >= COPY_AFTER_SECONDS:
-                self._copies.add(slot)
+                self._set_excluded(slot, excluded=True)
             return is_copy
-        away_ms = self._clock.unix_ms() - stamp_ms(max(owner.liveness_since, row.state_since))
-        return is_copy if slot in self._copies and away_ms < COPY_WAITS_MS else ""
+        failed_ms = self._clock.unix_ms() - stamp_ms(row.state_since) if row.state is DeviceState.FAILED else 0
+        return is_copy if self._is_excluded(slot) and failed_ms < COPY_WAITS_MS else ""
 
     async def _propose_return(self, slot: DeviceDir, device: DeviceId, *, even_retired: bool) -> None:
         command = ReturnDevice(device=device, node=self._node, even_retired=even_retired)

@@ -36,6 +36,7 @@ from dwd.runtime.files import Files
 SURVEY_SECONDS = 2.0
 """How long a start waits to see all markers before it opens any device."""
 OPENING = "it is still being opened: its disk is slow or not responding"
+REMOVE_COPY = "remove the clone, and erase it only after `dwctl cluster verify` passes"
 LOST_FRAGMENTS = "it lost fragments while it was offline"
 
 R = TypeVar("R")
@@ -92,9 +93,8 @@ class DeviceOpener:
             with suppress(DwError, OSError):
                 async with asyncio.timeout(SURVEY_SECONDS):
                     inspection = await self._inspect(slot)
-                    is_newest = await self._run(slot, partial(self._setup.starts.has_current_token, slot.path))
                 if (marker := inspection.marker) is not None:
-                    candidates.append(((not is_newest, marker.device != slot.id), slot, marker, inspection))
+                    candidates.append(((not inspection.is_newest, marker.device != slot.id), slot, marker, inspection))
 
         _ = await asyncio.gather(*map(read, self.slots))
         if self.known.is_damaged or (candidates and not self.known.entries):
@@ -211,14 +211,12 @@ class DeviceOpener:
         """Records that the device is in this directory. Raises Conflict if it is in another one too."""
         for other in self.slots:
             if other is not slot and other.id == device:
-                if other.content is Content.DEVICE:
-                    slot.content = Content.UNKNOWN
-                    raise Conflict(
-                        "node.device_cloned",
-                        f"{slot.path} is a copy of device {hex_id(device)} at {other.path}, and is not used",
-                        hint="remove one of the two disks, or empty the copy and restart the node",
-                    )
+                slot.content = Content.UNKNOWN
+                self._require_moved(device, inspection, other)
                 other.id = None
+        for path, entry in list(self.known.entries.items()):
+            if path != slot.path and entry.device == device:
+                self.known.update(path, replace(entry, device=None, excluded=False))
         known = self.known.entries.get(slot.path)
         earlier = (*(known.displaced if known else ()), slot.id)
         if slot.content is not Content.DEVICE:
@@ -231,9 +229,20 @@ class DeviceOpener:
                 mount=inspection.mount,
                 inner_path=inspection.inner_path,
                 displaced=tuple(other for other in earlier if other is not None and other != device),
+                excluded=known is not None and known.device == device and known.excluded,
             ),
         )
         self.forget_displaced(device)
+
+    def _require_moved(self, device: DeviceId, inspection: Inspection, former: DeviceDir) -> None:
+        """Raises Conflict if the inspected directory is a clone of the device that belongs in `former`."""
+        if former.content is Content.DEVICE:
+            problem = f"is a copy of device {hex_id(device)} at {former.path}; {REMOVE_COPY}"
+        elif not inspection.is_newest and self._setup.starts.has_used(former.path):
+            problem = f"is an older copy of device {hex_id(device)}; if that disk is dead, mount this at {former.path}"
+        else:
+            return
+        raise Conflict("node.device_cloned", f"{inspection.path} {problem}")
 
     async def _find_suspicion(self, slot: DeviceDir, device: OwnDevice) -> str:
         """Returns why the device may lack fragments that the cluster expects on it, or an empty string."""
@@ -244,7 +253,8 @@ class DeviceOpener:
         return LOST_FRAGMENTS if device.lost_places else ""
 
     def _inspect(self, slot: DeviceDir) -> Awaitable[Inspection]:
-        return self._run(slot, partial(inspect_directory, self._setup.files, slot.path, self._setup.cluster))
+        setup = self._setup
+        return self._run(slot, partial(inspect_directory, setup.files, slot.path, setup.cluster, setup.starts))
 
     def _run(self, slot: DeviceDir, work: Callable[[], R]) -> Awaitable[R]:
         return asyncio.get_running_loop().run_in_executor(self._pools[slot.path], work)

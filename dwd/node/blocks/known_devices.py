@@ -1,6 +1,6 @@
 """Records what each device directory held. The record is in the identity directory, away from the disks.
 
-devices.json: {path: {"device": hex ID, "mount": path, "inner_path": path, "displaced": [hex ID]}}
+devices.json: {path: {"device": hex ID, "mount": path, "inner_path": path, "displaced": [hex ID], "excluded": bool}}
 """
 
 from __future__ import annotations
@@ -23,13 +23,15 @@ class KnownDevice:
     """The device that a directory held last, and where the directory was then."""
 
     device: DeviceId | None
-    """None if the record was lost: the directory may have held any device."""
+    """None if it is not known which device belongs here: the last one has moved, or the record was lost."""
     mount: Path
     """The mount point of its file system: the directory itself, or one above it."""
     inner_path: str = ""
     """The directory's path within that file system. It is empty if unknown."""
     displaced: tuple[DeviceId, ...] = ()
     """The devices that it held earlier, until they are found elsewhere or are lost."""
+    excluded: bool = False
+    """The disk is known to be a clone of another node's device, or to be retired and not needed."""
 
 
 class KnownDevices:
@@ -45,6 +47,7 @@ class KnownDevices:
                     device=DeviceId(int(entry["device"], 16)) or None,
                     mount=Path(entry["mount"]),
                     inner_path=str(entry.get("inner_path", "")),
+                    excluded=bool(entry.get("excluded")),
                     displaced=tuple(DeviceId(parse_hex_id(device)) for device in entry.get("displaced", ())),
                 )
                 for path, entry in json.loads(file.read_text()).items()
@@ -62,6 +65,7 @@ class KnownDevices:
                 "device": hex_id(entry.device or 0),
                 "mount": str(entry.mount),
                 "inner_path": entry.inner_path,
+                "excluded": entry.excluded,
                 "displaced": [hex_id(device) for device in entry.displaced],
             }
             for path, entry in sorted(self.entries.items())

@@ -49,6 +49,9 @@ class StartTokens:
             _log.warning("directory is older than the one this node last used", path=str(directory))
         return old
 
+    def has_used(self, directory: Path) -> bool:
+        return str(directory) in self._current
+
     def has_current_token(self, directory: Path) -> bool:
         """Returns whether the directory is what this node last used, under this path or another."""
         token = self._present(directory)

@@ -278,8 +278,9 @@ async def test_disk_moves_to_another_node_only_when_its_own_is_down(site, d0, mo
     with pytest.raises(Conflict, match="works on another node"):
         site.group.send(ReturnDevice(device=device, node=2))
     site.group.send(SetNodeLiveness(node=1, liveness=Liveness.DOWN))
-    await site.settle()
+    await site.start(d0, node=2)
     assert site.topology().device(device).node == (1 if is_clone else 2)
+    site.group.send(SetDeviceState(device=device, state=DeviceState.FAILED))
     site.group.now_ms += device_membership.COPY_WAITS_MS
     await site.settle()
     assert (site.topology().device(device).node, site.devices.list_unused()) == (2, {})
@@ -376,3 +377,31 @@ async def test_cluster_counts_a_device_as_failed_while_it_hangs(site, d0, monkey
     thawed.set()
     await site.settle()
     assert site.states(slot.id) == ["active"]
+
+
+async def test_older_clone_does_not_take_over_while_its_original_is_unmounted(site, d0, d1):
+    await site.create(d0)
+    shutil.copytree(d0, d1)
+    await site.create(d0)
+    unmount(d0)
+    await site.start(d0, d1)
+    assert "is an older copy" in site.devices.list_unused()[str(d1)]
+    mount(d0, d0)
+    await site.settle()
+    assert [opened.path for opened in site.devices.open_devices()] == [d0]
+
+
+async def test_record_names_a_moved_device_once(site, d0, d1):
+    """After a rollback, 1.2 would otherwise give the device up when it finds the former path empty."""
+    (device,) = await site.create(d0)
+    d0.rename(d1)
+    await site.start(d0, d1)
+    assert site.paths().known_devices.read_text().count(hex_id(device)) == 1
+
+
+async def test_disk_stays_retired_when_it_was_retired_while_it_worked(site, d0):
+    (slot,) = await site.start(d0)
+    site.group.send(SetDeviceState(device=slot.id, state=DeviceState.RETIRED))
+    await site.settle()
+    await site.start(d0)
+    assert site.states(slot.id) == ["retired"]
