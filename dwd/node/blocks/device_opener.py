@@ -20,7 +20,7 @@ from typing import TypeVar
 import structlog
 
 from dwd.base.clock import Rng
-from dwd.base.errors import Conflict, DwError, NoSpace, StorageFailed
+from dwd.base.errors import Busy, Conflict, DwError, NoSpace, StorageFailed
 from dwd.base.frozen import frozen
 from dwd.base.ids import ClusterId, DeviceId, hex_id
 from dwd.blocks.devices.device_facts import DeviceOptions, DeviceState
@@ -125,7 +125,13 @@ class DeviceOpener:
 
     async def close_if_gone(self, slot: DeviceDir) -> None:
         """Closes a device whose directory no longer contains it, so that its disk can return at any path."""
-        device, marker = slot.device, (await self._inspect(slot)).marker
+        device, marker = slot.device, None
+        try:
+            marker = (await self._inspect(slot)).marker
+        except Busy:
+            raise
+        except (DwError, OSError) as error:  # a disk that dropped off the bus leaves a mount that only gives errors
+            _log.warning("cannot read a device's directory", path=str(slot.path), error=str(error))
         if device is not None and (marker is None or marker.device != device.id):
             slot.device, slot.reason, slot.rejected = None, device.reason or "its disk was removed", ""
             self._setup.remove(device.id)

@@ -405,3 +405,13 @@ async def test_disk_stays_retired_when_it_was_retired_while_it_worked(site, d0):
     await site.settle()
     await site.start(d0)
     assert site.states(slot.id) == ["retired"]
+
+
+async def test_disk_returns_at_another_path_when_its_former_one_is_unreadable(site, d0, d1):
+    device, _ = await site.create(d0, d1)
+    unmount(d1)
+    await site.start(d0, d1)
+    unmount(d0), mount(d0, d1)
+    (d0 / MARKER).write_text("unreadable")
+    await site.settle()
+    assert site.devices.slots[1].device.id == device
