@@ -39,6 +39,8 @@ OPENING = "it is still being opened: its disk is slow or not responding"
 REMOVE_COPY = "remove the clone, and erase it only after `dwctl cluster verify` passes"
 LOST_FRAGMENTS = "it lost fragments while it was offline"
 
+_UNKNOWN = KnownDevice(device=None, mount=Path("/"))
+
 R = TypeVar("R")
 _log = structlog.get_logger("dwd.node")
 
@@ -97,9 +99,10 @@ class DeviceOpener:
                     candidates.append(((not inspection.is_newest, marker.device != slot.id), slot, marker, inspection))
 
         _ = await asyncio.gather(*map(read, self.slots))
-        if self.known.is_damaged or (candidates and not self.known.entries):
+        had_devices = bool(candidates) or any(self._setup.starts.has_used(slot.path) for slot in self.slots)
+        if self.known.is_damaged or (had_devices and not self.known.entries):
             for slot in self.slots:
-                self.known.update(slot.path, KnownDevice(device=None, mount=Path("/")))
+                self.known.update(slot.path, _UNKNOWN)
         for _rank, slot, marker, inspection in sorted(candidates, key=lambda entry: (entry[0], entry[1].path)):
             with suppress(Conflict):
                 self._claim(slot, marker.device, inspection)
@@ -199,7 +202,7 @@ class DeviceOpener:
             raise StorageFailed("node.device_missing", slot.reason, hint="restart the node to format the directory")
         slot.content = Content.MISSING
         went_with_data = at_start and setup.data_is_fresh and slot.path.is_relative_to(setup.paths.data)
-        inspection.require_empty_disk(known, may_be_absent=went_with_data)
+        inspection.require_empty_disk(known, may_be_absent=went_with_data or known == _UNKNOWN)
         if went_with_data:
             await self._run(slot, partial(setup.files.make_directory, slot.path))
         if inspection.seems_unmounted(known):
@@ -207,10 +210,11 @@ class DeviceOpener:
         else:
             slot.content = Content.EMPTY if at_start or previous is Content.EMPTY else Content.EMPTIED
         if not slot.may_format or slot.content is not previous:
+            restart = " and restart the node" if slot.content is Content.MOUNT_POINT else ""
             raise StorageFailed(
                 "node.device_missing",
-                f"{slot.path} is empty, and its disk is missing",
-                hint="mount the disk; if it is dead, see `dwctl help replace-a-disk`",
+                f"{slot.path} is empty: mount the missing disk; if that is dead, retire its device{restart}",
+                hint="see `dwctl help replace-a-disk`",
             )
 
     def _claim(self, slot: DeviceDir, device: DeviceId, inspection: Inspection) -> None:

@@ -415,3 +415,16 @@ async def test_disk_returns_at_another_path_when_its_former_one_is_unreadable(si
     (d0 / MARKER).write_text("unreadable")
     await site.settle()
     assert site.devices.slots[1].device.id == device
+
+
+async def test_empty_directory_waits_when_the_record_and_all_disks_are_gone(site, d0):
+    await site.create(d0)
+    unmount(d0)
+    site.paths().known_devices.unlink()
+    await site.start(d0)
+    assert not list(d0.iterdir())
+
+
+async def test_new_node_formats_its_own_directory_beside_an_inherited_disk(site, d0, d1):
+    await site.create(d0)
+    assert (await site.start(d0, d1, node=2))[1].device.serves
