@@ -13,7 +13,7 @@ from collections.abc import Awaitable, Callable, Set
 from dataclasses import replace
 
 from dwd.base.clock import Clock
-from dwd.base.errors import Conflict
+from dwd.base.errors import Conflict, DwError
 from dwd.base.ids import DeviceId, NodeId, hex_id, stamp_ms
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.commands import ReturnDevice
@@ -69,16 +69,22 @@ class DeviceMembership:
         return ""
 
     async def work(self) -> Progress:
-        slots = self._opener.slots
-        for slot in slots:
-            if slot.device is not None and slot.device.serves:
-                await self._take_back(slot, slot.device)
-        allowed = [slot for slot in slots if slot.is_empty and await self._may_format(slot)]
+        """Raises the first error of any directory, after it has dealt with all the others."""
+        allowed, errors = list[DeviceDir](), list[DwError]()
+        for slot in self._opener.slots:
+            try:
+                if slot.device is not None and slot.device.serves:
+                    await self._take_back(slot, slot.device)
+                elif slot.is_empty and await self._may_format(slot):
+                    allowed.append(slot)
+                await self._give_up_displaced(slot)
+            except DwError as error:
+                errors.append(error)
         if formats := [self._monitor.check_soon(slot, may_format=True) for slot in allowed]:
             _ = await asyncio.wait(formats, timeout=START_SECONDS)
+        if errors:
+            raise errors[0]
         self._has_decided |= not any(slot.is_empty for slot in allowed)
-        for slot in slots:
-            await self._give_up_displaced(slot)
         return Progress.IDLE
 
     async def _take_back(self, slot: DeviceDir, device: OwnDevice) -> None:
