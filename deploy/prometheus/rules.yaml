@@ -32,10 +32,21 @@ groups:
     labels:
       severity: critical
     annotations:
-      summary: The data disk of {{ $labels.node }} is full
-      description: The file system that contains the node's `data_dir` has no free space. The node cannot accept new writes. Groups that need its vote cannot commit.
+      summary: The metadata disk of {{ $labels.node }} is full
+      description: The file system that contains the node's `data_dir` is down to its reserve. Shards that need its vote reject new objects. Reads and deletes continue while the reserve lasts.
       command: dwctl why node/{{ $labels.node }}
-      runbook: docs/how-to/plan.md#size-a-cluster
+      runbook: docs/how-to/troubleshooting.md#free-a-full-metadata-disk
+  - alert: NodeFilling
+    expr: max by (cluster, node) (dwd_node_disk_available_bytes) / (max by (cluster, node) (dwd_node_disk_capacity_bytes) >= 1) < 0.15
+    for: 30s
+    keep_firing_for: 10m
+    labels:
+      severity: warning
+    annotations:
+      summary: The metadata disk of {{ $labels.node }} is nearly full
+      description: The file system that contains the node's `data_dir` is running out of free space. Snapshots and shard splits may lack space. Once the disk is full, new objects are rejected.
+      command: dwctl doctor
+      runbook: docs/how-to/troubleshooting.md#free-a-full-metadata-disk
   - alert: NodeRestarting
     expr: max by (cluster, node) (resets(dwd_process_uptime_seconds{gateway_worker=""}[15m])) >= 4
     keep_firing_for: 1m
@@ -389,6 +400,17 @@ groups:
     annotations:
       summary: Some objects have reduced redundancy
       description: For an hour, some blocks have had a fragment missing or stored on a handoff device. The affected objects tolerate fewer failures than their profile specifies.
+      command: dwctl heal status
+      runbook: docs/how-to/troubleshooting.md#find-out-why-something-waits
+  - alert: BlocksUnderprotected
+    expr: sum by (cluster) (dwd_blocks_underprotected) > 0
+    for: 1h
+    keep_firing_for: 1m
+    labels:
+      severity: warning
+    annotations:
+      summary: Some objects have less redundancy than new ones
+      description: For an hour, blocks of buckets with the profile auto have been waiting for a stronger profile. The affected objects tolerate only as many failures as before the cluster grew, possibly none.
       command: dwctl heal status
       runbook: docs/how-to/troubleshooting.md#find-out-why-something-waits
   - alert: RepairsFailing
@@ -894,6 +916,17 @@ groups:
       description: The repository has not been verified on schedule. Damage would go unnoticed until a restore is needed.
       command: dwctl backup verify {{ $labels.repo }} --depth {{ $labels.depth }}
       runbook: docs/how-to/backups.md#back-up-a-cluster
+  - alert: MetadataCopyLate
+    expr: max by (cluster, node) (dwd_meta_copy_lag_seconds) > 5
+    for: 1m
+    keep_firing_for: 1m
+    labels:
+      severity: critical
+    annotations:
+      summary: The metadata copy of {{ $labels.node }} is late or missing
+      description: No other node has this node's metadata, and none of its devices has a current copy. Losing the metadata disk would lose every change since the last copy.
+      command: dwctl doctor
+      runbook: docs/how-to/disks.md#recover-from-a-dead-metadata-disk
 - name: 'dwd: drills'
   rules:
   - alert: DrillFailed

@@ -199,6 +199,21 @@ def test_dead_node_raises_all_that_follows_from_it(alerts: AlertWatch) -> None:
     alerts.resolve("BlocksDegraded", "BlocksExposed", "BlocksUnreadable", "WritesWeakened")
 
 
+@on(3)
+@proves("BlocksUnderprotected")
+def test_blocks_that_await_a_stronger_profile_raise_an_alert(alerts: AlertWatch) -> None:
+    cluster: Any = alerts.cluster
+    alerts.do("bucket", "create", "grown", "--profile", "none")
+    cluster.put("grown")
+    for name in cluster.names:
+        alerts.do("worker", "set", "blocks.repair", "--pause", "--node", name)
+    alerts.do("bucket", "set-profile", "grown", "auto", "--no-convert", "--yes")
+    alerts.fires("BlocksUnderprotected")
+    for name in cluster.names:
+        alerts.do("worker", "set", "blocks.repair", "--resume", "--node", name)
+    alerts.resolve("BlocksUnderprotected")
+
+
 def holds(cluster: Hurried, name: str) -> int:
     return int(device_of(cluster, name)["fragments"])
 

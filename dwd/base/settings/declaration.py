@@ -138,7 +138,7 @@ TIER = Setting(
     default=Tier.SMB,
     affects=(
         "The customer tier sets the defaults of other settings. It also sets how many failures new objects "
-        "survive in buckets that use profile auto and have no tier of their own. Existing objects are not "
-        "converted."
+        "survive in buckets that use profile auto and have no tier of their own. Existing objects are "
+        "converted if they gain protection."
     ),
 )

@@ -99,6 +99,12 @@ DEVICE_STATE = gauge(
     labels=("device", "state"),
     needed_by=Audience.ON_CALL,
 )
+BLOCKS_UNDERPROTECTED = gauge(
+    "dwd.blocks.underprotected",
+    "Blocks of auto buckets that await a stronger profile, in shards led by this node",
+    "{block}",
+    needed_by=Audience.ON_CALL,
+)
 BLOCKS_SHORT = gauge(
     "dwd.blocks.short",
     "Blocks that are degraded, exposed or unreadable, in shards led by this node",
@@ -134,6 +140,7 @@ OF_EACH_NODE = (
     CERTIFICATE_OVERDUE,
     DEVICE_STATE,
     BLOCKS_SHORT,
+    BLOCKS_UNDERPROTECTED,
     UNCOUNTED,
     WORKER_FAILURES,
     WORKER_PAUSED,

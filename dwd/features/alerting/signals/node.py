@@ -61,6 +61,7 @@ def of_blocks(walker: Walker) -> Values:
     yield gauges.BLOCKS_SHORT, found.degraded, {"state": "degraded"}
     yield gauges.BLOCKS_SHORT, len(found.exposed), {"state": "exposed"}
     yield gauges.BLOCKS_SHORT, found.unreadable, {"state": "unreadable"}
+    yield gauges.BLOCKS_UNDERPROTECTED, walker.summarize_protection().underprotected_blocks, {}
 
 
 def of_certificate(life: Life, now_ms: int) -> Values:
