@@ -19,7 +19,6 @@ from dwd.base.errors import Corrupt, VersionRefused
 from dwd.base.frozen import frozen
 from dwd.base.ids import ClusterId, DeviceId, GroupId, NodeId, ReplicaId
 from dwd.base.json_form import from_json, to_json
-from dwd.meta.core.control.shard_map import Resharding
 from dwd.net.keys.node_encryption import NodeKeyPair
 from dwd.runtime.files import Files
 
@@ -51,6 +50,14 @@ class Snapshot:
 
 
 @frozen
+class Origin:
+    """The split or merge that created a shard. Its `Resharding` stays JSON, because device processes lack that type."""
+
+    parents: tuple[GroupId, ...]
+    resharding: bytes
+
+
+@frozen
 class GroupCopy:
     """One group: its state at log index `start`, and the entries from there to `index`.
 
@@ -66,7 +73,7 @@ class GroupCopy:
     first_segment: int = 0
     """The oldest log segment that may contain its entries, or 0 if it has none."""
     snapshot: Snapshot | None = None
-    origin: Resharding | None = None
+    origin: Origin | None = None
 
 
 @frozen

@@ -10,6 +10,8 @@ from pathlib import Path
 from dwd.base.clock import Rng
 from dwd.base.errors import Corrupt
 from dwd.base.ids import LogIndex, Stamp, Term
+from dwd.base.json_form import from_json
+from dwd.meta.core.control.shard_map import Resharding
 from dwd.meta.store.databases import Databases, folder_of
 from dwd.meta.store.generations import Generations
 from dwd.net.keys.node_encryption import NodeKeyPair
@@ -65,7 +67,7 @@ class Rebuilder:
             parents = {parent: self._paths.snapshots / f"parent-{parent}" for parent in copy.origin.parents}
             for parent, path in parents.items():
                 databases.copy(parent, path)
-            databases.make_child(list(parents.values()), copy.origin, copy.group)
+            databases.make_child(list(parents.values()), from_json(Resharding, copy.origin.resharding), copy.group)
 
     def _unpack(self, snapshot: Snapshot, generations: Generations) -> None:
         path, offset = generations.prepare(), 0

@@ -15,10 +15,11 @@ from itertools import count
 
 from dwd.base.errors import NotFound
 from dwd.base.ids import GroupId, LogIndex
+from dwd.base.json_form import to_json
 from dwd.base.units import DAY_SECONDS, MIB
 from dwd.node.context import ProcessContext
 from dwd.node.metadata_copy.directory import Append, Record, Send, Sweep
-from dwd.node.metadata_copy.manifest import GroupCopy, Manifest, Segment, Snapshot, identify_key, is_restorable
+from dwd.node.metadata_copy.manifest import GroupCopy, Manifest, Origin, Segment, Snapshot, identify_key, is_restorable
 from dwd.node.metadata_copy.node_files import encrypt_node_files
 from dwd.node.metadata_copy.records import encrypt_record
 from dwd.node.metadata_copy.source import CopySource, Cut
@@ -162,7 +163,8 @@ class CopyWriter:
             entry = await self._read_entry(status.group, status.first)
             if entry.kind is not EntryKind.NOOP or self._source.existed_at_start(status.group):
                 return _begin_at(status, status.applied)
-        return replace(_begin_at(status, status.first - 1), origin=origin)
+        copy = _begin_at(status, status.first - 1)
+        return replace(copy, origin=Origin(parents=origin.parents, resharding=to_json(origin)))
 
     async def _read_entry(self, group: GroupId, index: int) -> Entry:
         return (await self._source.log.read(group, LogIndex(index), LogIndex(index), 1))[0]
