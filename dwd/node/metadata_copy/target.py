@@ -201,7 +201,7 @@ class CopyTarget:
     def _find_scope(self) -> tuple[Scope, int]:
         context, file_system = self._context, self.path.stat().st_dev
         is_forced = context.settings.blocks.metadata_copy is MetadataCopyMode.ALWAYS
-        if is_forced or file_system != context.paths.groups.stat().st_dev:
+        if is_forced or file_system != context.paths.owner.stat().st_dev:
             return Scope.EVERYTHING, file_system
         return Scope.NOTHING if file_system == context.paths.identity.stat().st_dev else Scope.IDENTITY, file_system
 
