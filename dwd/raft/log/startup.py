@@ -17,11 +17,11 @@ from dwd.base.ids import GroupId
 from dwd.raft.log.bounds import LogSegments, parse_segment_name
 from dwd.raft.log.index import GroupIndex
 from dwd.raft.log.replay import Replay
-from dwd.raft.log.space import fit_segment_bytes
+from dwd.raft.log.space import SEGMENT_BYTES_MIN, fit_segment_bytes
 from dwd.raft.ports import RecoveredLog
 from dwd.runtime.files import Files
 from dwd.runtime.journal.appender import Appender, Tail
-from dwd.runtime.journal.frames import SECTOR_BYTES
+from dwd.runtime.journal.frames import SECTOR_BYTES, aligned
 from dwd.runtime.journal.recovery import Damage, Recovery, cut, remove_durably, settle
 from dwd.runtime.journal.segments import HEADER_BYTES, JOURNAL_ID_BYTES
 
@@ -71,12 +71,13 @@ def open_log(
         remove_durably(files, path)
     policy = LogSegments(directory, replay.bounds(), segment_bytes=segment_bytes)
     free, total = files.free_bytes(directory)
-    if total:
-        policy.allocate_bytes = fit_segment_bytes(free, segment_bytes)
+    policy.allocate_bytes = fit_segment_bytes(free, segment_bytes) if total else segment_bytes
     tail = recovery.tail
     fresh_segment = bool(paths) and (distrusted or bool(replay.damages))
     if fresh_segment:
         tail = Tail(segment=max(paths) + 1, offset=0, sequence=tail.sequence)
+    elif tail.offset and policy.allocate_bytes < segment_bytes:
+        _trim(files, paths[tail.segment], aligned(tail.offset, sector_bytes))
     appender = Appender(files=files, policy=policy, journal=journal, tail=tail, sector_bytes=sector_bytes)
     segments = replay.segments
     if fresh_segment:
@@ -95,6 +96,14 @@ def open_log(
         sizes={segment: _read_size(files, policy.path(segment)) for segment in segments},
         damages=replay.damages,
     )
+
+
+def _trim(files: Files, path: Path, length: int) -> None:
+    """Returns the unwritten end of a segment to the file system, so that a node can start on a full disk."""
+    with closing(files.open(path)) as file:
+        if file.size() > length + SEGMENT_BYTES_MIN:
+            file.truncate(length)
+            file.sync()
 
 
 def _read_size(files: Files, path: Path) -> int:

@@ -266,3 +266,15 @@ async def test_log_shrinks_but_keeps_its_newest_entries_when_the_disk_is_low() -
             await log.compact(BUSY, position(log.last_pinned(BUSY), 1))
     await log.close()
     assert bench.memory.used_bytes() <= 9 * MIB
+
+
+async def test_unwritten_space_is_returned_when_the_log_opens_on_a_full_disk() -> None:
+    bench, options = Bench(), RaftLogOptions(segment_bytes=4 * MIB, batch_bytes=MIB)
+    log = await bench.open(options)
+    await log.write([entries(BUSY, 1, 2)])
+    await log.close()
+    bench.memory.capacity_bytes = bench.memory.used_bytes()
+    log = await bench.open(options)
+    assert bench.memory.used_bytes() < MIB
+    assert indexes(log.recovered()[BUSY].entries) == [1, 2]
+    await log.close()
