@@ -14,7 +14,8 @@ from dwd.node.metadata_copy.manifest import Manifest, read_manifest
 from dwd.runtime.clock import SystemClock
 from dwd.runtime.os_files import OsFiles
 from tests.integration.clients import client_at, content
-from tests.integration.harness import until
+from tests.integration.federation import federation
+from tests.integration.harness import dwd, until
 from tests.integration.install import Node
 
 pytestmark = pytest.mark.campaign
@@ -97,3 +98,22 @@ def test_metadata_comes_from_the_other_nodes_when_the_cluster_has_grown(node: No
         assert "metadata_copy.superseded" in node.dwd("restore-metadata").err
         node.wait_ready(stack.enter_context(node.daemon()))
         require_objects(node)
+
+
+def test_restored_region_fetches_what_its_copy_lacked(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("DWD_BLOCKS_METADATA_COPY", "always")
+    with federation(tmp_path / "world") as world:
+        eu, bucket = world.clusters["eu"], world.bucket("shared")
+        until("the copy exists", (eu.device("n1") / "metadata" / "manifest").exists)
+        eu.dwctl("worker", "set", "metadata.copy", "--pause").good()
+        world.s3["eu"].put_object(Bucket=bucket, Key="uncopied", Body=b"before")
+        world.arrives("us", bucket, "uncopied", b"before")
+        eu.act("kill", "n1")
+        lost = eu.data("n1").rename(tmp_path / "lost")
+        eu.data("n1").mkdir()
+        (lost / "devices").rename(eu.data("n1") / "devices")
+        dwd("restore-metadata", "--config", str(eu.config("n1"))).good()
+        eu.act("start", "n1")
+        world.arrives("eu", bucket, "uncopied", b"before")
+        world.s3["eu"].put_object(Bucket=bucket, Key="new", Body=b"after")
+        world.arrives("us", bucket, "new", b"after")
