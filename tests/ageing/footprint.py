@@ -4,14 +4,16 @@ from __future__ import annotations
 
 import re
 import sqlite3
-import statistics
+import subprocess
 import time
 from collections import Counter
-from contextlib import closing, suppress
+from collections.abc import Iterator
+from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
 from dwd.base.ids import AUDIT_GROUP
+from dwd.base.units import KIB
 from dwd.blocks.placement.core.profiles import parse_scheme
 from tests.ageing.client import BUCKET
 from tests.ageing.store import HEAL_SECONDS, Store
@@ -19,9 +21,19 @@ from tests.integration.harness import until
 
 SETTLE_DAYS = 11
 """Abandoned uploads expire after seven days. Then their blocks are collected, and the volumes compacted."""
-IDLE_DAYS, IDLE_DAY_SECONDS = 3, 2.0
+IDLE_DAYS, TRACE_SECONDS = 3, 2.5
 EXCLUDED = re.compile(rf"audit|ballast|metrics\.sqlite|{AUDIT_GROUP:016x}")
 """The audit log and the metric history are meant to grow. The ballast is reserved free space."""
+IN_AUDIT_BUCKET = "bucket LIKE 'dwd-audit-%'"
+EXCLUDED_ROWS = {
+    "objects": IN_AUDIT_BUCKET,
+    "versions": IN_AUDIT_BUCKET,
+    "inline_data": f"id IN (SELECT inline_id FROM versions WHERE {IN_AUDIT_BUCKET} AND inline_id IS NOT NULL)",
+    "tallies": "TRUE",
+    "tally_causes": "TRUE",
+    "records": "path LIKE 'slo.report/%'",
+}
+"""Tables also hold the audit log's archive, and the history of SLO metrics."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -35,8 +47,8 @@ class Footprint:
     metadata_files: Counter[str]
     tables: Counter[str]
     """Preallocated logs dominate the files of a small store, and would hide a growing table."""
-    idle_calls: float
-    """Read and write system calls in a stepped day without clients."""
+    idle_calls: Counter[str]
+    """File reads and writes on the median day without clients."""
 
 
 def settle_and_measure(store: Store) -> Footprint:
@@ -46,13 +58,13 @@ def settle_and_measure(store: Store) -> Footprint:
         store.pass_night()
         until("the workers rest", lambda: _require_rest(store), seconds=HEAL_SECONDS)
     assert store.client.count_uploads() == 0, "abandoned uploads did not expire"
-    idle_calls = statistics.median(_count_idle_calls(store) for _ in range(IDLE_DAYS))
+    idle_calls = sorted((_trace_idle_day(store) for _ in range(IDLE_DAYS)), key=Counter.total)[IDLE_DAYS // 2]
     memory, files, tables, device_bytes = Counter(), Counter(), Counter(), 0
     for host in store.hosts:
         daemon, *children = host.list_processes()
         assert len(children) > len(host.disks), "a gateway worker or a device process is not running"
-        memory["daemons"] += _read_memory(daemon)
-        memory["their processes"] += sum(map(_read_memory, children))
+        memory["daemons"] += KIB * _read_status(daemon, "RssAnon")
+        memory["their processes"] += KIB * sum(_read_status(pid, "RssAnon") for pid in children)
         files += _measure_directory(host.data) + _measure_directory(host.identity)
         for disk in host.disks:
             sizes = _measure_directory(disk.path)
@@ -82,20 +94,37 @@ def _require_rest(store: Store) -> bool:
     return True
 
 
-def _count_idle_calls(store: Store) -> int:
-    files = [Path(f"/proc/{pid}/io") for host in store.hosts for pid in host.list_processes()]
+def _trace_idle_day(store: Store) -> Counter[str]:
+    """Counts the file reads and writes of a day's background work, and of the quiet time after it.
 
-    def count_calls() -> int:
-        return sum(int(calls) for file in files for calls in re.findall(r"sysc[rw]: (\d+)", file.read_text()))
+    The day's database reads are left out, because they cover the excluded rows too.
+    """
+    with _tracing(store) as daily_calls:
+        store.pass_night()
+        time.sleep(TRACE_SECONDS)
+    with _tracing(store) as quiet_calls:
+        time.sleep(TRACE_SECONDS)
+    return Counter([call for call in daily_calls if not call.startswith("read state.db")] + quiet_calls)
 
-    before = count_calls()
-    store.pass_night()
-    time.sleep(IDLE_DAY_SECONDS)
-    return count_calls() - before
+
+@contextmanager
+def _tracing(store: Store) -> Iterator[list[str]]:
+    """Fills the list with entries such as "write index.sqlite". The kernel's own counters do not tell files apart."""
+    pids, trace, calls = [pid for host in store.hosts for pid in host.list_processes()], store.root / "trace", []
+    command = ["strace", "-f", "-y", "-qq", "-s0", "-e", "trace=/^p?(read|write)(v|v2|64)?$", "-o", trace]
+    with subprocess.Popen([*command, *(f"-p{pid}" for pid in pids)]) as strace:
+        try:
+            until("strace is attached", lambda: all(_read_status(pid, "TracerPid") for pid in pids))
+            yield calls
+        finally:
+            strace.terminate()
+    for verb, path in re.findall(rf"(read|write)\w*\(\d+<{re.escape(str(store.root))}/([^>]+)>", trace.read_text()):
+        if not EXCLUDED.search(path):
+            calls.append(f"{verb} {re.sub('[0-9a-f]{8,}', 'N', Path(path).name)}")
 
 
-def _read_memory(pid: int) -> int:
-    return 1024 * int(re.findall(r"RssAnon:\s+(\d+)", Path(f"/proc/{pid}/status").read_text())[0])
+def _read_status(pid: int, field: str) -> int:
+    return int(re.findall(rf"{field}:\s+(\d+)", Path(f"/proc/{pid}/status").read_text())[0])
 
 
 def _measure_directory(directory: Path) -> Counter[str]:
@@ -109,5 +138,11 @@ def _measure_directory(directory: Path) -> Counter[str]:
 
 
 def _measure_tables(database: Path) -> Counter[str]:
+    """Returns the bytes of each table's values."""
+    sizes = Counter[str]()
     with closing(sqlite3.connect(f"file:{database}?mode=ro", uri=True)) as connection:
-        return Counter(dict(connection.execute("SELECT name, sum(pgsize) FROM dbstat GROUP BY name")))
+        for (table,) in connection.execute("SELECT name FROM sqlite_schema WHERE type = 'table'").fetchall():
+            for row in connection.execute(f"SELECT * FROM {table} WHERE NOT ({EXCLUDED_ROWS.get(table, 'FALSE')})"):
+                name = f"records of {row[0].rpartition('/')[0]}" if table == "records" else table
+                sizes[name] += sum(len(value) if isinstance(value, str | bytes) else 8 for value in row)
+    return sizes

@@ -1,6 +1,6 @@
 """Ages real daemons on loop devices, with accidents, under a client that checks every answer.
 
-It needs root, a C compiler, e2fsprogs, iproute2, procps and util-linux, and about 6 GiB of memory.
+It needs root, a C compiler, e2fsprogs, iproute2, procps, strace and util-linux, and about 6 GiB of memory.
 Each store has its own mount and network namespaces. The logs of a failed run are kept.
 """
 
@@ -26,7 +26,7 @@ from tests.ageing.scenario import BASELINE_DAY, age_store
 from tests.ageing.store import Store
 from tests.integration.harness import clock
 
-PROGRAMS = ("cc", "filefrag", "fsfreeze", "ip", "losetup", "mkfs.ext4", "ps", "unshare")
+PROGRAMS = ("cc", "filefrag", "fsfreeze", "ip", "losetup", "mkfs.ext4", "ps", "strace", "unshare")
 
 
 def find_missing() -> list[str]:

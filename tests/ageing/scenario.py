@@ -55,12 +55,12 @@ def print_figures(young: Footprint, old: Footprint, days: int) -> bool:
     for name, before, after in (
         ("memory", young.memory, old.memory),
         ("metadata size", young.metadata_files, old.metadata_files),
-        ("metadata tables alone", young.tables, old.tables),
+        ("metadata rows alone", young.tables, old.tables),
+        ("idle I/O", young.idle_calls, old.idle_calls),
     ):
         verdicts.append(_print_row(f"{name}, {span}", after.total(), before.total(), GROWTH_AIM))
-        for part, _ in () if verdicts[-1] else (after - before).most_common(6):
-            print(f"    {part} grew from {before[part]:,} to {after[part]:,} bytes")
-    verdicts.append(_print_row(f"idle I/O calls, {span}", old.idle_calls, young.idle_calls, GROWTH_AIM))
+        for part, _ in (after - before).most_common(6) if not verdicts[-1] else ():
+            print(f"    {part} grew from {before[part]:,} to {after[part]:,}")
     return all(verdicts)
 
 

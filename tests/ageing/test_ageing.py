@@ -18,7 +18,7 @@ from tests.ageing.scenario import print_figures
 from tests.power_loss.ledger import Content
 
 SIZE, GROWN = Counter(part=100), Counter(part=121)
-YOUNG = Footprint(ideal_bytes=100, device_bytes=125, memory=SIZE, metadata_files=SIZE, tables=SIZE, idle_calls=100)
+YOUNG = Footprint(ideal_bytes=100, device_bytes=125, memory=SIZE, metadata_files=SIZE, tables=SIZE, idle_calls=SIZE)
 KEY, CONTENT = "object-000000", Content(seed=1, size=10)
 
 
@@ -32,7 +32,7 @@ def test_store_survives_400_days_with_every_accident(nodes: str) -> None:
 
 @pytest.mark.parametrize(
     "growth",
-    [{}, {"device_bytes": 126}, {"memory": GROWN}, {"metadata_files": GROWN}, {"tables": GROWN}, {"idle_calls": 121}],
+    [{}, {"device_bytes": 126}, {"memory": GROWN}, {"metadata_files": GROWN}, {"tables": GROWN}, {"idle_calls": GROWN}],
 )
 def test_run_fails_when_a_figure_misses_its_aim(growth: dict) -> None:
     assert print_figures(YOUNG, replace(YOUNG, **growth), 400) == (not growth)
