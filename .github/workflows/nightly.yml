@@ -58,6 +58,17 @@ jobs:
           init-shell: none
       - run: make matrix
 
+  ageing:
+    # The campaign skips these tests where it does not run as root.
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - run: sudo apt-get update && sudo apt-get install --yes --no-install-recommends strace
+      - run: make setup && sudo make ageing SEED=${{ github.run_number }}
+
   others:
     runs-on: ubuntu-24.04
     timeout-minutes: 120
