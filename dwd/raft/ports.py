@@ -183,7 +183,7 @@ class LogStore(Protocol):
         ...
 
     def pinning(self) -> tuple[GroupId, ...]:
-        """Groups whose entries keep the oldest segments alive, while the log is over its byte budget; else empty."""
+        """Groups whose entries keep segments alive that are too old, or exceed the log's byte budget."""
         ...
 
     def last_pinned(self, group: GroupId) -> LogIndex:

@@ -17,6 +17,7 @@ from dwd.meta.store.generations import MIRROR
 from dwd.meta.store.machine import SqliteMachine
 
 PAGES_A_STEP = 256
+WAL_BYTES_KEPT = MIB // 4
 FREE_SHARE_KEPT = 0.1
 """Unless the disk is low on space, this share of a file may stay free for new rows."""
 REWRITE_BYTES_MAX = 256 * MIB
@@ -39,7 +40,7 @@ def vacuum(machine: SqliteMachine, *, urgent: bool, spare_bytes: int, vfs: str =
     if machine.mirrors or machine.quarantined() is not None:
         return VacuumResult()
     with machine.writing("vacuuming the database") as (connection, checkpointer):
-        if urgent:
+        if urgent or Path(f"{machine.live.path}-wal").stat().st_size > WAL_BYTES_KEPT:
             checkpointer.run(truncate=True)
         size, free = database.size(connection), connection.pragma("freelist_count") * PAGE_BYTES
         excess = free - (0 if urgent else size * FREE_SHARE_KEPT)

@@ -4,14 +4,19 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
+from dwd.base.ids import stamp_ms
 from dwd.base.units import MIB
+from dwd.raft.core.types import Entry
 from dwd.raft.log.bounds import LogSegments
+from dwd.raft.log.index import GroupIndex
 from dwd.runtime.journal.appender import Appender
 from dwd.runtime.journal.frames import Position
 
 SEGMENT_BYTES_MIN = MIB
 SEGMENTS_IN_FREE_SPACE = 32
 SMALL_SEGMENTS_MAX = 8
+KEPT_MS = 86_400_000
+"""A segment is released this long after its last entry. Quiet groups would otherwise keep the log at its budget."""
 
 
 def fit_segment_bytes(free_bytes: int, segment_bytes: int) -> int:
@@ -26,6 +31,17 @@ class LogSpace:
     def __init__(self, policy: LogSegments, appender: Appender, sizes: Mapping[int, int], budget_bytes: int) -> None:
         self._policy, self._appender, self._budget_bytes = policy, appender, budget_bytes
         self._sizes = dict(sizes)
+        self._written_ms: dict[int, int] = {}
+
+    def note_recovered(self, index: GroupIndex, entries: Sequence[Entry]) -> None:
+        """Learns the age of the segments from the entries that one group has in them."""
+        for segment in self._sizes:
+            if (last := index.last_in(segment)) >= index.first:
+                self.note_entry(segment, entries[last - index.first])
+
+    def note_entry(self, segment: int, entry: Entry) -> None:
+        """Takes note that the segment is no older than this entry."""
+        self._written_ms[segment] = max(stamp_ms(entry.stamp), self._written_ms.get(segment, 0))
 
     def fit(self, free_bytes: int) -> None:
         """Sets the size of new segments. Ending a much larger one returns its unused part to the file system."""
@@ -41,7 +57,7 @@ class LogSpace:
             self._appender.seal(last.segment)
 
     def find_last_excess_segment(self, segments: Sequence[int]) -> int:
-        """Returns the newest of the log's segments that must be removed, or 0 while the log is within its budget.
+        """Returns the newest of the log's segments that is too old or exceeds the budget, or 0.
 
         Half of the budget stays, because a follower that misses entries needs a snapshot, and that needs space.
         """
@@ -49,9 +65,12 @@ class LogSpace:
         if size < self._policy.segment_bytes:
             budget = min(budget, SMALL_SEGMENTS_MAX * size)
         self._sizes = {segment: self._sizes.get(segment, size) for segment in segments}
+        self._written_ms = {segment: self._written_ms.get(segment, 0) for segment in segments}
+        expired_ms = max(self._written_ms.values(), default=0) - KEPT_MS
         total, last = sum(self._sizes.values()), 0
-        if total > budget:
-            for segment in segments[:-1]:
-                if total > budget // 2:
-                    total, last = total - self._sizes[segment], segment
+        target = budget // 2 if total > budget else budget
+        for segment in segments[:-1]:
+            if total <= target and self._written_ms[segment] >= expired_ms:
+                break
+            total, last = total - self._sizes[segment], segment
         return last

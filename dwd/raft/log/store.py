@@ -84,6 +84,8 @@ class RaftLog:
         self._recent = RecentEntries(options.cache_bytes)
         self._segments = opened.segments
         self._space = LogSpace(opened.policy, opened.appender, opened.sizes, options.budget_bytes)
+        for group, index in opened.indexes.items():
+            self._space.note_recovered(index, opened.logs[group].entries)
         self.before_compact: Callable[[], Awaitable[object]] | None = None
         """Awaited before entries are discarded, so that another reader of the log can catch up."""
         self._ticket = 0
@@ -232,6 +234,8 @@ class RaftLog:
                 return
             for write, sizes, index, position in zip(part.writes, part.sizes, indexes, positions, strict=True):
                 _place(index, write, sizes, position)
+                if write.entries:
+                    self._space.note_entry(position.segment, write.entries[-1])
             self._space.note_written(positions[-1])
             self._saw_segment(positions[-1].segment)
             self._recent.durable(ticket)

@@ -132,3 +132,12 @@ async def test_node_goes_on_when_work_on_a_database_lacks_space(
         with pytest.raises(NoSpace):
             await node.host.examine(SHARD, refuse)
     assert not fatal
+
+
+def test_vacuum_empties_the_wal_when_the_disk_has_space(shard: Group) -> None:
+    shard.send(put("a"))
+    shard.send(put("b"))
+    vacuum(shard.machine, urgent=False, spare_bytes=0)
+    assert Path(f"{shard.machine.live.path}-wal").stat().st_size == 0
+    shard.machine.rest()
+    assert not vacuum(shard.machine, urgent=False, spare_bytes=0).has_more

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from dwd.base.errors import DwError, InvariantViolation, NoSpace, NotFound, StorageFailed
-from dwd.base.ids import GroupId, LogIndex, ReplicaId, Term
+from dwd.base.ids import GroupId, LogIndex, ReplicaId, Term, stamp_of
 from dwd.base.units import KIB, MIB
 from dwd.raft.core.types import HardState
 from dwd.raft.log.records import FRAME_ENTRIES_BYTES, decode_write, encode_write, split_write
@@ -277,4 +277,21 @@ async def test_unwritten_space_is_returned_when_the_log_opens_on_a_full_disk() -
     log = await bench.open(options)
     assert bench.memory.used_bytes() < MIB
     assert indexes(log.recovered()[BUSY].entries) == [1, 2]
+    await log.close()
+
+
+async def test_quiet_group_must_compact_when_its_segment_is_a_day_old() -> None:
+    def write_at(hour: int, group: int, index: int) -> LogWrite:
+        write = entries(group, index, 1, size=30 * KIB)
+        return replace(write, entries=(replace(write.entries[0], stamp=stamp_of(hour * 3_600_000)),))
+
+    bench = Bench()
+    log = await bench.open()
+    await log.write([write_at(100, 1, 1)])
+    await log.close()
+    log = await bench.open()
+    await log.write([write_at(123, BUSY, 1)])
+    assert not log.pinning()
+    await log.write([write_at(125, BUSY, 2)])
+    assert log.pinning() == (1,)
     await log.close()
