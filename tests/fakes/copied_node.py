@@ -76,7 +76,7 @@ class CopiedNode:
         self.id = context.identity.node_id
         async with AsyncExitStack() as stack:
             stack.callback(context.claim.release)
-            options = RaftLogOptions(segment_bytes=16 << 20, batch_bytes=1 << 20)
+            options = RaftLogOptions(segment_bytes=16 << 20, batch_bytes=1 << 20, cache_bytes=0)
             log = await RaftLog.open(
                 files=FILES, directory=self.paths.log, rng=RNG, on_fatal=failures.append, options=options
             )
