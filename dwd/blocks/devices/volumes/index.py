@@ -14,6 +14,8 @@ Opening reads a few pages, however large the index is. That a page is damaged sh
 a row makes no sense, and IndexDamaged tells the device to rebuild the index. A row that points somewhere else is
 found by whoever reads there: fragments are self-describing.
 Threads: `find`, `flush` and the scans run on worker threads, one at a time.
+Hazard: apsw holds the interpreter lock while it closes a connection or leaves `with connection`. Neither may write,
+or a hung disk stops every thread of the process.
 """
 
 from __future__ import annotations
@@ -129,6 +131,7 @@ class FragmentIndex:
                 self._prepare()
                 _ = self._known()
             except BaseException:
+                skip_closing_checkpoint(self._db)
                 self._db.close()
                 raise
 
@@ -191,7 +194,7 @@ class FragmentIndex:
             with self._using():
                 uses = self._known()
                 self._uses = None  # until this piece is in: a failed transaction leaves nothing to go by
-                with self._db:
+                with self._transaction():
                     touched = self._count(uses, piece)
                     self._store(piece, checkpoint if number == len(pieces) else None)
                     self._keep(uses, touched)
@@ -229,7 +232,7 @@ class FragmentIndex:
                 raise
 
     def clear(self) -> None:
-        with self._using(), self._db:
+        with self._using(), self._transaction():
             self._uses = None
             self._recent.clear()
             self._db.execute("DELETE FROM fragments; DELETE FROM volumes; DELETE FROM checkpoint")
@@ -244,8 +247,20 @@ class FragmentIndex:
             return bool(self._known())
 
     def close(self) -> None:
-        with self._using():
-            self._db.close()
+        with self._using(), contextlib.closing(self._db), contextlib.suppress(apsw.Error):
+            if not self._db.config(apsw.SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, -1):  # it is set after a failed sync
+                skip_closing_checkpoint(self._db)
+                self._db.wal_checkpoint(mode=apsw.SQLITE_CHECKPOINT_TRUNCATE)
+
+    @contextlib.contextmanager
+    def _transaction(self) -> Iterator[None]:
+        self._db.execute("BEGIN")
+        try:
+            yield
+            self._db.execute("COMMIT")
+        finally:
+            if self._db.in_transaction:
+                self._db.execute("ROLLBACK")
 
     def _remember(self, key: FragmentKey, place: Place | None) -> None:
         """Every change of a row passes here under the lock, so what is remembered is never stale."""
@@ -327,7 +342,7 @@ class FragmentIndex:
         if version not in FORMATS or application != APPLICATION_ID:
             if self._db.execute("SELECT 1 FROM sqlite_schema LIMIT 1").fetchone() is not None:
                 raise IndexDamaged("blocks.index_damaged", f"fragment index has format {version} and will be rebuilt")
-            with self._db:
+            with self._transaction():
                 self._db.execute(_SCHEMA)
                 self._db.pragma("user_version", FORMATS[0])
                 self._db.execute(f"PRAGMA application_id = {APPLICATION_ID}")
