@@ -70,3 +70,24 @@ def test_stored_blocks_follow_the_cluster_from_one_node_to_four_and_back(tmp_pat
         s3.complete_multipart_upload(**upload, MultipartUpload={"Parts": [{"PartNumber": 1, "ETag": etag}]})
         for key, body in {**BODIES, "parts": PART}.items():
             assert s3.get_object(Bucket="photos", Key=key)["Body"].read() == body
+
+
+def test_stored_blocks_follow_the_disks_of_one_node(tmp_path):
+    def require_tolerated(failures):
+        machines.run("dwctl wait layout=ready heal=done --timeout 2m")
+        assert ask(machines, "status")["redundancy"]["stored"]["device_failures_tolerated"] == failures
+
+    with closing(Machines(tmp_path)) as machines:
+        machines.found(1)
+        machines.run("dwctl wait layout=ready cluster=healthy && dwctl bucket create photos")
+        connect(machines, "n1").put_object(Bucket="photos", Key="k", Body=PART)
+        for path in ("/var/lib/dwd/data/devices/d0", "/srv/a", "/srv/b", "/srv/c"):
+            machines.path("n1", path).mkdir(parents=True, exist_ok=True)
+            machines.configure("n1", f'[[device]]\npath = "{path}"\n')
+        machines.run("systemctl restart dwd", "n1")
+        until("the disks are registered", lambda: len(ask(machines, "status")["devices"]) == 4)
+        require_tolerated(2)
+        for device, failures in zip(ask(machines, "status")["devices"], (2, 1), strict=False):
+            machines.run(f"dwctl device drain {device['id']} --yes && dwctl device retire {device['id']} --yes")
+            require_tolerated(failures)
+        assert connect(machines, "n1").get_object(Bucket="photos", Key="k")["Body"].read() == PART
