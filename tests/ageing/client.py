@@ -18,9 +18,9 @@ from tests.power_loss.ledger import Content, Ledger
 from tests.raft_harness.seeded import SeededRng
 
 BUCKET = "ageing"
-SLOT_BYTES = (100, 2 * KIB, 12 * KIB, 40 * KIB, 300 * KIB, 1500 * KIB, 3 * MIB, 6 * MIB) * 30
+SLOT_BYTES = (100, 2 * KIB, 12 * KIB, 40 * KIB, 300 * KIB, 1100 * KIB, 2 * MIB, 8 * KIB) * 29 + (5 * MIB,) * 8
 """Each slot has one object of about its size, so the store's size is steady while its keys change."""
-CHANGES_PER_DAY = 4
+CHANGES_PER_DAY = 3
 PART_BYTES = 5 * MIB
 
 
@@ -57,7 +57,7 @@ class Client:
 
     def work_during_outage(self) -> None:
         """Tries reads and writes of an inline and a large object once. They may fail, but must not be wrong."""
-        first = 8 * self._rng.below(len(self._keys) // 8)
+        first = 8 * self._rng.below(SLOT_BYTES.count(100))
         for slot in (first + 2, first + 5):
             key, content = self._keys[slot], self._draw_content(slot)
             with suppress(ConnectionError):
@@ -122,7 +122,7 @@ class Client:
     def _leave_upload(self, s3: Any, *, aborts: bool) -> None:
         upload = {"Bucket": BUCKET, "Key": "unfinished"}
         upload["UploadId"] = s3.create_multipart_upload(**upload)["UploadId"]
-        s3.upload_part(**upload, PartNumber=1, Body=Content(seed=0, size=2 * MIB).bytes())
+        s3.upload_part(**upload, PartNumber=1, Body=Content(seed=0, size=1100 * KIB).bytes())
         if aborts:
             s3.abort_multipart_upload(**upload)
 

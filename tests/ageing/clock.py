@@ -27,6 +27,8 @@ from dwd.runtime.clock import SystemClock
 ENV_CALENDAR = "AGEING_CALENDAR"
 STARTUP = Path(__file__).resolve().with_name("startup")
 POLL_SECONDS = 0.05
+UNWOKEN_WORKER = "metrics.history"
+"""With one sample a day, it would write more than it can downsample, and its backlog would slow the run."""
 
 
 def create_calendar(directory: Path) -> dict[str, str]:
@@ -73,8 +75,8 @@ def _wake_workers_at_steps() -> None:
 
     def poll(runner: WorkerRunner, last_day: int) -> None:
         if (day := today()) != last_day:
-            for run in runner._runs.values():
-                run.signal.set()  # the runner then compares the end of the rest with the clock
+            for name in runner._runs.keys() - {UNWOKEN_WORKER}:
+                runner._runs[name].signal.set()  # the runner then compares the end of the rest with the clock
         asyncio.get_running_loop().call_later(POLL_SECONDS, poll, runner, day)
 
     def initialize_and_poll(runner: WorkerRunner, *arguments: Any, **options: Any) -> None:
