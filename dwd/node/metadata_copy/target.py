@@ -12,7 +12,7 @@ from typing import Any
 import structlog
 
 from dwd.base import backoff
-from dwd.base.errors import Busy, DwError, NotFound, Unavailable
+from dwd.base.errors import Busy, DwError, NoSpace, NotFound, Unavailable
 from dwd.base.ids import GroupId
 from dwd.node.blocks.devices import OwnDevice
 from dwd.node.context import NodeContext
@@ -99,6 +99,11 @@ class CopyTarget:
     @property
     def is_following(self) -> bool:
         return self.is_active and self._update.error is None
+
+    @property
+    def is_out_of_space(self) -> bool:
+        """The copy cannot advance, because its entries do not fit, or a snapshot that it must have first."""
+        return isinstance(self.error, NoSpace) and (not self.is_following or self.logged_at > self.committed_at)
 
     def load(self) -> None:
         """Starts to read the device's manifest, unless that is done."""

@@ -10,7 +10,7 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
-from dwd.base.errors import Busy, DwError, NoSpace
+from dwd.base.errors import Busy, DwError
 from dwd.base.ids import CONTROL_GROUP, DeviceId, GroupId
 from dwd.blocks.devices import device_facts
 from dwd.blocks.devices.fragments import FragmentRouter
@@ -108,7 +108,7 @@ class MetadataCopy:
 
         def is_allowed() -> bool:
             holders = [target for target in self._targets if target.has_copy and target.scope is Scope.EVERYTHING]
-            is_stuck = all(isinstance(target.error, NoSpace) and not target.is_following for target in holders)
+            is_stuck = all(target.is_out_of_space for target in holders)
             is_stuck |= self.status.lag_seconds > DELETES_HELD_SECONDS_MAX
             return is_stuck or any(target.committed_at >= since for target in holders)
 

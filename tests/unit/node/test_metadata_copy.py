@@ -214,6 +214,25 @@ async def test_deletes_are_refused_while_no_copy_is_written_unless_space_is_lack
     await assert_restores(node)
 
 
+async def test_deletes_go_ahead_when_a_required_snapshot_does_not_fit(
+    node: CopiedNode, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def fail(*_: object) -> None:
+        raise NoSpace("test.fault", "the device is full")
+
+    await run_and_add(node, "ann")
+    devices, node.devices = node.devices, []
+    monkeypatch.setattr(writer.CopyWriter, "take_snapshot", fail)
+    async with node.run():
+        await node.add_user("bob")
+        await node.host.compact(CONTROL_GROUP)
+        node.devices = devices
+        await node.work_until(lambda: len(node.copy.status.errors) == 3)
+        node.clock.advance(6)
+        assert node.copy.status.lag_seconds > 5
+        await node.copy.allow_delete(0)
+
+
 async def test_newest_copy_wins_when_a_disk_was_unmounted_and_the_clock_went_back(node: CopiedNode) -> None:
     async with node.run():
         await node.catch_up()
