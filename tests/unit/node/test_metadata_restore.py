@@ -1,0 +1,42 @@
+"""Starts and restores beside a metadata copy of format 1.
+
+The archive has the disks and the key of a `CopiedNode` that added the user ann after its first snapshots.
+"""
+
+from __future__ import annotations
+
+import shutil
+import tarfile
+from contextlib import closing
+from dataclasses import replace
+from pathlib import Path
+
+import apsw
+import pytest
+
+from dwd.base.errors import SafetyRefused
+from dwd.base.ids import NodeId
+from dwd.node.metadata_copy.manifest import write_manifest
+from dwd.node.metadata_copy.search import require_nothing_to_restore
+from tests.fakes.copied_node import FILES, CopiedNode
+
+GOLDEN = Path(__file__).parents[2] / "golden" / "metadata-copy-1.tar.xz"
+
+
+@pytest.fixture
+def node(tmp_path: Path) -> CopiedNode:
+    """A node that has lost its metadata disk."""
+    node = CopiedNode(tmp_path)
+    node.lose_metadata_disk()
+    with tarfile.open(GOLDEN) as archive:
+        archive.extraction_filter = getattr(tarfile, "tar_filter", None)  # Debian's 3.11.2 has no filters
+        archive.extractall(tmp_path)
+    return node
+
+
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+async def test_first_format_is_restored_with_a_key_saved_on_windows(node: CopiedNode, encoding: str) -> None:
+    node.key.write_text(node.key.read_text(), encoding=encoding, newline="\r\n")
+    assert not (await node.restore()).warnings
+    with closing(apsw.Connection(str(min(node.paths.groups.glob("*/*/state.db"))))) as control:
+        assert ("ann",) in control.execute("SELECT name FROM users").fetchall()
