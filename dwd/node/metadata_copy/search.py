@@ -18,6 +18,7 @@ from dwd.node.data_dir.paths import load_peers, paths_of
 from dwd.node.metadata_copy.disk_calls import CALL_SECONDS, start_call
 from dwd.node.metadata_copy.manifest import DIRECTORY, Manifest, read_manifest, sort_newest_first
 from dwd.raft.ports import RecoveredLog
+from dwd.runtime.clock import SystemClock
 from dwd.runtime.config.paths import Paths
 from dwd.runtime.files import Files
 
@@ -65,7 +66,7 @@ def require_nothing_to_restore(settings: Settings, files: Files) -> None:
     if has_identity and stored_groups(files, paths.groups):
         return
     for device, manifest in _find_usable(settings, files, CALL_SECONDS).items():
-        if manifest.groups or not has_identity:
+        if not has_identity or (manifest.groups and not _is_of_peer(manifest, paths)):
             lost = f"{paths.data} contains no metadata" if has_identity else f"{paths.identity} contains no identity"
             key = "" if has_identity else f" --key FILE` with your copy of `{identities.SEALING_FILE}"
             raise SafetyRefused(
@@ -92,11 +93,18 @@ def require_not_behind(settings: Settings, files: Files, node: NodeId, logs: Map
 
 
 def _find_usable(settings: Settings, files: Files, seconds: float) -> dict[Path, Manifest]:
+    """A disk may come from another node, so a manifest supersedes only the copies of its own node."""
     manifests, _ = find_manifests(settings, files, seconds)
-    usable = {}
+    usable, superseded = {}, set[NodeId]()
     for device in sort_newest_first(manifests):
-        if manifests[device].superseded:
-            break
-        if not is_outgrown(manifests[device], files, paths_of(settings)):
-            usable[device] = manifests[device]
+        manifest = manifests[device]
+        if manifest.superseded:
+            superseded.add(manifest.node)
+        if manifest.node not in superseded and not is_outgrown(manifest, files, paths_of(settings)):
+            usable[device] = manifest
     return usable
+
+
+def _is_of_peer(manifest: Manifest, paths: Paths) -> bool:
+    identity = identities.load(paths.identity, clock=SystemClock(), although_expired=True)
+    return manifest.cluster == identity.cluster_id and manifest.node != identity.node_id

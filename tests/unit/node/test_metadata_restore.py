@@ -40,3 +40,18 @@ async def test_first_format_is_restored_with_a_key_saved_on_windows(node: Copied
     assert not (await node.restore()).warnings
     with closing(apsw.Connection(str(min(node.paths.groups.glob("*/*/state.db"))))) as control:
         assert ("ann",) in control.execute("SELECT name FROM users").fetchall()
+
+
+async def test_empty_node_starts_with_the_disks_of_a_dead_peer(node: CopiedNode) -> None:
+    await node.restore()
+    shutil.rmtree(node.paths.data)
+    for disk, manifest in node.read_manifests().items():
+        write_manifest(FILES, disk, replace(manifest, node=NodeId(2)))
+    require_nothing_to_restore(node.settings, FILES)
+
+
+def test_disk_of_another_node_does_not_supersede_the_copy(node: CopiedNode) -> None:
+    disk, manifest = node.read_manifests().popitem()
+    write_manifest(FILES, disk, replace(manifest, node=NodeId(2), superseded=True, control_position=(99, 99)))
+    with pytest.raises(SafetyRefused, match="has a copy"):
+        require_nothing_to_restore(node.settings, FILES)
