@@ -57,8 +57,13 @@ def restore_metadata(
     say(f"restored {' and '.join(restored)} of cluster {manifest.cluster} from {result.device}")
     if result.data:
         say(f"  kept      every change acknowledged before {format_instant(manifest.unix_ms)}")
-        say("  lost      later changes: at most the node's last 5 seconds, unless the copy was late")
+        if result.warnings:
+            say("  lost      all later changes, which may be more than the node's last 5 seconds")
+        else:
+            say("  lost      later changes: at most the node's last 5 seconds, unless the copy was late")
         say("            the history of metrics and repairs")
+        say("  check     if the copy was late, objects that were later deleted, overwritten or moved between disks")
+        say("            may be listed but unreadable; `dwctl cluster verify` finds them")
     else:
         say("  lost      nothing")
     say(f"  key file  {key_file}  (unchanged; keep a copy away from this machine)")

@@ -44,6 +44,8 @@ from dwd.runtime.private_files import PRIVATE_DIRECTORY, write_private
 from dwd.runtime.system_errors import translated
 
 ACTION = "node:RestoreMetadata"
+OUTDATED_SECONDS = 3600.0
+"""A copy this far behind the devices needs --force: a backup may be newer, and the node deletes unknown fragments."""
 _KEY_HINT = f"pass --key with your copy of this node's identity_dir/{identities.SEALING_FILE}"
 
 
@@ -78,6 +80,7 @@ def restore_metadata(
     device, manifest = next(iter(copies.items()))
     if needs_data:
         warnings += _find_doubts(settings, files, manifest)
+        warnings += [] if force else _find_later_writes(settings, device, OUTDATED_SECONDS)
     if warnings and needs_data and not force:
         message = f"the copy from {format_instant(manifest.unix_ms)} may be outdated: {'; '.join(warnings)}"
         raise SafetyRefused("metadata_copy.outdated", message, hint="mount all disks, or pass --force to use it anyway")
@@ -90,7 +93,7 @@ def restore_metadata(
         if needs_data:
             device = _rebuild_data(files, paths, copies, key, rng, warnings, force=force)
             manifest = copies[device]
-            warnings += _find_later_writes(settings, device)
+            warnings += _find_later_writes(settings, device, LOSS_SECONDS_MAX)
         _record_restore(files, paths, manifest, clock, rng, with_data=needs_data)
         if needs_identity:
             _write_identity(paths, manifest, key)
@@ -153,7 +156,7 @@ def _find_doubts(settings: Settings, files: Files, manifest: Manifest) -> list[s
     return doubts
 
 
-def _find_later_writes(settings: Settings, used: Path) -> list[str]:
+def _find_later_writes(settings: Settings, used: Path, tolerated_seconds: float) -> list[str]:
     """Detects a node that went on without updating the copy, for example under an earlier release."""
 
     def measure_lead(device: Path) -> float:
@@ -162,7 +165,7 @@ def _find_later_writes(settings: Settings, used: Path) -> list[str]:
 
     leads, _ = ask_devices((device.path for device in settings.devices), measure_lead, CALL_SECONDS)
     seconds = max(leads.values(), default=0.0)
-    if seconds <= LOSS_SECONDS_MAX:
+    if seconds <= tolerated_seconds:
         return []
     return [f"the devices were written {format_duration(seconds)} after the copy, so the loss may be that long"]
 

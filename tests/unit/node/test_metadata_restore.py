@@ -5,6 +5,7 @@ The archive has the disks and the key of a `CopiedNode` that added the user ann 
 
 from __future__ import annotations
 
+import os
 import shutil
 import tarfile
 from contextlib import closing
@@ -16,6 +17,7 @@ import pytest
 
 from dwd.base.errors import SafetyRefused
 from dwd.base.ids import NodeId
+from dwd.node.commands.restore_metadata import restore_metadata
 from dwd.node.metadata_copy.manifest import write_manifest
 from dwd.node.metadata_copy.search import require_nothing_to_restore
 from tests.fakes.copied_node import FILES, CopiedNode
@@ -55,3 +57,22 @@ def test_disk_of_another_node_does_not_supersede_the_copy(node: CopiedNode) -> N
     write_manifest(FILES, disk, replace(manifest, node=NodeId(2), superseded=True, control_position=(99, 99)))
     with pytest.raises(SafetyRefused, match="has a copy"):
         require_nothing_to_restore(node.settings, FILES)
+
+
+def test_copy_that_is_a_day_late_needs_force_and_the_loss_is_stated(
+    node: CopiedNode, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("dwd.runtime.observability.logs.configure", lambda **_: None)
+    monkeypatch.setattr("gc.freeze", lambda: None)
+    disk = min(node.read_manifests())
+    volume, written = disk / "volumes" / "1", (disk / "metadata" / "manifest").stat().st_mtime + 86_400
+    volume.parent.mkdir(exist_ok=True)
+    volume.touch()
+    os.utime(volume, (written, written))
+    with pytest.raises(SafetyRefused, match="after the copy"):
+        restore_metadata(config=node.root / "dwd.toml", key=node.key)
+    assert not node.paths.data.exists()
+    restore_metadata(config=node.root / "dwd.toml", key=node.key, force=True)
+    output = capsys.readouterr().out
+    assert "at most" not in output
+    assert "listed but unreadable" in output
