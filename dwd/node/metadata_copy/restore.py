@@ -110,12 +110,13 @@ def restore_metadata(
 def _read_key(paths: Paths, key_file: Path | None, *, has_identity: bool) -> NodeKeyPair:
     """Uses the key of a surviving identity in any case, so that no other node's copy is restored beside it."""
     path = paths.identity / identities.SEALING_FILE if has_identity or key_file is None else key_file
+    hint = f"if the identity is damaged, move {paths.identity} aside, and {_KEY_HINT}" if has_identity else _KEY_HINT
     try:
         return key_pair_of(bytes.fromhex(read_secret(path)))
     except OSError as error:
-        raise InvalidArgument("metadata_copy.key", f"cannot read {path}: {error.strerror}", hint=_KEY_HINT) from None
+        raise InvalidArgument("metadata_copy.key", f"cannot read {path}: {error.strerror}", hint=hint) from None
     except (ValueError, Corrupt):
-        raise InvalidArgument("metadata_copy.key", f"{path} is not a node's key file", hint=_KEY_HINT) from None
+        raise InvalidArgument("metadata_copy.key", f"{path} is not a node's key file", hint=hint) from None
 
 
 def _select_copies(
@@ -176,12 +177,14 @@ def _prepare_directories(files: Files, paths: Paths, manifest: Manifest) -> None
         if not harmless.issuperset(files.list(paths.data)):
             check_owner(files, paths, cluster=manifest.cluster, node=manifest.node)
     for directory in (paths.identity, paths.data):
+        hint = f"create it for the daemon's user: install -d -o {os.geteuid()} -m 0700 {shell_word(directory)}"
         try:
             directory.mkdir(mode=PRIVATE_DIRECTORY, parents=True, exist_ok=True)
         except OSError as error:
-            hint = f"create it for the daemon's user: install -d -o {os.geteuid()} -m 0700 {shell_word(directory)}"
             message = f"cannot create {directory}: {error.strerror}"
             raise StorageFailed("node.data_unusable", message, hint=hint) from error
+        if not os.access(directory, os.W_OK):
+            raise StorageFailed("node.data_unusable", f"user {os.geteuid()} cannot write to {directory}", hint=hint)
         files.sync_directory(directory.parent)
 
 
@@ -213,7 +216,12 @@ def _rebuild_data(
             files.make_directory((paths.data / name).parent)
             files.write_durably(paths.data / name, content)
         return device
-    raise Corrupt("metadata_copy.damaged", "; ".join(warnings), hint="restore a backup with `dwd init --from-backup`")
+    if files.exists(paths.data / RESTORING):
+        _remove_partial_data(files, paths)
+        files.sync_directory(paths.data)
+        files.remove(paths.data / RESTORING)
+    hint = "restore a backup with `dwd init --from-backup`, into empty directories and devices"
+    raise Corrupt("metadata_copy.damaged", "; ".join(warnings), hint=hint)
 
 
 def _remove_partial_data(files: Files, paths: Paths) -> None:

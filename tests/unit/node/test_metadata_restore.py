@@ -15,7 +15,7 @@ from pathlib import Path
 import apsw
 import pytest
 
-from dwd.base.errors import SafetyRefused
+from dwd.base.errors import Corrupt, InvalidArgument, SafetyRefused, StorageFailed
 from dwd.base.ids import NodeId
 from dwd.node.commands.restore_metadata import restore_metadata
 from dwd.node.metadata_copy.manifest import write_manifest
@@ -76,3 +76,27 @@ def test_copy_that_is_a_day_late_needs_force_and_the_loss_is_stated(
     output = capsys.readouterr().out
     assert "at most" not in output
     assert "listed but unreadable" in output
+
+
+async def test_nothing_is_left_in_data_dir_when_all_copies_are_corrupt(node: CopiedNode) -> None:
+    for segment in node.root.glob("disk*/metadata/[0-9]*"):
+        segment.write_bytes(b"")
+    with pytest.raises(Corrupt):
+        await node.restore()
+    assert list(node.paths.data.iterdir()) == [node.paths.lock]
+
+
+async def test_directory_of_another_user_is_refused_first(node: CopiedNode, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(os, "access", lambda path, _mode: path != node.paths.identity)
+    with pytest.raises(StorageFailed) as refusal:
+        await node.restore()
+    assert "install -d" in refusal.value.hint
+    assert not node.paths.groups.exists()
+
+
+async def test_identity_without_its_key_must_be_moved_aside(node: CopiedNode) -> None:
+    node.paths.identity.mkdir(parents=True)
+    (node.paths.identity / "identity.json").touch()
+    with pytest.raises(InvalidArgument) as refusal:
+        await node.restore()
+    assert "aside" in refusal.value.hint
