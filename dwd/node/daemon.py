@@ -26,6 +26,7 @@ from dwd.node.feature_host import start_workers
 from dwd.node.features import FEATURES
 from dwd.node.identity.recoveries import audit as audit_recovery
 from dwd.node.metadata import Metadata
+from dwd.node.metadata_copy.fencing import supersede_if_fenced
 from dwd.node.metadata_copy.search import require_not_behind, require_nothing_to_restore
 from dwd.node.metadata_disk import follow_disk, start_disk_monitor
 from dwd.node.network import Network
@@ -72,6 +73,7 @@ class Daemon:
         require_nothing_to_restore(self._settings, self._ports.disk.files)
         node_context = load_context(self._settings, self._ports, self._fail)
         stack.callback(node_context.claim.release)
+        stack.callback(supersede_if_fenced, node_context)
         tasks = await stack.enter_async_context(Tasks("node", self._task_failed))
         lag = LoopLag(node_context.clock)
         _ = tasks.spawn(lag.run(), name="loop lag")

@@ -328,3 +328,14 @@ async def test_copy_is_refused_when_nodes_have_joined_since(node: CopiedNode) ->
     search.require_nothing_to_restore(node.settings, FILES)
     with pytest.raises(SafetyRefused, match="other nodes have joined"):
         await node.restore()
+
+
+async def test_fenced_node_starts_with_an_empty_data_dir(node: CopiedNode) -> None:
+    async with node.run():
+        await node.catch_up()
+        node.epochs.serve(holds=lambda: True, obey=lambda: asyncio.sleep(0), on_fenced=lambda _: None)
+        await node.epochs.judge(NodeId(2), 1)
+    shutil.rmtree(node.paths.data)
+    search.require_nothing_to_restore(node.settings, FILES)
+    with pytest.raises(NotFound, match="stopped keeping"):
+        await node.restore()

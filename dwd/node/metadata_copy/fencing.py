@@ -1,0 +1,34 @@
+"""Gives up the copies of a node whose cluster was recovered without it, so that it rejoins with an empty data_dir."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+
+import structlog
+
+from dwd.base.errors import SafetyRefused
+from dwd.node.context import NodeContext
+from dwd.node.metadata_copy.disk_calls import CALL_SECONDS
+from dwd.node.metadata_copy.manifest import read_manifest, write_manifest
+from dwd.node.metadata_copy.search import ask_devices
+
+_log = structlog.get_logger("dwd.node")
+
+
+def supersede_if_fenced(context: NodeContext) -> None:
+    """Blocks. Call it once the worker has stopped."""
+    try:
+        context.epochs.require_unfenced()
+    except SafetyRefused:
+        devices = (device.path for device in context.settings.devices)
+        _, faults = ask_devices(devices, partial(_supersede, context), CALL_SECONDS)
+        for fault in faults:
+            _log.warning("cannot discard the metadata copy", error=fault)
+
+
+def _supersede(context: NodeContext, device: Path) -> None:
+    manifest = read_manifest(context.files, device)
+    if manifest is not None and manifest.node == context.identity.node_id and not manifest.superseded:
+        write_manifest(context.files, device, replace(manifest, superseded=True, node_files=b"", groups=(), log=()))
