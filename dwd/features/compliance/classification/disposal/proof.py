@@ -99,9 +99,13 @@ def remaining(inventory: Inventory, traces: Traces, *, backups: Sequence[str], r
     if inventory.inline:
         yield (
             f"The data of {counted(inventory.inline, 'small version')} was stored in the metadata. The "
-            "metadata log and free pages may contain it until they are reused, which has no fixed date."
+            "metadata log and free pages, and any copy of them on the devices, may contain it until they are reused, "
+            "which has no fixed date."
         )
-    yield "Keys, tags and headers are not erased from the metadata log, free metadata pages or audit records."
+    yield (
+        "Keys, tags and headers are not erased from the metadata log, free metadata pages or audit records, "
+        "nor from any metadata copy on the devices."
+    )
     yield (
         "The space is freed but not overwritten, so this is not media sanitization. Of "
         f"{counted(inventory.versions, 'version')}, {inventory.encrypted:,} had been stored encrypted."
