@@ -208,6 +208,7 @@ def test_blocks_that_await_a_stronger_profile_raise_an_alert(alerts: AlertWatch)
     for name in cluster.names:
         alerts.do("worker", "set", "blocks.repair", "--pause", "--node", name)
     alerts.do("bucket", "set-profile", "grown", "auto", "--no-convert", "--yes")
+    alerts.do("settings", "set", "blocks.auto_convert", "on", "--bucket", "grown")
     alerts.fires("BlocksUnderprotected")
     for name in cluster.names:
         alerts.do("worker", "set", "blocks.repair", "--resume", "--node", name)

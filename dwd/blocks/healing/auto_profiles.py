@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 from dwd.base.blocks import StoredBlock
 from dwd.base.frozen import frozen
 from dwd.base.settings.declaration import TIER
@@ -11,6 +13,7 @@ from dwd.blocks.placement.core.domains import Domains, survived
 from dwd.blocks.placement.core.profiles import Profile, parse_scheme
 from dwd.blocks.placement.goals import policy_of
 from dwd.blocks.placement.policies import class_policy, device_domains
+from dwd.blocks.placement.settings import AUTO_CONVERT
 from dwd.blocks.placement.topology import DeviceHealth, Topology
 from dwd.blocks.reader import locations
 from dwd.blocks.store import ErasureBlockStore
@@ -18,6 +21,9 @@ from dwd.meta.core.control.rows import NodeStanding
 from dwd.meta.core.control.state import Part
 from dwd.meta.core.shard.rows import OwnedBlock
 from dwd.meta.view import ControlView
+
+CONVERSION_VERSION = 20
+"""Blocks that fit the layout stay as they are before this version, because upgrades wait for repair at every node."""
 
 
 @frozen
@@ -34,19 +40,22 @@ class Conversion:
 class AutoProfiles:
     """Answers from this node's copy of the control state. Its methods raise Unavailable without a layout."""
 
-    def __init__(self, *, view: ControlView, topology: Topology, store: ErasureBlockStore) -> None:
+    def __init__(
+        self, *, view: ControlView, topology: Topology, store: ErasureBlockStore, get_version: Callable[[], int]
+    ) -> None:
+        self._get_version = get_version
         self._view, self._topology, self._store = view, topology, store
         self._writable: tuple[int, Domains] | None = None
 
     @property
     def revision(self) -> int:
         """A number that changes whenever an answer may have changed."""
-        return self._view.revision((Part.TOPOLOGY, Part.BUCKETS))
+        return self._view.revision((Part.TOPOLOGY, Part.BUCKETS)) + self._get_version()
 
     def find_stronger_profile(self, bucket: str, stored: Profile) -> Profile | None:
         """Returns the profile to which the bucket's blocks of the standard class are raised, if any."""
         row, settings, domains = self._view.bucket(bucket), self._view.topology(), self._store.domains()
-        if row is None or stored.fragments > domains.devices:
+        if row is None or stored.fragments > domains.devices or not self._is_enabled(bucket):
             return None
         return choose_required_profile(stored, policy_of(row, settings), domains, TIER.of(settings))
 
@@ -69,6 +78,8 @@ class AutoProfiles:
         target = required = choose_required_profile(stored, policy, domains, tier)
         if target is None and row.layout_epoch < self._topology.layout().epoch and not row.wanted:
             target = choose_cheaper_profile(stored, policy, domains, tier)
+        if stored.fragments <= domains.devices and not self._is_enabled(owned.bucket):
+            target = None
         scheme = stored if target is None else self._store.scheme(target, row.length)
         if scheme.scheme == row.profile:
             waits_in_vain = row.wanted and shortfall(parse_scheme(row.wanted), domains)
@@ -76,6 +87,9 @@ class AutoProfiles:
         if scheme.parity < stored.parity and stored.parity - scheme.parity > self._count_drained(row):
             return None  # only an operator lowers protection: a lost or read-only device may come back
         return Conversion(scheme=scheme, is_required=required is not None, is_possible=self._can_write(scheme))
+
+    def _is_enabled(self, bucket: str) -> bool:
+        return self._get_version() >= CONVERSION_VERSION and AUTO_CONVERT.of(self._view.topology(), bucket=bucket)
 
     def _count_drained(self, row: StoredBlock) -> int:
         """Counts the block's fragments on devices that an operator is taking out of the cluster."""

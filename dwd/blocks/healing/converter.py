@@ -149,7 +149,7 @@ class Converter:
             raise NoSpace(
                 "blocks.no_space",
                 f"converting to {scheme.scheme} needs devices with {FREE_SHARE_MIN:.0%} free space",
-                hint="delete data or add capacity; see `dwctl device list`",
+                hint="delete data, add capacity, or run `dwctl settings set blocks.auto_convert off`",
             )
         raise Unavailable(NO_PLACEMENT, f"too few devices are up to convert to {scheme.scheme}")
 

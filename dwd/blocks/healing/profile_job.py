@@ -21,7 +21,7 @@ from dwd.base.blocks import StoredBlock
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, Corrupt, DwError, InvalidArgument, NotFound, Unavailable
 from dwd.base.frozen import frozen
-from dwd.base.ids import BlockId, GroupId
+from dwd.base.ids import CONTROL_GROUP, BlockId, GroupId
 from dwd.base.limits import BLOCK_BYTES
 from dwd.base.policy import AUTO, CRITICALITIES, TIERS, Policy, tier_name
 from dwd.base.settings.declaration import TIER
@@ -31,6 +31,7 @@ from dwd.blocks.placement.core.choice import Choice, validate
 from dwd.blocks.placement.core.conversion import is_auto
 from dwd.blocks.placement.goals import policy_of
 from dwd.blocks.placement.policies import choice_on, layout_domains
+from dwd.blocks.placement.settings import AUTO_CONVERT
 from dwd.blocks.placement.stored import count_tolerated_failures
 from dwd.blocks.placement.topology import Topology
 from dwd.blocks.store import ErasureBlockStore
@@ -38,6 +39,8 @@ from dwd.meta.client import MetaClient
 from dwd.meta.core.control.commands import SetBucketPolicy
 from dwd.meta.core.control.queries import GetBucket
 from dwd.meta.core.control.rows import BucketRow, BucketState
+from dwd.meta.core.control.settings.commands import ChangeSettings, SettingEdit
+from dwd.meta.core.control.settings.compatible import commands_for
 from dwd.meta.core.shard.commands import ReplaceBlock, UnsealBucket, UpdateBlock
 from dwd.meta.core.shard.queries import FROM_THE_START, BucketBlocks, GetCounts, GetHoldings, Holding
 from dwd.meta.core.shard.rows import OwnedBlock
@@ -115,20 +118,17 @@ class ProfileKind:
         tolerated = await self._count_tolerated(row.name)
         now = before.profile.losses_survived if tolerated is None else tolerated
         afterwards = (after.meanwhile or after.profile).losses_survived
-        if tolerated is not None and not convert and not is_auto(policy):
+        if tolerated is not None and not convert:
             afterwards = min(afterwards, tolerated)
-        kept = (
-            "existing objects change only to gain protection" if is_auto(policy) else "existing objects are not changed"
-        )
         return JobPlan(
             steps=(SET, TELL, STORE) if convert else (SET, TELL),
             lines=(
                 f"bucket {row.name}: change from {_describe(row.policy, before)} to {_describe(policy, after)}",
                 *(f"  {reason}" for reason in after.reasons),
                 f"overhead of writes: {before.profile.overhead:.2f}x now, {after.profile.overhead:.2f}x afterwards",
-                "existing objects are re-encoded and stay readable" if convert else kept,
+                "existing objects are re-encoded and stay readable" if convert else "existing objects are not changed",
             ),
-            warnings=_warnings(before, after),
+            warnings=_warnings(before, after) + self._describe_auto_convert(row.name, policy, convert=convert),
             estimates=(
                 f"failures tolerated: {now} now, {afterwards} afterwards",
                 *([await self._held(row.name, total)] if convert else []),
@@ -166,7 +166,9 @@ class ProfileKind:
 
     async def _set(self, job: RunningJob) -> None:
         row = await self._bucket(job.arguments["bucket"])
-        policy, _ = requested_policy(row.policy, job.arguments)
+        policy, convert = requested_policy(row.policy, job.arguments)
+        if is_auto(policy) and not convert:  # before the policy, which would start repair's conversions
+            await self._set_auto_convert(job, "off")
         await job.control(
             SetBucketPolicy(
                 name=row.name,
@@ -177,6 +179,23 @@ class ProfileKind:
                 expected_epoch=json.loads(job.plan.details)["epoch"],
             )
         )
+        if is_auto(policy) and convert and self._is_auto_convert_off(row.name):
+            await self._set_auto_convert(job, "")
+
+    def _is_auto_convert_off(self, bucket: str) -> bool:
+        return self._meta.view.topology().setting(AUTO_CONVERT.key(bucket=bucket)) == "off"
+
+    def _describe_auto_convert(self, bucket: str, policy: Policy, *, convert: bool) -> tuple[str, ...]:
+        if is_auto(policy) and not convert:
+            return (f"the bucket's {AUTO_CONVERT.name} is turned off: its objects gain no protection from new devices",)
+        if is_auto(policy) and self._is_auto_convert_off(bucket):
+            return (f"the bucket's {AUTO_CONVERT.name} returns from off to the cluster's value",)
+        return ()
+
+    async def _set_auto_convert(self, job: RunningJob, value: str) -> None:
+        edit = SettingEdit(key=AUTO_CONVERT.key(bucket=job.arguments["bucket"]), value=value)
+        for command in commands_for(ChangeSettings(edits=(edit,), by=self.name), self._meta.version(CONTROL_GROUP)):
+            await job.control(command)
 
     async def _tell(self, job: RunningJob) -> None:
         _ = await self._present(job)

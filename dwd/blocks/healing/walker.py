@@ -205,6 +205,8 @@ class Walker:
         walk = shard.count = shard.count or await self._begin_count(shard, world)
         if walk is None:
             return False
+        # A pass cannot rule out what was no candidate during a part of it.
+        walk.candidates &= frozenset(self._get_inventory(shard.group).candidates)
         if await self._scanner.scan_page(walk, PAGE):
             return True
         shard.count, shard.counted, shard.counted_at = None, walk, self._clock.monotonic()

@@ -44,7 +44,7 @@ def predict_conversions(loads: Collection[Load], after: Layout) -> tuple[Load, .
     domains = layout_domains(after)
 
     def predict(load: Load) -> Load:
-        if load.auto is None:
+        if load.auto is None or (load.is_kept and load.profile.fragments <= domains.devices):
             return load
         arguments = (load.profile, load.auto, domains, load.auto.tier)
         return replace(load, converted=choose_required_profile(*arguments) or choose_cheaper_profile(*arguments))

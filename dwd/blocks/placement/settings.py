@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dwd.base.policy import AUTO
-from dwd.base.settings.declaration import Setting
+from dwd.base.settings.declaration import Level, Setting
 from dwd.base.settings.kinds import SWITCH, Kind, OrWord
 from dwd.blocks.placement.core.classes import STANDARD, STORAGE_CLASSES
 from dwd.blocks.placement.core.profiles import parse_profile
@@ -36,6 +36,16 @@ AUTOMATIC_LAYOUT = Setting(
         "off, a new layout is only staged until you run `dwctl layout apply`."
     ),
     portable=False,
+)
+AUTO_CONVERT = Setting(
+    name="blocks.auto_convert",
+    kind=SWITCH,
+    default=True,
+    per=Level.BUCKET,
+    affects=(
+        "With on, existing objects of auto buckets are converted to gain protection or save space. With off, they are "
+        "converted only if too few devices remain."
+    ),
 )
 DEFAULT_PROFILE = Setting(
     name="blocks.default_profile",

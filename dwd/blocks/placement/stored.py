@@ -18,6 +18,7 @@ from dwd.blocks.placement.core.profiles import parse_scheme, scheme_for
 from dwd.blocks.placement.core.remote_tiers import is_remote_tier
 from dwd.blocks.placement.goals import policy_of
 from dwd.blocks.placement.policies import choice_on
+from dwd.blocks.placement.settings import AUTO_CONVERT
 from dwd.blocks.placement.topology import DeviceHealth, Topology
 from dwd.meta.client import MetaClient
 from dwd.meta.core.shard.queries import EVERY_BUCKET, GetHoldings, Holding
@@ -54,7 +55,7 @@ async def read_loads(meta: MetaClient, layout: Layout, *, deadline: float) -> tu
         sizes[held.bucket] += held.stored
     empty = {policy: make_empty_load(policy, layout, settings) for policy in set(policies.values())}
     for bucket, policy in policies.items():
-        own = empty[policy]
+        own = replace(empty[policy], is_kept=not AUTO_CONVERT.of(settings, bucket=bucket))
         counts = schemes.get(bucket) or Counter([own.profile.scheme])
         for scheme, blocks in counts.items():
             is_own = scheme in {own.profile.scheme, scheme_for(own.profile, 0).scheme}

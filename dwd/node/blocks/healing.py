@@ -7,7 +7,7 @@ from contextlib import asynccontextmanager
 from functools import partial
 
 from dwd.base.clock import Clock
-from dwd.base.ids import DeviceId, NodeId
+from dwd.base.ids import CONTROL_GROUP, DeviceId, NodeId
 from dwd.blocks.devices.core.scrub_schedule import PERIOD_DAYS
 from dwd.blocks.devices.fragments import FragmentRouter, Purpose
 from dwd.blocks.healing.auto_profiles import AutoProfiles
@@ -52,7 +52,10 @@ async def open_healing(
 ) -> AsyncIterator[HealContext]:
     """Put together what heals blocks. Raises StorageFailed: the repair log cannot be opened."""
     settings, clock, meta = node_context.settings, node_context.clock, catalogue.client
-    profiles, queue = AutoProfiles(view=meta.view, topology=topology, store=store), HealQueue(clock)
+    queue = HealQueue(clock)
+    profiles = AutoProfiles(
+        view=meta.view, topology=topology, store=store, get_version=lambda: meta.version(CONTROL_GROUP)
+    )
     walker = Walker(
         catalogue=catalogue,
         topology=topology,

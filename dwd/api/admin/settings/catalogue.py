@@ -6,7 +6,7 @@ from dwd.base.settings.declaration import TIER, AnySetting
 from dwd.blocks.devices.core.scrub_schedule import PERIOD_DAYS
 from dwd.blocks.healing.core.heal_settings import EXPOSURE_MINUTES, PACE
 from dwd.blocks.placement.goals import GOAL
-from dwd.blocks.placement.settings import AUTOMATIC_LAYOUT, CLASS_PLACES, DEFAULT_PROFILE
+from dwd.blocks.placement.settings import AUTO_CONVERT, AUTOMATIC_LAYOUT, CLASS_PLACES, DEFAULT_PROFILE
 from dwd.cluster.sharding.core.rules import SETTINGS as SHARD_SETTINGS
 from dwd.cluster.survival.core.dead import AUTOPILOT, GRACE
 from dwd.meta.settings import VERSION_MAX
@@ -16,6 +16,7 @@ from dwd.regions.replication.schedule import BANDWIDTH
 from dwd.regions.settings import DELETED_KEYS_MAX, WHEN_CUT_OFF
 
 BUILT_IN_SETTINGS: tuple[AnySetting, ...] = (
+    AUTO_CONVERT,
     AUTOMATIC_LAYOUT,
     AUTOPILOT,
     BANDWIDTH,

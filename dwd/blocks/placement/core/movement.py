@@ -35,6 +35,8 @@ class Load:
     data_bytes: int
     auto: Policy | None = None
     """The policy of the buckets, with its tier filled in, if their profile is `auto`."""
+    is_kept: bool = False
+    """True if `auto` converts the blocks only when they do not fit the layout."""
     converted: Profile | None = None
     """The profile to which the change of layout converts the blocks, if any."""
 

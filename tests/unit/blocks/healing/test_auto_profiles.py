@@ -9,7 +9,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from dwd.base.blocks import Owner
+from dwd.base.blocks import Owner, placement_of
 from dwd.base.policy import Policy
 from dwd.blocks.healing.auto_profiles import AutoProfiles
 from dwd.blocks.healing.converter import Converter
@@ -52,12 +52,13 @@ class Site:
         self.cluster, self.shard, self.store = cluster, Shard(), cluster.stores[1]
         self.profile, self.draining, self.nearly_full = "auto", set(), set()
         self.topology, self.passes = NodeTopology(cluster.topology, 1), Passes(cluster.clock)
+        self.settings, self.version = {}, 20
         self.restart()
 
     def restart(self):
         clock, revisions, rebuilds = self.cluster.clock, count(), MemoryRebuilds(self.cluster)
         control = SimpleNamespace(
-            setting=lambda _: "",
+            setting=lambda key: self.settings.get(key, ""),
             device=lambda device: SimpleNamespace(node=1, draining=device in self.draining),
             node=lambda _: SimpleNamespace(standing=NodeStanding.ACTIVE),
         )
@@ -66,7 +67,8 @@ class Site:
             revision=lambda _: next(revisions),
             bucket=lambda name: SimpleNamespace(name=name, policy=Policy(profile=self.profile)),
         )
-        profiles, self.queue = AutoProfiles(view=view, topology=self.topology, store=self.store), HealQueue(clock)
+        profiles = AutoProfiles(view=view, topology=self.topology, store=self.store, get_version=lambda: self.version)
+        self.queue = HealQueue(clock)
         common = {"topology": self.topology, "catalogue": self.shard, "clock": clock}
         inventory = Inventory(meta=self.shard, profiles=profiles, passes=self.passes, clock=clock)
         self.walker = Walker(
@@ -196,3 +198,29 @@ async def test_no_more_conversions_are_tried_while_many_wait_for_space(site, mon
     await site.put("none")
     await site.walker.work()
     assert (len(site.queue), site.walker.summarize_protection().underprotected_blocks) == (0, 2)
+
+
+@pytest.mark.parametrize(("version", "setting"), [(19, "on"), (20, "off")])
+async def test_only_blocks_that_do_not_fit_are_converted_during_an_upgrade_or_when_turned_off(site, version, setting):
+    disabled = (version, {"blocks.auto_convert@bucket/b": setting})
+    site.version, site.settings = disabled
+    await site.put("none")
+    assert await site.heal() == "none"
+    stored = site.walker.summarize_protection()
+    assert (stored.single_copy_blocks, stored.underprotected_blocks, stored.is_recounting) == (1, 0, False)
+    site.version, site.settings = 20, {}
+    assert await site.heal() == "rs-2-2"
+    site.version, site.settings = disabled
+    site.stop_writing_to(4, drained=True)
+    assert await site.heal() == "replica-3"
+
+
+async def test_conversion_resumes_after_it_was_turned_off_during_a_pass(site, monkeypatch):
+    monkeypatch.setattr("dwd.blocks.healing.walker.PAGE", 1)
+    rows = sorted([await site.put("none"), await site.put("none")], key=lambda row: placement_of(row.block))
+    site.shard.rows[rows[0].block] = replace(rows[0], profile="rs-2-2")
+    await site.walker.work()
+    site.settings["blocks.auto_convert"] = "off"
+    await site.walker.work()
+    site.settings.clear()
+    assert site.walker.summarize_protection().underprotected_blocks == 1

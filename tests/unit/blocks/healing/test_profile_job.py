@@ -20,7 +20,7 @@ from dwd.base.policy import Criticality, Policy, Tier
 from dwd.blocks.healing.gc import LeftoverWorker
 from dwd.blocks.healing.profile_job import STORE, ProfileKind, Walk, requested_policy
 from dwd.meta.core.control.commands import BeginDeleteBucket, CreateBucket, CreateUser, SetBucketPolicy
-from dwd.meta.core.control.queries import GetBucket
+from dwd.meta.core.control.queries import GetBucket, GetTopology
 from dwd.meta.core.shard.commands import (
     CopyInsideShard,
     CreateUpload,
@@ -52,7 +52,7 @@ class Bench:
     def __init__(self, cluster: MemoryCluster, control: Group, shard: Group) -> None:
         self.cluster, self.control, self.shard_group = cluster, control, shard
         self.store = cluster.stores[NodeId(1)]
-        self.view = SimpleNamespace(topology=lambda: SimpleNamespace(setting=lambda _: ""))
+        self.view = SimpleNamespace(topology=lambda: control.ask(GetTopology()))
         self.contents: dict[str, bytes] = {}
         self.kind = ProfileKind(
             meta=self,  # type: ignore[arg-type]
@@ -61,6 +61,9 @@ class Bench:
             clock=cluster.clock,
             bytes_per_second=1 << 40,
         )
+
+    def version(self, group: GroupId) -> int:
+        return 20
 
     def holders(self, bucket: str) -> tuple[GroupId, ...]:
         return (SHARD,)
@@ -465,3 +468,12 @@ def test_what_is_not_said_stays_as_it_is() -> None:
     walk = Walk(group=3, after="00ff", walked=7, unreadable=("ab",), unreadable_count=1)
     assert Walk.decode(walk.encode()) == walk
     assert Walk.decode(b"") == Walk()
+
+
+async def test_auto_without_conversion_turns_off_automatic_conversion_until_the_next_one(tmp_path: Path) -> None:
+    async with bench_of(tmp_path) as bench:
+        for convert, setting in (("no", "off"), ("yes", "")):
+            job = await job_for(bench, profile="auto", convert=convert)
+            assert "blocks.auto_convert" in job.plan.warnings[-1]
+            await job.to_the_end()
+            assert bench.view.topology().setting("blocks.auto_convert@bucket/bkt") == setting
