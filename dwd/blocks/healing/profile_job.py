@@ -29,6 +29,8 @@ from dwd.base.units import counted, format_bytes
 from dwd.blocks.healing.reencode import Reencoder, ReencodeResult, target_profile
 from dwd.blocks.placement.core.choice import Choice, validate
 from dwd.blocks.placement.core.conversion import is_auto
+from dwd.blocks.placement.core.profiles import parse_scheme
+from dwd.blocks.placement.core.remote_tiers import is_remote_tier
 from dwd.blocks.placement.goals import policy_of
 from dwd.blocks.placement.policies import choice_on, layout_domains
 from dwd.blocks.placement.settings import AUTO_CONVERT
@@ -115,24 +117,26 @@ class ProfileKind:
         total = 0
         for group in self._meta.holders(row.name) if convert else ():
             total += (await self._meta.read_group(group, GetCounts(), deadline=self._soon())).blocks
-        tolerated = await self._count_tolerated(row.name)
-        now = before.profile.losses_survived if tolerated is None else tolerated
+        holdings = await self._read_holdings(row.name)
+        # The lines are part of the plan's hash, so the effect of an outage is an estimate.
+        now = min((parse_scheme(held.profile).parity for held in holdings), default=before.profile.losses_survived)
         afterwards = (after.meanwhile or after.profile).losses_survived
-        if tolerated is not None and not convert:
-            afterwards = min(afterwards, tolerated)
+        if holdings and not convert:
+            afterwards = min(afterwards, now)
+        estimates = [await self._held(row.name, total)] if convert else []
+        if (tolerated := count_tolerated_failures(holdings, self._topology)) is not None and tolerated < now:
+            estimates.append(f"until they are repaired, some blocks tolerate {counted(tolerated, 'more failure')}")
         return JobPlan(
             steps=(SET, TELL, STORE) if convert else (SET, TELL),
             lines=(
                 f"bucket {row.name}: change from {_describe(row.policy, before)} to {_describe(policy, after)}",
                 *(f"  {reason}" for reason in after.reasons),
-                f"overhead of writes: {before.profile.overhead:.2f}x now, {after.profile.overhead:.2f}x afterwards",
+                f"storage overhead: {before.profile.overhead:.2f}x now, {after.profile.overhead:.2f}x afterwards",
+                f"failures tolerated: {now} now, {afterwards} afterwards",
                 "existing objects are re-encoded and stay readable" if convert else "existing objects are not changed",
             ),
             warnings=_warnings(before, after) + self._describe_auto_convert(row.name, policy, convert=convert),
-            estimates=(
-                f"failures tolerated: {now} now, {afterwards} afterwards",
-                *([await self._held(row.name, total)] if convert else []),
-            ),
+            estimates=tuple(estimates),
             total=total,
             unit="blocks",
             details=json.dumps({"epoch": row.epoch}, separators=(",", ":")).encode(),
@@ -321,11 +325,11 @@ class ProfileKind:
             raise Conflict("meta.bucket_sealed", f"bucket {name} is being deleted")
         return row
 
-    async def _count_tolerated(self, bucket: str) -> int | None:
+    async def _read_holdings(self, bucket: str) -> list[Holding]:
         holdings: list[Holding] = []
         for group in self._meta.holders(bucket):
             holdings += (await self._meta.read_group(group, GetHoldings(bucket=bucket), deadline=self._soon())).holdings
-        return count_tolerated_failures(holdings, self._topology)
+        return [held for held in holdings if not is_remote_tier(held.profile)]
 
     async def _held(self, bucket: str, rows: int) -> str:
         objects = stored = 0

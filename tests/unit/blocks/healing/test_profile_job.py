@@ -477,3 +477,14 @@ async def test_auto_without_conversion_turns_off_automatic_conversion_until_the_
             assert "blocks.auto_convert" in job.plan.warnings[-1]
             await job.to_the_end()
             assert bench.view.topology().setting("blocks.auto_convert@bucket/bkt") == setting
+
+
+async def test_plan_lines_state_what_stored_blocks_tolerate_and_do_not_change_with_an_outage(tmp_path: Path) -> None:
+    async with bench_of(tmp_path) as bench:
+        await bench.put("a", 100, policy=Policy(profile="replica-2"))
+        lines = (await job_for(bench, profile="replica-3")).plan.lines
+        assert "failures tolerated: 1 now, 2 afterwards" in lines
+        bench.cluster.kill(NodeId(2), noticed=True)
+        plan = (await job_for(bench, profile="replica-3")).plan
+        assert plan.lines == lines
+        assert "tolerate 0 more failures" in plan.estimates[-1]
