@@ -6,6 +6,7 @@ from collections.abc import Callable
 
 from dwd.base.blocks import StoredBlock
 from dwd.base.frozen import frozen
+from dwd.base.ids import DeviceId
 from dwd.base.settings.declaration import TIER
 from dwd.blocks.placement.core.choice import choose, shortfall
 from dwd.blocks.placement.core.conversion import choose_cheaper_profile, choose_required_profile, is_auto
@@ -84,20 +85,32 @@ class AutoProfiles:
         if scheme.scheme == row.profile:
             waits_in_vain = row.wanted and shortfall(parse_scheme(row.wanted), domains)
             return Conversion(scheme=stored) if waits_in_vain else None
-        if scheme.parity < stored.parity and stored.parity - scheme.parity > self._count_drained(row):
+        if scheme.parity < stored.parity and not self._may_lower(row, scheme):
             return None  # only an operator lowers protection: a lost or read-only device may come back
         return Conversion(scheme=scheme, is_required=required is not None, is_possible=self._can_write(scheme))
 
     def _is_enabled(self, bucket: str) -> bool:
         return self._get_version() >= CONVERSION_VERSION and AUTO_CONVERT.of(self._view.topology(), bucket=bucket)
 
-    def _count_drained(self, row: StoredBlock) -> int:
-        """Counts the block's fragments on devices that an operator is taking out of the cluster."""
-        cluster, count = self._view.topology(), 0
-        for device in map(cluster.device, locations(self._topology, row).values()):
-            node = None if device is None else cluster.node(device.node)
-            count += device is None or node is None or device.draining or node.standing is not NodeStanding.ACTIVE
-        return count
+    def _may_lower(self, row: StoredBlock, scheme: Profile) -> bool:
+        """Returns whether an operator asked for the lower protection.
+
+        A single copy takes the drain or removal of a node, which needs --force. The drain of a device does not.
+        """
+        for view in self._topology.devices().values():
+            if not view.writable and view.health is not DeviceHealth.LOST and not self._is_leaving(view.device):
+                return False  # the layout lacks a read-only device, on which the drain's plan may have counted
+        holders = locations(self._topology, row).values()
+        if not scheme.parity and not any(self._is_leaving(device, with_node=True) for device in holders):
+            return False
+        return sum(map(self._is_leaving, holders)) >= parse_scheme(row.profile).parity - scheme.parity
+
+    def _is_leaving(self, device: DeviceId, *, with_node: bool = False) -> bool:
+        """Returns whether an operator is taking the device out of the cluster; `with_node`: its whole node."""
+        cluster = self._view.topology()
+        if (row := cluster.device(device)) is None or (node := cluster.node(row.node)) is None:
+            return True
+        return node.standing is not NodeStanding.ACTIVE or (row.draining and not with_node)
 
     def _can_write(self, scheme: Profile) -> bool:
         """Returns whether the devices that are up can hold the scheme as safely as the whole layout."""

@@ -8,6 +8,7 @@ a drained one back.
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import replace
 from functools import partial
 
 from dwd.base.errors import Conflict, SafetyRefused, Unavailable
@@ -55,8 +56,10 @@ class DeviceDrainKind:
         if present is not None and held.blocks:
             after = await self._layout_without(present, row.device)
             loads = await self._survey.predict_loads(present, after)
+            if len(after.devices) == 1:  # repair waits for another device instead of keeping a single copy
+                loads = tuple(replace(load, converted=None) for load in loads)
             movement, conversions = Movement(present, after, loads), describe_conversions(loads)
-            stuck = _check_width(loads, len(after.devices), force=force)
+            stuck = _check_width(loads, len(after.devices))
             warnings += stuck
             warnings += () if stuck and not conversions else await self._survey.aside(partial(risk.refusals, movement))
             if conversions:
@@ -232,14 +235,8 @@ async def row_now(survey: Survey, device: DeviceId) -> DeviceRow | None:
     return (await survey.meta.read(GetTopology(), deadline=deadline)).device(device)
 
 
-def _check_width(loads: tuple[Load, ...], devices: int, *, force: bool) -> tuple[str, ...]:
-    """Warns of blocks that need more devices than remain. Raises SafetyRefused if `auto` would keep a single copy."""
-    if not force and any(load.converted and not load.converted.parity for load in loads):
-        raise SafetyRefused(
-            "device.single_copy",
-            "only one copy of the data in auto buckets would remain",
-            hint="add a device first, or pass --force",
-        )
+def _check_width(loads: tuple[Load, ...], devices: int) -> tuple[str, ...]:
+    """Warns of blocks that need more devices than remain."""
     if any(load.converted is None and load.profile.parity >= devices for load in loads):
         return (f"blocks with more than {devices} copies cannot move until you add a device",)
     return ()

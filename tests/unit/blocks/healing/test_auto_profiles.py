@@ -52,7 +52,7 @@ class Site:
         self.cluster, self.shard, self.store = cluster, Shard(), cluster.stores[1]
         self.profile, self.draining, self.nearly_full = "auto", set(), set()
         self.topology, self.passes = NodeTopology(cluster.topology, 1), Passes(cluster.clock)
-        self.settings, self.version = {}, 20
+        self.settings, self.version, self.standing = {}, 20, NodeStanding.ACTIVE
         self.restart()
 
     def restart(self):
@@ -60,7 +60,7 @@ class Site:
         control = SimpleNamespace(
             setting=lambda key: self.settings.get(key, ""),
             device=lambda device: SimpleNamespace(node=1, draining=device in self.draining),
-            node=lambda _: SimpleNamespace(standing=NodeStanding.ACTIVE),
+            node=lambda _: SimpleNamespace(standing=self.standing),
         )
         view = SimpleNamespace(
             topology=lambda: control,
@@ -224,3 +224,19 @@ async def test_conversion_resumes_after_it_was_turned_off_during_a_pass(site, mo
     await site.walker.work()
     site.settings.clear()
     assert site.walker.summarize_protection().underprotected_blocks == 1
+
+
+@pytest.mark.parametrize(("standing", "scheme"), [(NodeStanding.ACTIVE, "replica-2"), (NodeStanding.DRAINING, "none")])
+async def test_only_the_drain_of_a_node_leaves_a_single_copy(site, standing, scheme):
+    site.standing = standing
+    await site.put("replica-2")
+    for node in (2, 3, 4):
+        site.stop_writing_to(node, drained=True)
+    assert await site.heal() == scheme
+
+
+async def test_drain_keeps_all_copies_when_the_replacement_disk_turns_read_only(site):
+    site.stop_writing_to(4, drained=False)
+    await site.put("replica-3")
+    site.stop_writing_to(3, drained=True)
+    assert await site.heal() == "replica-3"

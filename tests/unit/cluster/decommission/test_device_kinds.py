@@ -116,16 +116,16 @@ def test_a_drain_warns_when_too_few_devices_are_left_for_all_copies() -> None:
     on_cluster(body)
 
 
-def test_a_drain_tells_what_auto_gives_up_and_needs_force_for_a_single_copy() -> None:
+def test_a_drain_tells_what_auto_gives_up_and_waits_instead_of_keeping_a_single_copy() -> None:
     async def body(cluster: JobCluster, world: DeviceWorld) -> None:
         world.profile, kind = "auto", kind_of(cluster, "device.drain")
         assert not (await kind.plan({"device": named(4)}, force=False)).warnings
         world.drain(1)
         assert "drop from 2 to 1" in (await kind.plan({"device": named(4)}, force=False)).warnings[0]
         world.drain(2)
-        with pytest.raises(SafetyRefused, match="only one copy"):
-            await kind.plan({"device": named(4)}, force=False)
-        assert "rewritten as none" in (await kind.plan({"device": named(4)}, force=True)).estimates[-1]
+        plan = await kind.plan({"device": named(4)}, force=False)
+        assert "until you add a device" in plan.warnings[0]
+        assert "rewritten" not in plan.estimates[-1]
 
     on_cluster(body)
 
