@@ -8,7 +8,7 @@ from dataclasses import replace
 from dwd.base.policy import Policy
 from dwd.base.settings.declaration import TIER, Stored
 from dwd.blocks.placement.core import classes
-from dwd.blocks.placement.core.choice import Choice, choose
+from dwd.blocks.placement.core.choice import Choice, choose, shortfall
 from dwd.blocks.placement.core.conversion import choose_cheaper_profile, choose_required_profile
 from dwd.blocks.placement.core.domains import Domains, domains_of
 from dwd.blocks.placement.core.layout import Layout
@@ -50,6 +50,17 @@ def predict_conversions(loads: Collection[Load], after: Layout) -> tuple[Load, .
         return replace(load, converted=choose_required_profile(*arguments) or choose_cheaper_profile(*arguments))
 
     return tuple(map(predict, loads))
+
+
+def predict_drain_conversions(loads: Collection[Load], after: Layout) -> tuple[Load, ...]:
+    """Omits conversions that only add parity. Without space for them, blocks move as they are and the drain ends."""
+    domains = layout_domains(after)
+    return tuple(
+        replace(load, converted=None)
+        if load.converted and load.converted.parity > load.profile.parity and not shortfall(load.profile, domains)
+        else load
+        for load in predict_conversions(loads, after)
+    )
 
 
 def describe_conversions(loads: Collection[Load]) -> tuple[str, ...]:

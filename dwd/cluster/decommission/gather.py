@@ -15,7 +15,7 @@ from dwd.blocks.healing.drain_progress import Remaining, remaining_on
 from dwd.blocks.placement.core.layout import Layout
 from dwd.blocks.placement.core.movement import Load
 from dwd.blocks.placement.goals import policy_of
-from dwd.blocks.placement.policies import predict_conversions
+from dwd.blocks.placement.policies import predict_drain_conversions
 from dwd.blocks.placement.stored import read_loads
 from dwd.blocks.placement.topology import Topology
 from dwd.cluster.decommission.core.departure import Departure, plan_departure
@@ -113,7 +113,7 @@ class Survey:
 
     async def predict_loads(self, present: Layout, after: Layout) -> tuple[Load, ...]:
         """Returns what is stored, with the conversions that the next layout causes."""
-        return predict_conversions(await self._loads(present), after)
+        return predict_drain_conversions(await self._loads(present), after)
 
     async def _loads(self, layout: Layout) -> tuple[Load, ...]:
         """Where nothing is stored nothing is lost."""

@@ -18,7 +18,7 @@ from dwd.blocks.placement.core import risk
 from dwd.blocks.placement.core.layout import Layout, LayoutDevice
 from dwd.blocks.placement.core.movement import Movement, Survival
 from dwd.blocks.placement.core.placement import plan_layout
-from dwd.blocks.placement.policies import describe_conversions, predict_conversions
+from dwd.blocks.placement.policies import describe_conversions, predict_drain_conversions
 from dwd.blocks.placement.topology import DeviceHealth, layout_devices
 from dwd.cluster.decommission.core import quorum
 from dwd.cluster.decommission.core.facts import Facts, group_label
@@ -65,7 +65,7 @@ def plan_departure(facts: Facts, node: NodeRow, *, dead: bool = False, successor
     changes = quorum.group_changes(facts, node.node)
     after = layout_without(facts, node.node, successor)
     if after is not None:
-        facts = replace(facts, loads=predict_conversions(facts.loads, after))
+        facts = replace(facts, loads=predict_drain_conversions(facts.loads, after))
     movement = Movement(facts.layout, after, facts.loads) if facts.layout is not None and after is not None else None
     survivals = movement.survivals if movement is not None else ()
     arrivals = _arrivals(facts, movement, node.node) if movement is not None else ()

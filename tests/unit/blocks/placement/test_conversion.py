@@ -1,6 +1,7 @@
 """Which stored blocks `auto` converts, and how much data fits on unequal disks."""
 
 from itertools import product
+from types import SimpleNamespace
 
 import pytest
 
@@ -9,7 +10,9 @@ from dwd.blocks.placement.core.capacity import compute_usable_bytes
 from dwd.blocks.placement.core.conversion import choose_cheaper_profile, choose_required_profile
 from dwd.blocks.placement.core.domains import even_domains, survived
 from dwd.blocks.placement.core.layout import LayoutDevice
+from dwd.blocks.placement.core.movement import Load
 from dwd.blocks.placement.core.profiles import parse_scheme
+from dwd.blocks.placement.policies import predict_drain_conversions
 
 
 def convert(stored, domains, tier=Tier.SMB, profile="auto"):
@@ -73,3 +76,10 @@ def test_usable_capacity_omits_space_that_other_disks_cannot_match(nodes, profil
     space = {10 * node + disk: size for node, sizes in enumerate(nodes) for disk, size in enumerate(sizes)}
     devices = [LayoutDevice(device=device, node=device // 10, weight=1) for device in space]
     assert compute_usable_bytes(devices, space, parse_scheme(profile)) == usable
+
+
+@pytest.mark.parametrize(("stored", "converted"), [("none", None), ("replica-2", None), ("rs-2-2", "replica-3")])
+def test_drain_needs_space_only_for_the_conversions_that_it_causes(stored, converted):
+    after = SimpleNamespace(devices=[LayoutDevice(device=node, node=node, weight=1) for node in range(3)])
+    loads = [Load(profile=parse_scheme(stored), data_bytes=1, auto=Policy(tier=Tier.SMB))]
+    assert predict_drain_conversions(loads, after)[0].converted == (converted and parse_scheme(converted))
