@@ -23,6 +23,7 @@ from dwd.api.console.pages import (
     healing,
     jobs,
     objects,
+    overview,
     placement,
     policies,
     regions,
@@ -46,7 +47,7 @@ from dwd.features.runbooks.api.lint import known_verbs
 from dwd.features.runbooks.library import shipped
 from dwd.meta.core.control.rows import Role
 from dwd.net.pki.peers import Peer, PeerKind
-from dwd.pb.admin.v1 import admin_pb2, conflicts_pb2, consensus_pb2, drills_pb2, jobs_pb2, shards_pb2
+from dwd.pb.admin.v1 import admin_pb2, conflicts_pb2, consensus_pb2, drills_pb2, heal_pb2, jobs_pb2, shards_pb2
 from tests.cli.samples import SampleNode
 from tests.fakes.manual_clock import ManualClock
 
@@ -259,3 +260,28 @@ async def test_download_is_an_error_when_its_first_bytes_cannot_be_read() -> Non
 
     with pytest.raises(Corrupt):
         await download("key", replies())
+
+
+@pytest.mark.parametrize("template", ["overview.html", "healing.html"])
+@pytest.mark.parametrize(
+    ("stored", "message"),
+    [
+        ({}, "fully redundant"),
+        ({"single_copy_blocks": 7}, "only one copy of 7 blocks"),
+        ({"underprotected_blocks": 7}, "a stronger profile"),
+    ],
+)
+async def test_redundancy_is_that_of_the_stored_blocks(renderer, template, stored, message):
+    heal = heal_pb2.HealStatusReply(pace="auto", blocks=9, degraded=0, exposed=0, stored=stored)
+    page = next(page for page in (*overview.PAGES, *healing.PAGES) if page.template == template)
+    api = Samples(lambda: SampleNode(given=GIVEN), {"Healing/HealStatus": heal})
+    text = (await shown(renderer, page, api)).lower()
+    assert message in text
+    assert ("fully redundant" in text) == (not stored)
+
+
+async def test_overview_shows_usable_capacity(renderer):
+    given = GIVEN | {"UsableCapacity.profile": "rs-4-2", "UsableCapacity.free_bytes": 512}
+    assert "512 B free with rs-4-2" in await shown(
+        renderer, overview.PAGES[0], Samples(lambda: SampleNode(given=given))
+    )
