@@ -21,11 +21,12 @@ from dwd.base.blocks import StoredBlock
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, Corrupt, DwError, InvalidArgument, NotFound, Unavailable
 from dwd.base.frozen import frozen
-from dwd.base.ids import CONTROL_GROUP, BlockId, GroupId
+from dwd.base.ids import BlockId, GroupId
 from dwd.base.limits import BLOCK_BYTES
 from dwd.base.policy import AUTO, CRITICALITIES, TIERS, Policy, tier_name
 from dwd.base.settings.declaration import TIER
 from dwd.base.units import counted, format_bytes
+from dwd.blocks.healing import convert_option
 from dwd.blocks.healing.reencode import Reencoder, ReencodeResult, target_profile
 from dwd.blocks.placement.core.choice import Choice, validate
 from dwd.blocks.placement.core.conversion import is_auto
@@ -33,7 +34,6 @@ from dwd.blocks.placement.core.profiles import parse_scheme
 from dwd.blocks.placement.core.remote_tiers import is_remote_tier
 from dwd.blocks.placement.goals import policy_of
 from dwd.blocks.placement.policies import choice_on, layout_domains
-from dwd.blocks.placement.settings import AUTO_CONVERT
 from dwd.blocks.placement.stored import count_tolerated_failures
 from dwd.blocks.placement.topology import Topology
 from dwd.blocks.store import ErasureBlockStore
@@ -41,8 +41,6 @@ from dwd.meta.client import MetaClient
 from dwd.meta.core.control.commands import SetBucketPolicy
 from dwd.meta.core.control.queries import GetBucket
 from dwd.meta.core.control.rows import BucketRow, BucketState
-from dwd.meta.core.control.settings.commands import ChangeSettings, SettingEdit
-from dwd.meta.core.control.settings.compatible import commands_for
 from dwd.meta.core.shard.commands import ReplaceBlock, UnsealBucket, UpdateBlock
 from dwd.meta.core.shard.queries import FROM_THE_START, BucketBlocks, GetCounts, GetHoldings, Holding
 from dwd.meta.core.shard.rows import OwnedBlock
@@ -135,7 +133,7 @@ class ProfileKind:
                 f"failures tolerated: {now} now, {afterwards} afterwards",
                 "existing objects are re-encoded and stay readable" if convert else "existing objects are not changed",
             ),
-            warnings=_warnings(before, after) + self._describe_auto_convert(row.name, policy, convert=convert),
+            warnings=_warnings(before, after) + convert_option.describe(self._meta, row.name, policy, convert=convert),
             estimates=tuple(estimates),
             total=total,
             unit="blocks",
@@ -172,7 +170,7 @@ class ProfileKind:
         row = await self._bucket(job.arguments["bucket"])
         policy, convert = requested_policy(row.policy, job.arguments)
         if is_auto(policy) and not convert:  # before the policy, which would start repair's conversions
-            await self._set_auto_convert(job, "off")
+            await convert_option.turn_off(self._meta, job)
         await job.control(
             SetBucketPolicy(
                 name=row.name,
@@ -183,23 +181,8 @@ class ProfileKind:
                 expected_epoch=json.loads(job.plan.details)["epoch"],
             )
         )
-        if is_auto(policy) and convert and self._is_auto_convert_off(row.name):
-            await self._set_auto_convert(job, "")
-
-    def _is_auto_convert_off(self, bucket: str) -> bool:
-        return self._meta.view.topology().setting(AUTO_CONVERT.key(bucket=bucket)) == "off"
-
-    def _describe_auto_convert(self, bucket: str, policy: Policy, *, convert: bool) -> tuple[str, ...]:
-        if is_auto(policy) and not convert:
-            return (f"the bucket's {AUTO_CONVERT.name} is turned off: its objects gain no protection from new devices",)
-        if is_auto(policy) and self._is_auto_convert_off(bucket):
-            return (f"the bucket's {AUTO_CONVERT.name} returns from off to the cluster's value",)
-        return ()
-
-    async def _set_auto_convert(self, job: RunningJob, value: str) -> None:
-        edit = SettingEdit(key=AUTO_CONVERT.key(bucket=job.arguments["bucket"]), value=value)
-        for command in commands_for(ChangeSettings(edits=(edit,), by=self.name), self._meta.version(CONTROL_GROUP)):
-            await job.control(command)
+        if is_auto(policy) and convert:
+            await convert_option.reset(self._meta, job)
 
     async def _tell(self, job: RunningJob) -> None:
         _ = await self._present(job)

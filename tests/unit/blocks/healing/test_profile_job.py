@@ -21,6 +21,7 @@ from dwd.blocks.healing.gc import LeftoverWorker
 from dwd.blocks.healing.profile_job import STORE, ProfileKind, Walk, requested_policy
 from dwd.meta.core.control.commands import BeginDeleteBucket, CreateBucket, CreateUser, SetBucketPolicy
 from dwd.meta.core.control.queries import GetBucket, GetTopology
+from dwd.meta.core.migrations.commands import SetVersion
 from dwd.meta.core.shard.commands import (
     CopyInsideShard,
     CreateUpload,
@@ -31,6 +32,7 @@ from dwd.meta.core.shard.commands import (
     StageBlocks,
 )
 from dwd.meta.core.shard.queries import BlockPage, GcPage, GetObject
+from dwd.meta.core.versions import NEWEST
 from dwd.meta.jobs.kinds import JobPlan, LeaseLost
 from tests.fakes.memory_blocks import MemoryCluster, NodeTopology
 from tests.fakes.meta_group import Group
@@ -63,7 +65,12 @@ class Bench:
         )
 
     def version(self, group: GroupId) -> int:
-        return 20
+        return self.control.machine.version()
+
+    def upgrade(self) -> None:
+        for group in (self.control, self.shard_group):
+            for version in range(group.machine.version(), NEWEST):
+                group.send(SetVersion(version=version + 1))
 
     def holders(self, bucket: str) -> tuple[GroupId, ...]:
         return (SHARD,)
@@ -472,6 +479,7 @@ def test_what_is_not_said_stays_as_it_is() -> None:
 
 async def test_auto_without_conversion_turns_off_automatic_conversion_until_the_next_one(tmp_path: Path) -> None:
     async with bench_of(tmp_path) as bench:
+        bench.upgrade()
         for convert, setting in (("no", "off"), ("yes", "")):
             job = await job_for(bench, profile="auto", convert=convert)
             assert "blocks.auto_convert" in job.plan.warnings[-1]
@@ -481,6 +489,7 @@ async def test_auto_without_conversion_turns_off_automatic_conversion_until_the_
 
 async def test_plan_lines_state_what_stored_blocks_tolerate_and_do_not_change_with_an_outage(tmp_path: Path) -> None:
     async with bench_of(tmp_path) as bench:
+        bench.upgrade()
         await bench.put("a", 100, policy=Policy(profile="replica-2"))
         lines = (await job_for(bench, profile="replica-3")).plan.lines
         assert "failures tolerated: 1 now, 2 afterwards" in lines

@@ -1,0 +1,41 @@
+"""Records a profile job's `convert` option in the bucket's setting, so that repair follows it too."""
+
+from __future__ import annotations
+
+from dwd.base.ids import CONTROL_GROUP
+from dwd.base.policy import Policy
+from dwd.blocks.placement.core.conversion import is_auto
+from dwd.blocks.placement.settings import AUTO_CONVERT
+from dwd.meta.client import MetaClient
+from dwd.meta.core.control.settings.commands import ChangeSettings, SettingEdit
+from dwd.meta.core.control.settings.compatible import commands_for
+from dwd.meta.jobs.kinds import RunningJob
+
+
+def describe(meta: MetaClient, bucket: str, policy: Policy, *, convert: bool) -> tuple[str, ...]:
+    """Returns the plan's warning about the setting, if any."""
+    if is_auto(policy) and not convert:
+        return (f"the bucket's {AUTO_CONVERT.name} is turned off: stored objects gain no protection from new devices",)
+    if is_auto(policy) and _is_off(meta, bucket):
+        return (f"the bucket's {AUTO_CONVERT.name} returns from off to the cluster's value",)
+    return ()
+
+
+async def turn_off(meta: MetaClient, job: RunningJob) -> None:
+    await _store(meta, job, "off")
+
+
+async def reset(meta: MetaClient, job: RunningJob) -> None:
+    """Undoes `turn_off`."""
+    if _is_off(meta, job.arguments["bucket"]):
+        await _store(meta, job, "")
+
+
+def _is_off(meta: MetaClient, bucket: str) -> bool:
+    return meta.view.topology().setting(AUTO_CONVERT.key(bucket=bucket)) == "off"
+
+
+async def _store(meta: MetaClient, job: RunningJob, value: str) -> None:
+    edit = SettingEdit(key=AUTO_CONVERT.key(bucket=job.arguments["bucket"]), value=value)
+    for command in commands_for(ChangeSettings(edits=(edit,), by="bucket.profile"), meta.version(CONTROL_GROUP)):
+        await job.control(command)
