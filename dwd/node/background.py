@@ -379,6 +379,7 @@ def _block_reports(
     topology: ControlTopology,
 ) -> NodeBlockReports:
     return NodeBlockReports(
+        file_system_ids=storage.monitor.opener.file_system_ids,
         devices=storage.devices,
         local=storage.fragments,
         walker=healing.walker,

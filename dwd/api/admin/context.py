@@ -88,6 +88,7 @@ class DeviceReport:
     """Its disk does not answer; the figures are the last known ones."""
     missing: bool = False
     """It is out of service because its directory does not contain it."""
+    file_system_id: int = 0
 
 
 @frozen

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from contextlib import suppress
 from pathlib import Path
 
 from dwd.base.errors import StorageFailed
@@ -30,6 +31,7 @@ class Inspection:
     inner_path: str
     is_newest: bool
     """It has a start token that this node still expects, so it is no older copy."""
+    file_system_id: int = 0
 
     def require_empty_disk(self, known: KnownDevice, *, may_be_absent: bool) -> None:
         """Raises StorageFailed unless a directory without a marker could be a replacement for `known`."""
@@ -74,8 +76,17 @@ def inspect_directory(files: Files, path: Path, cluster: ClusterId, starts: Star
         has_files=bool(names),
         mount=next((above for above in (path, *path.parents) if _is_mounted(above)), _ROOT),
         is_newest=starts.has_current_token(path),
+        file_system_id=_find_file_system_id(path),
         inner_path=_find_inner_path(path),
     )
+
+
+def _find_file_system_id(path: Path) -> int:
+    """A directory that does not exist yet is created on the file system of its nearest parent."""
+    for directory in (path, *path.parents):
+        with suppress(OSError):
+            return directory.stat().st_dev
+    return 0
 
 
 def _is_mounted(path: Path) -> bool:

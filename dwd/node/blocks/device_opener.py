@@ -72,6 +72,7 @@ class DeviceOpener:
         self._setup = setup
         self.known = KnownDevices(setup.paths.known_devices)
         self._pools = {settings.path: setup.make_pool() for settings in configured}
+        self.file_system_ids: dict[DeviceId, int] = {}
         self.slots: list[DeviceDir] = []
         for settings in configured:
             known = self.known.entries.get(settings.path)
@@ -232,6 +233,7 @@ class DeviceOpener:
         if slot.content is not Content.DEVICE:
             slot.reason = OPENING
         slot.id, slot.content = device, Content.DEVICE
+        self.file_system_ids[device] = inspection.file_system_id
         self.known.update(
             slot.path,
             KnownDevice(

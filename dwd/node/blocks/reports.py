@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 
 from dwd.api.admin.context import DeviceReport, Exposure
 from dwd.base.clock import Clock
@@ -32,7 +32,9 @@ class NodeBlockReports:
         meta: MetaClient,
         topology: Topology,
         clock: Clock,
+        file_system_ids: Mapping[DeviceId, int] | None = None,
     ) -> None:
+        self._file_system_ids = {} if file_system_ids is None else file_system_ids
         self._devices = devices
         self._local = local
         self._walker = walker
@@ -53,6 +55,7 @@ class NodeBlockReports:
                     weight=device.weight,
                     failed=device.failed,
                     missing=device.missing,
+                    file_system_id=self._file_system_ids.get(device.device, 0),
                     used=found.live_bytes if found is not None else 0,
                     free=found.available_bytes if found is not None else 0,
                     total=found.total_bytes if found is not None else 0,

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections import Counter
+from collections.abc import Collection, Mapping, Sequence
 
 from dwd.api.admin.context import AdminContext
 from dwd.base.errors import Unavailable
-from dwd.base.ids import hex_id
+from dwd.base.ids import DeviceId, hex_id
 from dwd.base.policy import Policy
 from dwd.blocks.placement.core.capacity import compute_usable_bytes
 from dwd.blocks.placement.core.layout import Layout
@@ -78,8 +79,8 @@ def add_capacity(context: AdminContext, reply: pb.ClusterStatusReply) -> None:
     profile = choice.meanwhile or choice.profile
     reported = {info.id: info for info in reply.devices if info.total_bytes and info.state not in {"failed", "hung"}}
     infos = {placed.device: info for placed in layout.devices if (info := reported.get(hex_id(placed.device)))}
-    free = {device: info.free_bytes for device, info in infos.items()}
-    total = {device: info.free_bytes + info.used_bytes for device, info in infos.items()}
+    free = _divide_free_space(infos)
+    total = {device: free[device] + info.used_bytes for device, info in infos.items()}
     capacity = pb.UsableCapacity(
         profile=profile.scheme,
         total_bytes=compute_usable_bytes(layout.devices, total, profile),
@@ -88,6 +89,13 @@ def add_capacity(context: AdminContext, reply: pb.ClusterStatusReply) -> None:
     )
     if capacity.total_bytes or not capacity.devices_excluded:
         reply.usable_capacity.CopyFrom(capacity)
+
+
+def _divide_free_space(infos: Mapping[DeviceId, pb.DeviceInfo]) -> dict[DeviceId, int]:
+    """Devices that share a file system all report its free space, so each gets an equal part."""
+    file_systems = {device: (info.node, info.file_system_id or info.id) for device, info in infos.items()}
+    sharers = Counter(file_systems.values())
+    return {device: info.free_bytes // sharers[file_systems[device]] for device, info in infos.items()}
 
 
 def _is_outdated(context: AdminContext, layout: Layout) -> bool:

@@ -90,6 +90,7 @@ async def node_status(context: AdminContext) -> pb.NodeStatusReply:
             used_bytes=device.used,
             free_bytes=device.free,
             total_bytes=device.total,
+            file_system_id=device.file_system_id,
             fragments=device.fragments,
             reason=state_of(device)[1],
             full_since_unix_ms=full_since_unix_ms(device, now_ms),

@@ -600,6 +600,7 @@ class DeviceInfo(_message.Message):
     FRAGMENTS_FIELD_NUMBER: _builtins.int
     REASON_FIELD_NUMBER: _builtins.int
     FULL_SINCE_UNIX_MS_FIELD_NUMBER: _builtins.int
+    FILE_SYSTEM_ID_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     node: _builtins.str
     path: _builtins.str
@@ -614,6 +615,8 @@ class DeviceInfo(_message.Message):
     reason: _builtins.str
     full_since_unix_ms: _builtins.int
     """When the device became full. 0 if it is not full or the time is unknown."""
+    file_system_id: _builtins.int
+    """Equal for devices of one node that share a file system. 0 if unknown."""
     def __init__(
         self,
         *,
@@ -628,10 +631,11 @@ class DeviceInfo(_message.Message):
         fragments: _builtins.int | None = ...,
         reason: _builtins.str = ...,
         full_since_unix_ms: _builtins.int = ...,
+        file_system_id: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_fragments", b"_fragments", "_free_bytes", b"_free_bytes", "_total_bytes", b"_total_bytes", "_used_bytes", b"_used_bytes", "fragments", b"fragments", "free_bytes", b"free_bytes", "total_bytes", b"total_bytes", "used_bytes", b"used_bytes"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_fragments", b"_fragments", "_free_bytes", b"_free_bytes", "_total_bytes", b"_total_bytes", "_used_bytes", b"_used_bytes", "fragments", b"fragments", "free_bytes", b"free_bytes", "full_since_unix_ms", b"full_since_unix_ms", "id", b"id", "node", b"node", "path", b"path", "reason", b"reason", "state", b"state", "total_bytes", b"total_bytes", "used_bytes", b"used_bytes", "weight", b"weight"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_fragments", b"_fragments", "_free_bytes", b"_free_bytes", "_total_bytes", b"_total_bytes", "_used_bytes", b"_used_bytes", "file_system_id", b"file_system_id", "fragments", b"fragments", "free_bytes", b"free_bytes", "full_since_unix_ms", b"full_since_unix_ms", "id", b"id", "node", b"node", "path", b"path", "reason", b"reason", "state", b"state", "total_bytes", b"total_bytes", "used_bytes", b"used_bytes", "weight", b"weight"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__fragments: _TypeAlias = _typing.Literal["fragments"]  # noqa: Y015
     _WhichOneofArgType__fragments: _TypeAlias = _typing.Literal["_fragments", b"_fragments"]  # noqa: Y015
