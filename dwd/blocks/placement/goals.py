@@ -17,7 +17,7 @@ GOAL = Setting(
     affects=(
         "Objects must survive the loss of any one failure domain of this kind. The auto profile is chosen "
         "accordingly. A write that does not meet the goal is rejected, unless its bucket allows a fallback. "
-        "Existing objects are not changed."
+        "Existing objects are converted only if they gain protection."
     ),
     portable=False,
 )
