@@ -92,6 +92,8 @@ class Appender:
         if size > self.policy.segment_bytes - HEADER_BYTES:
             raise InvalidArgument("journal.append_size", f"a batch of {size} bytes is larger than a segment")
         is_sealed = self._sealed == self._segment or self._offset % self._sector_bytes  # 1.2 did not pad
+        if is_sealed:
+            self._trim()  # on a full disk, the next segment needs this space
         if self._file is None or is_sealed or self._offset + size > self.policy.segment_bytes:
             self._begin_segment()
         if self._opening_due:
@@ -241,6 +243,7 @@ class Appender:
         if in_steps and self._file is not None and self._allocated > self._offset:
             with contextlib.suppress(DwError):
                 self._file.truncate(aligned(self._offset, self._sector_bytes))
+                self._allocated = self._offset
 
     def _open_segment(self) -> None:
         frames = self.policy.opening(self._segment)

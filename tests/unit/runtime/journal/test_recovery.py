@@ -150,3 +150,13 @@ def test_appends_leave_acknowledged_sectors_alone_when_they_follow_an_unpadded_b
         assert (position.segment, writer.tail.offset % 4096) == (2, 0)
         assert writer.tail.offset - position.offset - size < 4096
     assert events(recover(files)) == [b"old", b"n" * size, b"n" * size]
+
+
+def test_append_uses_the_space_of_a_sealed_segment_when_the_disk_is_full() -> None:
+    files, policy = MemoryFiles(capacity_bytes=64 * KIB), Policy()
+    writer = appender(files, policy)
+    writer.append([frame(b"old")])
+    policy.allocate_bytes = 16 * KIB
+    writer.seal(1)
+    writer.append([frame(b"new")])
+    assert events(recover(files)) == [b"old", b"new"]
