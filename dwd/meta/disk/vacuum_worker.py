@@ -10,6 +10,7 @@ from dwd.base.ids import GroupId, LogIndex, group_kind
 from dwd.base.limits import ballast_of
 from dwd.meta.disk.monitor import DiskMonitor
 from dwd.meta.store.databases import Databases
+from dwd.meta.store.vacuum import REWRITE_BYTES_MAX
 from dwd.raft.host.host import Host
 from dwd.runtime.worker import Progress
 
@@ -56,11 +57,13 @@ class VacuumWorker:
 
     async def _vacuum(self, group: GroupId) -> None:
         state, spare_bytes = self._state_of(group), self._disk.free - ballast_of(self._disk.total) // 2
+        if self._host.leads(group) and len(self._host.status(group).configuration.voters()) > 1:
+            spare_bytes = min(spare_bytes, REWRITE_BYTES_MAX)  # a long rewrite here would stop the whole group
         result = await self._host.examine(
             group, lambda _machine: self._databases.vacuum(group, urgent=self._is_urgent, spare_bytes=spare_bytes)
         )
         self._reusable[group] = result.reusable_bytes if group_kind(group) == "shard" else 0
         if result.has_more:
             self._queue.append(group)
-        else:
+        elif not result.is_postponed:
             self._vacuumed_at[group] = state

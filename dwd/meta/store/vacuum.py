@@ -17,6 +17,8 @@ from dwd.meta.store.generations import MIRROR
 from dwd.meta.store.machine import SqliteMachine
 
 PAGES_A_STEP = 256
+SEARCHED_PAGES_A_STEP = 2**25
+"""SQLite searches its list of free pages for each page that it returns. So a longer list means a smaller step."""
 WAL_BYTES_KEPT = MIB // 4
 FREE_SHARE_KEPT = 0.1
 """Unless the disk is low on space, this share of a file may stay free for new rows."""
@@ -26,10 +28,11 @@ REWRITE_BYTES_MAX = 256 * MIB
 
 @frozen
 class VacuumResult:
-    """`reusable_bytes` are the free pages that remain in the file."""
+    """`reusable_bytes` are the free pages that remain in the file. `is_postponed`: a reader or split is in the way."""
 
     reusable_bytes: int = 0
     has_more: bool = False
+    is_postponed: bool = False
 
 
 def vacuum(machine: SqliteMachine, *, urgent: bool, spare_bytes: int, vfs: str = "") -> VacuumResult:
@@ -37,18 +40,22 @@ def vacuum(machine: SqliteMachine, *, urgent: bool, spare_bytes: int, vfs: str =
 
     Raises NoSpace, Busy, Corrupt or StorageFailed.
     """
-    if machine.mirrors or machine.quarantined() is not None:
+    if machine.quarantined() is not None:
         return VacuumResult()
     with machine.writing("vacuuming the database") as (connection, checkpointer):
-        if urgent or Path(f"{machine.live.path}-wal").stat().st_size > WAL_BYTES_KEPT:
-            checkpointer.run(truncate=True)
         size, free = database.size(connection), connection.pragma("freelist_count") * PAGE_BYTES
         excess = free - (0 if urgent else size * FREE_SHARE_KEPT)
-        if excess < PAGES_A_STEP * PAGE_BYTES:
+        has_excess = excess >= PAGES_A_STEP * PAGE_BYTES
+        empties_wal = urgent or has_excess or Path(f"{machine.live.path}-wal").stat().st_size > WAL_BYTES_KEPT
+        if machine.mirrors or (empties_wal and not checkpointer.run(truncate=True)):
+            return VacuumResult(reusable_bytes=free, is_postponed=True)
+        if not has_excess:
             return VacuumResult(reusable_bytes=free)
         if connection.pragma("auto_vacuum"):
-            connection.execute(f"PRAGMA incremental_vacuum({PAGES_A_STEP})").fetchall()
-            return VacuumResult(reusable_bytes=free, has_more=checkpointer.run(truncate=True))
+            pages = min(PAGES_A_STEP, 1 + SEARCHED_PAGES_A_STEP * PAGE_BYTES // free)
+            connection.execute(f"PRAGMA incremental_vacuum({pages})").fetchall()
+            checkpointer.run(truncate=True)
+            return VacuumResult(reusable_bytes=free, has_more=True)
     if size - free > min(free, spare_bytes, size if urgent else REWRITE_BYTES_MAX):
         return VacuumResult(reusable_bytes=free)
     _rewrite(machine, vfs)
