@@ -41,6 +41,7 @@ class DiskMonitor:
         """Whether the disk is down to its reserve."""
         self.is_low = False
         """Whether the disk is within one reserve of being full."""
+        self._has_ballast_failed = False
         self._watchers: list[Callable[[], None]] = []
 
     @property
@@ -88,6 +89,13 @@ class DiskMonitor:
                 stop()
 
     def _adjust_and_measure(self, *, starting: bool) -> tuple[int, int]:
-        if freed := adjust_ballast(self._files, self._ballast, *self._measure(), starting=starting):
-            _log.warning("the metadata disk is full; released the space of the ballast file", bytes=freed)
+        free, total = self._measure()
+        try:
+            if freed := adjust_ballast(self._files, self._ballast, free, total, starting=starting):
+                _log.warning("the metadata disk is full; released the space of the ballast file", bytes=freed)
+            self._has_ballast_failed = False
+        except DwError as error:  # neither the start nor the reserve depends on the ballast
+            if not self._has_ballast_failed:
+                _log.warning("failed to resize the ballast file", error=str(error))
+            self._has_ballast_failed = True
         return self._measure()

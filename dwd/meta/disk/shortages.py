@@ -18,6 +18,8 @@ from dwd.meta.core.shard.restore.commands import PlaceVersions, StageSaved
 from dwd.meta.view import ControlView
 
 KIND = "node.disk_shortage"
+REPORTING_VERSION = 20
+"""A node that was rolled back to an earlier release never removes its record."""
 INLINE_BYTES_WHILE_LOW = 128
 """The row of a block would take as much space as such a body."""
 _STORING = frozenset(
@@ -53,14 +55,16 @@ class DiskShortages:
         self._by_node: dict[NodeId, DiskShortage] = {}
 
     def by_node(self) -> dict[NodeId, DiskShortage]:
-        """Returns the records of the nodes that are up."""
+        """Returns the records of the nodes that are up and keep them current."""
         if (revision := self._view.revision(_PARTS)) != self._revision:
             try:
                 bodies = {row.path: row.body for row in self._view.records(f"{KIND}/")}
                 self._by_node = {
                     row.node: from_json(DiskShortage, body)
                     for row in (self._view.topology().nodes if bodies else ())
-                    if row.liveness is Liveness.UP and (body := bodies.get(f"{KIND}/{hex_id(row.node)}"))
+                    if row.liveness is Liveness.UP
+                    and row.version_newest >= REPORTING_VERSION
+                    and (body := bodies.get(f"{KIND}/{hex_id(row.node)}"))
                 }
             except Unavailable:  # this node has no copy yet
                 return {}

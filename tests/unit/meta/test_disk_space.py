@@ -4,24 +4,31 @@ from __future__ import annotations
 
 from contextlib import closing
 from pathlib import Path
+from unittest.mock import Mock
 
 import apsw
 import pytest
 
 from dwd.base.errors import NoSpace
-from dwd.base.ids import CONTROL_GROUP
+from dwd.base.ids import CONTROL_GROUP, hex_id
+from dwd.base.json_form import to_json
 from dwd.base.units import KIB, MIB
+from dwd.meta.core.control.commands import UpdateNode
 from dwd.meta.core.control.records.table import VERSION
 from dwd.meta.core.shard.commands import DeleteObject, PutObject
 from dwd.meta.core.shard.queries import GetObject
+from dwd.meta.core.versions import NEWEST
 from dwd.meta.disk.monitor import DiskMonitor
 from dwd.meta.disk.report_worker import DiskReportWorker
+from dwd.meta.disk.shortages import KIND, DiskShortage, DiskShortages
 from dwd.meta.store import database
 from dwd.meta.store.checkpoints import Checkpointer
 from dwd.meta.store.vacuum import vacuum
+from dwd.runtime.os_files import OsFiles
 from dwd.testing.files import MemoryFiles
 from tests.fakes.meta_group import SHARD, Group
 from tests.fakes.meta_nodes import CLOCK, Node, running, soon
+from tests.unit.node.rows import node_row, topology
 
 BALLAST = Path("/ballast")
 BODY = b"x" * 200 * KIB
@@ -97,6 +104,9 @@ async def test_only_new_objects_are_refused_when_most_voters_are_full(tmp_path: 
     async with running(tmp_path, 3) as nodes:
         first, second, third = nodes.values()
         client = third.client
+        for row in client.view.topology().nodes:
+            update = UpdateNode(node=row.node, addresses=row.addresses, domain=row.domain, version_newest=NEWEST)
+            await client.control(update, deadline=soon())
         for version in range(client.version(CONTROL_GROUP), VERSION):
             await client.set_version(CONTROL_GROUP, version + 1, deadline=soon())
 
@@ -141,3 +151,16 @@ def test_vacuum_empties_the_wal_when_the_disk_has_space(shard: Group) -> None:
     assert Path(f"{shard.machine.live.path}-wal").stat().st_size == 0
     shard.machine.rest()
     assert not vacuum(shard.machine, urgent=False, spare_bytes=0).has_more
+
+
+async def test_disk_is_measured_when_the_ballast_cannot_be_opened(tmp_path: Path) -> None:
+    disk = DiskMonitor(lambda: (KIB, MIB), OsFiles(), tmp_path)
+    await disk.refresh(starting=True)
+    assert disk.is_full
+
+
+def test_shortage_is_ignored_when_its_node_was_rolled_back() -> None:
+    nodes = (node_row(1, version_newest=19), node_row(2))
+    records = [Mock(path=f"{KIND}/{hex_id(row.node)}", body=to_json(DiskShortage(is_full=True))) for row in nodes]
+    view = Mock(records=lambda _: records, topology=lambda: topology(*nodes))
+    assert list(DiskShortages(view).by_node()) == [2]
