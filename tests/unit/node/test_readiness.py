@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+from unittest.mock import Mock
+
 import pytest
 
 from dwd.base.ids import DeviceId, LayoutEpoch, NodeId
 from dwd.blocks.placement.core.placement import plan_layout
 from dwd.blocks.placement.topology import DeviceHealth, DeviceView
 from dwd.meta.core.control.rows import DeviceState, NodeStanding
-from dwd.node.serving.readiness import why_draining, why_no_devices, why_not_placed
+from dwd.node.serving.readiness import why_draining, why_no_devices, why_no_space, why_not_placed
 from tests.unit.node.rows import device_row, node_row, topology
 
 OWN, OTHER = NodeId(1), NodeId(2)
@@ -38,3 +40,14 @@ def test_node_waits_for_a_layout_only_when_one_will_take_it_in() -> None:
     assert why_not_placed(layout, [device(OWN), device(OTHER)], OWN)
     assert not why_not_placed(layout, [device(OWN), device(OTHER)], OTHER)
     assert not why_not_placed(layout, [device(OWN, writable=False), device(OTHER)], OWN)
+
+
+@pytest.mark.parametrize(
+    ("out_of_space", "nodes_with_space", "is_ready"),
+    [(("log", 5.0), {OTHER}, False), (("log", 4.0), {OTHER}, True), (("log", 5.0), {OWN}, True), (None, {OTHER}, True)],
+)
+def test_node_is_not_ready_when_it_stays_out_of_space_and_another_has_space(
+    out_of_space: tuple[str, float] | None, nodes_with_space: set[NodeId], *, is_ready: bool
+) -> None:
+    host, shortages = Mock(out_of_space=lambda: out_of_space), Mock(find_nodes_with_space=lambda: nodes_with_space)
+    assert (not why_no_space(host, shortages, OWN)) == is_ready
