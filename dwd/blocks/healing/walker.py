@@ -38,7 +38,7 @@ from dwd.runtime.passes import Passes
 from dwd.runtime.worker import Progress
 
 PAGE = 512
-SMALL_SHARD_ROWS = 20_000
+SMALL_SHARD_ROWS = 2 * PAGE
 """A pass over this many rows takes seconds, so nothing needs to be remembered about it."""
 REFRESH_SECONDS = 60.0
 """The longest rest of a count once the work that it found is done."""
