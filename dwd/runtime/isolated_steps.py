@@ -14,13 +14,15 @@ from typing import Generic, TypeVar
 from dwd.base.errors import InvariantViolation
 from dwd.runtime.delivery import Destination
 from dwd.runtime.tasks import Tasks
-from dwd.runtime.worker import Progress
+from dwd.runtime.worker import CURRENT_PACE, Progress
 
 WAIT_SECONDS = 1.0
 """A step that takes longer continues in the background."""
 IDLE_SECONDS = 2.0
 """While other targets have work, an idle one is asked again after this long."""
 RETRY_SECONDS_MIN, RETRY_SECONDS_MAX = 2.0, 60.0
+REST_SECONDS_MAX = 60.0
+"""The longest rest after a slow step. A slow target that is no longer asked for is also forgotten after this long."""
 
 T = TypeVar("T", bound=Hashable)
 
@@ -28,8 +30,12 @@ T = TypeVar("T", bound=Hashable)
 @dataclass(slots=True, kw_only=True)
 class _Target(Destination):
     is_slow: bool = False
+    ended_at: float = 0.0
     has_more: bool = False
     error: Exception | None = None
+
+    def was_slow_lately(self, now: float) -> bool:
+        return self.is_slow and now < self.ended_at + REST_SECONDS_MAX
 
 
 class IsolatedSteps(Generic[T]):
@@ -48,24 +54,24 @@ class IsolatedSteps(Generic[T]):
         """Starts `step` for each target that is free, and waits for those that have been quick so far.
 
         A step returns whether it has more to do, or None if it wants to be called every time. The result is THROTTLED
-        if only unfinished steps remain. A step's error is raised once, and then its target backs off alone.
+        if only unfinished or resting steps remain. A step's error is raised once, and then its target backs off alone.
         """
+        now = asyncio.get_running_loop().time()
         self._targets = {
             target: state
             for target, state in self._targets.items()
-            if (not state.task.cancelled() if state.task else target in targets or state.is_slow)
+            if (not state.task.cancelled() if state.task else target in targets or state.was_slow_lately(now))
         }
         states = {target: self._targets.setdefault(target, _Target()) for target in targets}
-        now = asyncio.get_running_loop().time()
         all_fail = all(state.pause_seconds for state in states.values())  # then the worker's runner backs off
         for target, state in states.items():
             if state.task is None and state.error is None and (all_fail or state.due <= now):
                 state.task = self._tasks.spawn(_take_step(state, target, step), name="step")
         await _wait_for_quick(states.values())
         _raise_errors(states.values())
-        if any(state.has_more and state.task is None for state in states.values()):
+        if any(state.has_more and state.task is None and state.due <= now for state in states.values()):
             return Progress.BUSY
-        if any(state.task for state in states.values()):
+        if any(state.task or state.has_more for state in states.values()):
             return Progress.THROTTLED
         for state in states.values():
             if not state.pause_seconds:
@@ -84,8 +90,11 @@ async def _take_step(state: _Target, target: T, step: Callable[[T], Awaitable[bo
     else:
         state.has_more, state.pause_seconds = bool(has_more), 0.0
         state.due = loop.time() + IDLE_SECONDS if has_more is False else -math.inf
+        if has_more and (rest_seconds := (loop.time() - began - WAIT_SECONDS) * CURRENT_PACE.get()) > 0:
+            state.due = loop.time() + min(rest_seconds, REST_SECONDS_MAX)  # the runner did not see this time
     finally:
-        state.task, state.is_slow = None, loop.time() - began >= WAIT_SECONDS
+        state.task, state.ended_at = None, loop.time()
+        state.is_slow = state.ended_at - began >= WAIT_SECONDS
 
 
 async def _wait_for_quick(states: Collection[_Target]) -> None:

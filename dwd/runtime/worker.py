@@ -6,8 +6,12 @@ worker sleeps, loops or catches on its own. Seen and tuned through `dwctl worker
 
 from __future__ import annotations
 
+from contextvars import ContextVar
 from enum import Enum
 from typing import Protocol
+
+CURRENT_PACE = ContextVar("pace", default=0.0)
+"""The pace of the running worker. Work that outlasts a call of `work` has to apply it itself."""
 
 
 class Progress(Enum):

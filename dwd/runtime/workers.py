@@ -22,7 +22,7 @@ from dwd.runtime.observability import metrics
 from dwd.runtime.observability.metrics import Audience
 from dwd.runtime.pacing import PACE_DEFAULT, Pacer
 from dwd.runtime.tasks import Tasks
-from dwd.runtime.worker import Progress, Worker
+from dwd.runtime.worker import CURRENT_PACE, Progress, Worker
 
 TIMER_GRAIN_SECONDS = 0.0015
 """uvloop counts whole milliseconds, so a timer may fire this much early. A worker would then spin through the rest."""
@@ -156,6 +156,7 @@ class WorkerRunner:
         while True:
             await self._hold_while_paused(run)
             run.woken = False
+            _ = CURRENT_PACE.set(run.pacer.pace)
             began = self._clock.monotonic()
             progress = await self._work_once(run)
             seconds = self._clock.monotonic() - began

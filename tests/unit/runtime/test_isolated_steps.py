@@ -3,13 +3,17 @@
 from __future__ import annotations
 
 import asyncio
+import weakref
 from collections import Counter
+from types import SimpleNamespace
 
 import pytest
 
 from dwd.base.errors import StorageFailed
 from dwd.runtime.isolated_steps import WAIT_SECONDS, IsolatedSteps
+from dwd.runtime.tasks import Tasks
 from dwd.runtime.worker import Progress
+from dwd.runtime.workers import WorkerRunner
 from tests.fakes.virtual_time import VirtualClock, run_virtually
 
 STEP_SECONDS = 0.1
@@ -48,5 +52,36 @@ def test_worker_is_not_idle_until_a_late_step_has_ended() -> None:
         for _ in range(2):  # the only target does not back off, so the runner counts its failures in a row
             with pytest.raises(StorageFailed):
                 await steps.run([1], lambda _: answer)
+
+    run_virtually(main())
+
+
+@pytest.mark.parametrize(("pace", "counts"), [(0, range(30, 42)), (9, range(4, 7))])
+def test_slow_steps_follow_the_pace_of_their_worker(pace: float, counts: range) -> None:
+    calls = Counter[str]()
+
+    async def step(target: str) -> bool:
+        calls[target] += 1
+        return target == "slow" and await asyncio.sleep(5, True)
+
+    async def main() -> None:
+        async with Tasks("test", pytest.fail) as tasks:
+            steps = IsolatedSteps[str](tasks)
+            worker = SimpleNamespace(name="test", idle_seconds=1e6, work=lambda: steps.run(["slow", "idle"], step))
+            WorkerRunner(tasks, VirtualClock(), SimpleNamespace(uniform=lambda *_: 1.0)).add(worker, pace=pace)
+            await asyncio.sleep(200)
+
+    run_virtually(main())
+    assert calls["slow"] in counts
+
+
+def test_slow_target_is_released_when_it_is_gone() -> None:
+    async def main() -> None:
+        steps, disks = IsolatedSteps[object](), [asyncio.Event()]
+        await steps.run(disks, lambda _: asyncio.sleep(5))
+        closed = weakref.ref(disks.pop())
+        await asyncio.sleep(100)
+        await steps.run(disks, lambda _: asyncio.sleep(5))
+        assert closed() is None
 
     run_virtually(main())
