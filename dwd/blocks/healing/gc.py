@@ -107,6 +107,8 @@ class GcWorker:
     async def work(self) -> Progress:
         busy, now = False, self._clock.monotonic()
         groups = self._catalogue.groups()
+        if self._after.keys() - set(groups):
+            self._waiting.clear()  # another leader collects some of these rows, so nothing here would remove them
         self._after = {group: self._after.get(group, FROM_THE_START) for group in groups}
         self._empty.keep(groups)
         self._seen = {group: seen for group, seen in self._seen.items() if group in self._after}

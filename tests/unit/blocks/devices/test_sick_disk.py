@@ -83,3 +83,24 @@ async def test_deletes_are_not_repeated_when_too_many_wait_for_a_disk(
         async with asyncio.timeout(30):
             while catalogue.gc:
                 await gc.work()
+
+
+async def test_waiting_deletes_are_forgotten_when_another_node_leads(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("dwd.blocks.healing.gc.WAITING_MAX", 1)
+    async with MemoryCluster(tmp_path, nodes=1, devices=2) as cluster, Tasks("test", pytest.fail) as tasks:
+        gc, catalogue = await store_garbage(cluster, tasks, 2)
+        first, second = cluster.wire.services[NODE].devices()
+        with patch.object(first, "delete", side_effect=StorageFailed("test.disk", "EIO")):
+            await gc.work()
+        with patch.object(catalogue, "groups", return_value=()):
+            await gc.work()
+        del catalogue.gc[min(catalogue.gc)]
+        for sick, healthy in ((first, second), (second, first)):  # the row goes only if the first answer is remembered
+            with (
+                patch.object(sick, "delete", side_effect=StorageFailed("test.disk", "EIO")),
+                patch.object(healthy, "delete"),
+            ):
+                await gc.work()
+        assert not catalogue.gc
