@@ -72,8 +72,10 @@ class _Position:
 class Purge:
     """Looks for orphans first. So whatever is deleted during that look is found in the volumes afterwards."""
 
-    def __init__(self, device: Device, order: int, buckets: frozenset[str], clock: Clock) -> None:
-        self._passes = Passes(clock, PassDirectory(files=device.files, path=device.path / "passes", run=device.run))
+    def __init__(self, device: Device, buckets: frozenset[str], clock: Clock, order: int | None = None) -> None:
+        """Without an `order` the position is not saved."""
+        directory = PassDirectory(files=device.files, path=device.path / "passes", run=device.run)
+        self._passes = Passes(clock, None if order is None else directory)
         self._name = f"purge-{order}-{hashlib.sha256(repr(sorted(buckets)).encode()).hexdigest()[:16]}"
         self._may_resume = not device.lost_places  # a rebuilt index can bring deleted fragments back
         self.volumes, self._buckets = device.volumes, buckets
@@ -130,7 +132,7 @@ class Purges:
                 if (done := next((one for one, search in orders.items() if not search.left), None)) is None:
                     raise Busy("blocks.too_many", f"device {hex_id(device.id)} already has {ORDERS_MAX} pending purges")
                 del orders[done]
-            orders[order] = Purge(device, order, buckets, self._clock)
+            orders[order] = Purge(device, buckets, self._clock, order)
             self.on_order()
         if orders[order].orphans.found and not orders[order].left:
             raise Conflict("blocks.orphans_left", f"device {hex_id(device.id)} has orphaned fragments")

@@ -119,12 +119,15 @@ class OrphanWorker:
         local: SweptDevices,
         owner: BlockOwner,
         topology: Topology,
-        fragments: Fragments,
         clock: Clock,
+        fragments: Fragments | None = None,
         options: OrphanOptions | None = None,
         passes: Passes | None = None,
         tasks: Tasks | None = None,
     ) -> None:
+        """Without `fragments`, a device that is up is trusted to hold what the rows say."""
+        self.noted = 0
+        """Roughly how many copies this worker has noted, and not yet checked again."""
         self._local, self._owner, self._topology, self._clock = local, owner, topology, clock
         self._fragments, self._options = fragments, options or OrphanOptions()
         self._passes, self._steps = passes or Passes(clock), IsolatedSteps[DeviceId](tasks)
@@ -143,6 +146,7 @@ class OrphanWorker:
             note_id, suspects = due
             await self._check_again(device, suspects)
             await self._passes.remove_note(name, note_id)
+            self.noted = max(0, self.noted - len(suspects.copies))
             return True
         return await self._sweep_page(device, name)
 
@@ -156,7 +160,7 @@ class OrphanWorker:
         page = await self._read_page(device, after, options.page)
         owners = {copy: owner for copy, owner in page if owner is not None}
         if unnamed := await self._find_unnamed(device.id, owners):
-            times = await self._owner.read_times([owners[copy] for copy in unnamed], deadline=self._soon())
+            times = await self._read_times([owners[copy] for copy in unnamed])
             positions = [position for position, (copy, _) in enumerate(page) if copy in unnamed]
             first, last = positions[0], positions[-1]
             suspects = _Suspects(
@@ -167,6 +171,7 @@ class OrphanWorker:
                 shard_ms=max(times),
             )
             await self._passes.add_note(name, suspects)
+            self.noted += len(unnamed)
         if len(page) < options.page:
             await self._passes.finish(name)
             return False
@@ -180,7 +185,7 @@ class OrphanWorker:
         owners = {copy: owner for copy, owner in page if owner is not None and copy.key in noted}
         if not owners:
             return
-        times = await self._owner.read_times(list(owners.values()), deadline=self._soon())
+        times = await self._read_times(list(owners.values()))
         if min(times) - suspects.shard_ms < self._options.grace_seconds * 1000 * PROVEN_SHARE:
             return
         unnamed = await self._find_unnamed(device.id, owners)
@@ -191,6 +196,12 @@ class OrphanWorker:
             await device.delete_copies(useless, deadline=self._soon())
             _REMOVED.add(len(useless))
             _log.info("orphans removed", device=hex_id(device.id), count=len(useless))
+
+    async def _read_times(self, owners: Sequence[Owner]) -> list[int]:
+        """Uses the uptime with an owner that was written for release 1.2, and cannot tell the shards' time."""
+        has_times = hasattr(self._owner, "read_times")
+        times = await self._owner.read_times(owners, deadline=self._soon()) if has_times else None
+        return times or [int(self._clock.monotonic() * 1000)]
 
     async def _read_page(
         self, device: SweptDevice, after: FragmentKey, limit: int
@@ -221,6 +232,8 @@ class OrphanWorker:
                 expected.setdefault(device, set()).add(FragmentKey(row.block, index))
 
         async def ask(device: DeviceId) -> set[FragmentKey]:
+            if self._fragments is None:
+                return expected[device]
             blocks, deadline = sorted({key.block for key in expected[device]}), self._clock.monotonic() + CALL_SECONDS
             return {held.key for held in await self._fragments.held(device, blocks, verify=False, deadline=deadline)}
 

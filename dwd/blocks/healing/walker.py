@@ -21,7 +21,7 @@ from dwd.base.clock import Clock
 from dwd.base.frozen import frozen
 from dwd.base.ids import DeviceId, GroupId, LogIndex
 from dwd.base.units import DAY_SECONDS
-from dwd.blocks.healing.core.needs import BlockNeeds, ClusterState, cluster_state_of
+from dwd.blocks.healing.core.needs import BlockNeeds, ClusterState, Urgency, cluster_state_of
 from dwd.blocks.healing.counts import BUCKETS_MAX, HealthCounts, Protection, WalkCounts, summed
 from dwd.blocks.healing.heal_queue import QUEUE_MAX, HealQueue
 from dwd.blocks.healing.inventory import Inventory, ShardInventory
@@ -170,14 +170,19 @@ class Walker:
         full = [walk for walk in walks if walk is not None and walk.full]
         return len(full), sum(walk.counting.blocks for walk in full)
 
-    def healed(self, group: GroupId, owned: OwnedBlock) -> None:
+    def healed(self, group: GroupId, row: OwnedBlock | StoredBlock) -> None:
         """Removes a repaired block from the counts, without waiting for the next pass."""
-        shard, row = self._shards.get(group), owned.stored
-        if shard is None or (needs := self.verdict(row)) is None:
+        shard, stored = self._shards.get(group), row.stored if isinstance(row, OwnedBlock) else row
+        if shard is None or (needs := self.verdict(stored)) is None:
             return
-        running = shard.count if shard.count is not None and shard.count.has_passed(row.block) else None
+        running = shard.count if shard.count is not None and shard.count.has_passed(stored.block) else None
         for walk in filter(None, (shard.counted, running)):
-            walk.counting.healed(row, self._scanner.include_conversion(owned, needs, walk))
+            counted = self._scanner.include_conversion(row, needs, walk) if isinstance(row, OwnedBlock) else needs
+            walk.counting.healed(stored, counted)
+
+    def dropped(self, group: GroupId) -> None:
+        """Has the shard's work queued again, after the caller dropped a block that it had taken from the queue."""
+        self._queue.overflowed.setdefault(group, set()).update(Urgency)
 
     def verdict(self, row: StoredBlock) -> BlockNeeds | None:
         """Returns what a walk would find for one block now, or None if its layout is unknown here."""

@@ -14,7 +14,7 @@ from dwd.blocks.placement.core.conversion import is_auto
 from dwd.blocks.placement.core.layout import Layout
 from dwd.blocks.placement.core.losses import fragment_losses
 from dwd.blocks.placement.core.movement import Load
-from dwd.blocks.placement.core.profiles import parse_scheme, scheme_for
+from dwd.blocks.placement.core.profiles import Profile, parse_scheme, scheme_for
 from dwd.blocks.placement.core.remote_tiers import is_remote_tier
 from dwd.blocks.placement.goals import policy_of
 from dwd.blocks.placement.policies import choice_on
@@ -62,6 +62,14 @@ async def read_loads(meta: MetaClient, layout: Layout, *, deadline: float) -> tu
             load = own if is_own else replace(own, profile=parse_scheme(scheme))
             totals[load] += -(-sizes[bucket] * blocks // counts.total())
     return tuple(replace(load, data_bytes=size) for load, size in totals.items())
+
+
+async def stored_by_profile(meta: MetaClient, layout: Layout, *, deadline: float) -> dict[Profile, int]:
+    """Sums the bytes of `read_loads` by profile."""
+    totals = Counter[Profile]()
+    for load in await read_loads(meta, layout, deadline=deadline):
+        totals[load.profile] += load.data_bytes
+    return dict(totals)
 
 
 def make_empty_load(policy: Policy, layout: Layout, settings: Stored) -> Load:

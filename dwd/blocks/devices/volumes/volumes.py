@@ -30,6 +30,7 @@ from dwd.blocks.devices.volumes.verified_read import check, read_range
 from dwd.runtime.files import Buffer, Files
 from dwd.runtime.journal.appender import Appender, Tail
 from dwd.runtime.journal.frames import Frame, Position
+from dwd.runtime.journal.segments import HEADER_BYTES
 from dwd.runtime.journal.writer import BATCH_TARGET_BYTES, GroupCommitWriter
 
 OVERLAY_FLUSH_ROWS = 4_096
@@ -199,6 +200,12 @@ class Volumes:
 
     def forget_listing(self) -> None:
         self._listing = None
+
+    def dead_in_newest(self) -> int:
+        """Returns the bytes of the newest volume that held no live fragment at the last flush. On worker threads."""
+        tail = self._flushed_tail or self.tail
+        use = self.index.uses().get(tail.segment)
+        return max(0, tail.offset - HEADER_BYTES - (use.bytes if use else 0))
 
     async def seal(self) -> None:
         """Go on in another volume, so that the one written until now can be compacted. Raises as appends do."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator
 from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace
 from unittest.mock import patch
 
 import pytest
@@ -16,6 +17,7 @@ from dwd.base.units import HOUR_MS
 from dwd.blocks.devices.volume_workers import SweptHere
 from dwd.blocks.devices.volumes.compaction import compact
 from dwd.blocks.devices.volumes.fragment import FragmentKey
+from dwd.blocks.devices.volumes.recovery import volume_paths
 from dwd.blocks.healing.orphans import OrphanOptions, OrphanWorker
 from dwd.blocks.placement.topology import DeviceHealth
 from dwd.blocks.reader import locations
@@ -122,3 +124,23 @@ async def test_stray_goes_only_when_its_block_is_whole(site: Site, accident: str
         await site.copy(FragmentKey(block.block, 0), spare, home)
     await site.restart_and_sweep()
     assert (home in await site.find_holders(block)) == bool(accident)
+
+
+async def test_program_written_for_release_1_2_still_sweeps(site: Site) -> None:
+    orphan, owner = await site.write(), SimpleNamespace(rows=site.catalogue.rows_of)
+    volumes = site.cluster.device(*await site.find_holders(orphan)).volumes
+    worker = OrphanWorker(local=SweptHere(site.local), owner=owner, topology=site.topology, clock=site.clock)
+
+    async def sweep() -> int:
+        site.clock.hours += 25
+        while await worker.work() is not Progress.IDLE:
+            pass
+        return worker.noted
+
+    assert [await sweep(), await sweep()] == [1, 1]
+    dead_bytes = volumes.dead_in_newest()
+    with patch.object(site.clock, "monotonic", return_value=site.clock.monotonic() + 25 * 3600):
+        assert await sweep() == 0
+    assert not await site.find_holders(orphan)
+    assert volumes.dead_in_newest() > dead_bytes
+    assert volume_paths(volumes.files, volumes.directory) == {1: volumes.policy.path(1)}

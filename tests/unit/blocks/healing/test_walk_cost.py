@@ -101,3 +101,17 @@ async def test_lost_device_causes_no_pass_once_no_row_uses_it(shard):
     shard.restart()
     assert await shard.walk(3) == 0
     assert shard.walker.survival("b")[0].rows_tell
+
+
+async def test_dropped_block_is_queued_again(shard):
+    shard.position = lambda _: 1
+    shard.add(row := replace(shard.rows[bytes(16)], missing=(0,)))
+    await shard.walk()
+    shard.queue.keep(())
+    await shard.walk()
+    assert len(shard.queue) == 0
+    shard.walker.dropped(1)
+    await shard.walk()
+    assert len(shard.queue) == 1
+    shard.walker.healed(1, row=row)
+    assert shard.walker.tally().degraded == 0
