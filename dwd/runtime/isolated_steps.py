@@ -13,6 +13,7 @@ from typing import Generic, TypeVar
 
 from dwd.base.errors import InvariantViolation
 from dwd.runtime.delivery import Destination
+from dwd.runtime.pacing import PAUSE_SECONDS_MAX
 from dwd.runtime.tasks import Tasks
 from dwd.runtime.worker import CURRENT_PACE, Progress
 
@@ -21,8 +22,10 @@ WAIT_SECONDS = 1.0
 IDLE_SECONDS = 2.0
 """While other targets have work, an idle one is asked again after this long."""
 RETRY_SECONDS_MIN, RETRY_SECONDS_MAX = 2.0, 60.0
-REST_SECONDS_MAX = 60.0
-"""The longest rest after a slow step. A slow target that is no longer asked for is also forgotten after this long."""
+PACED_SECONDS_MAX = 6.0
+"""A longer step earns no longer rest, so that a disk catches up soon after it hung."""
+FORGET_SECONDS = 60.0
+"""A slow target that is no longer asked for is forgotten after this long."""
 
 T = TypeVar("T", bound=Hashable)
 
@@ -35,7 +38,7 @@ class _Target(Destination):
     error: Exception | None = None
 
     def was_slow_lately(self, now: float) -> bool:
-        return self.is_slow and now < self.ended_at + REST_SECONDS_MAX
+        return self.is_slow and now < self.ended_at + FORGET_SECONDS
 
 
 class IsolatedSteps(Generic[T]):
@@ -90,8 +93,9 @@ async def _take_step(state: _Target, target: T, step: Callable[[T], Awaitable[bo
     else:
         state.has_more, state.pause_seconds = bool(has_more), 0.0
         state.due = loop.time() + IDLE_SECONDS if has_more is False else -math.inf
-        if has_more and (rest_seconds := (loop.time() - began - WAIT_SECONDS) * CURRENT_PACE.get()) > 0:
-            state.due = loop.time() + min(rest_seconds, REST_SECONDS_MAX)  # the runner did not see this time
+        rest_seconds = (min(loop.time() - began, PACED_SECONDS_MAX) - WAIT_SECONDS) * CURRENT_PACE.get()
+        if has_more and rest_seconds > 0:
+            state.due = loop.time() + min(rest_seconds, PAUSE_SECONDS_MAX)  # the runner did not see this time
     finally:
         state.task, state.ended_at = None, loop.time()
         state.is_slow = state.ended_at - began >= WAIT_SECONDS
