@@ -138,7 +138,8 @@ class Compaction:
         copied = self._copies.oldest(replica.group)
         wanted = durable - trailing if copied is None else min(durable - trailing, copied)
         if pinned:
-            wanted = max(wanted, min(durable, self._log.last_pinned(replica.group)))
+            last_pinned = getattr(self._log, "last_pinned", lambda _: durable)  # a store written for 1.2 lacks it
+            wanted = max(wanted, min(durable, last_pinned(replica.group)))
         return LogIndex(max(first, wanted))
 
 
