@@ -39,7 +39,7 @@ from dwd.runtime.worker import Progress
 
 PAGE = 512
 SMALL_SHARD_ROWS = 2 * PAGE
-"""A pass over this many rows takes seconds, so nothing needs to be remembered about it."""
+"""A pass over this many rows takes two steps, so nothing needs to be remembered about it."""
 REFRESH_SECONDS = 60.0
 """The longest rest of a count once the work that it found is done."""
 QUEUE_LOW = QUEUE_MAX // 4
