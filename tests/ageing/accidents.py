@@ -11,7 +11,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from dwd.base.units import MIB
-from tests.ageing.disks import Disk, execute, unmount
+from tests.ageing.disks import DISK_BYTES, Disk, execute, unmount
 from tests.ageing.store import Host, Store
 from tests.golden import nodes as golden
 from tests.integration.harness import until
@@ -36,11 +36,11 @@ def cut_power(store: Store, host: Host) -> None:
 
 
 def start_before_mounts(store: Store, host: Host) -> None:
-    """Starts on bind mounts of the empty mount points, as a container does."""
+    """Starts on empty directories that look mounted, as the bare mount points do inside a container."""
     host.stop()
     for disk in host.disks:
         disk.unmount()
-        execute("mount", "--bind", disk.path, disk.path)
+        execute("mount", "-t", "tmpfs", "-o", f"size={DISK_BYTES},mode=755", "empty", disk.path)
     host.start()
     store.pass_day_without(host)
     store.pass_day_without(host)
