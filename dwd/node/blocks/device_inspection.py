@@ -10,7 +10,7 @@ from dwd.base.errors import StorageFailed
 from dwd.base.frozen import frozen
 from dwd.base.ids import ClusterId, hex_id
 from dwd.blocks.devices.marker import MARKER, Marker, read_marker
-from dwd.node.blocks.known_devices import KnownDevice
+from dwd.node.blocks.devices import KnownDevice
 from dwd.node.data_dir.starts import StartTokens
 from dwd.runtime.files import Files
 from dwd.runtime.mounts import find_mount

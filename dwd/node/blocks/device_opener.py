@@ -26,8 +26,8 @@ from dwd.base.ids import ClusterId, DeviceId, hex_id
 from dwd.blocks.devices.device_facts import DeviceOptions, DeviceState
 from dwd.blocks.devices.marker import Marker, format_device
 from dwd.node.blocks.device_inspection import Inspection, inspect_directory
-from dwd.node.blocks.devices import Content, DeviceDir, OwnDevice
-from dwd.node.blocks.known_devices import KnownDevice, KnownDevices
+from dwd.node.blocks.devices import Content, DeviceDir, KnownDevice, OwnDevice
+from dwd.node.blocks.known_devices import KnownDevices
 from dwd.node.data_dir.starts import StartTokens
 from dwd.runtime.config.paths import Paths
 from dwd.runtime.config.sections import Device as DeviceSettings

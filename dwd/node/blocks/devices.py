@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from enum import Enum, auto
 from pathlib import Path
 
+from dwd.base.frozen import frozen
 from dwd.base.ids import DeviceId
 from dwd.blocks.devices.device import Device
 from dwd.blocks.devices.device_facts import DeviceState
@@ -13,6 +14,22 @@ from dwd.node.device_processes.device import DeviceProcess
 from dwd.node.membership.announce import LocalDevice, weight_of
 
 OwnDevice = Device | DeviceProcess
+
+
+@frozen
+class KnownDevice:
+    """The device that a directory held last, and where the directory was then."""
+
+    device: DeviceId | None
+    """None if it is not known which device belongs here: the last one has moved, or the record was lost."""
+    mount: Path
+    """The mount point of its file system: the directory itself, or one above it."""
+    inner_path: str = ""
+    """The directory's path within that file system. It is empty if unknown."""
+    displaced: tuple[DeviceId, ...] = ()
+    """The devices that it held earlier, until they are found elsewhere or are lost."""
+    excluded: bool = False
+    """The disk is known to be a clone of another node's device, or to be retired and not needed."""
 
 
 class Content(Enum):

@@ -11,27 +11,11 @@ from pathlib import Path
 import structlog
 
 from dwd.base.errors import DwError
-from dwd.base.frozen import frozen
 from dwd.base.ids import DeviceId, hex_id, parse_hex_id
+from dwd.node.blocks.devices import KnownDevice
 from dwd.runtime.private_files import write_private
 
 _log = structlog.get_logger("dwd.node")
-
-
-@frozen
-class KnownDevice:
-    """The device that a directory held last, and where the directory was then."""
-
-    device: DeviceId | None
-    """None if it is not known which device belongs here: the last one has moved, or the record was lost."""
-    mount: Path
-    """The mount point of its file system: the directory itself, or one above it."""
-    inner_path: str = ""
-    """The directory's path within that file system. It is empty if unknown."""
-    displaced: tuple[DeviceId, ...] = ()
-    """The devices that it held earlier, until they are found elsewhere or are lost."""
-    excluded: bool = False
-    """The disk is known to be a clone of another node's device, or to be retired and not needed."""
 
 
 class KnownDevices:
