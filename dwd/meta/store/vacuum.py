@@ -53,7 +53,7 @@ def vacuum(machine: SqliteMachine, *, urgent: bool, spare_bytes: int, vfs: str =
             return VacuumResult(reusable_bytes=free)
         if connection.pragma("auto_vacuum"):
             pages = min(PAGES_A_STEP, 1 + SEARCHED_PAGES_A_STEP * PAGE_BYTES // free)
-            connection.execute(f"PRAGMA incremental_vacuum({pages})").fetchall()
+            connection.pragma("incremental_vacuum", pages)
             checkpointer.run(truncate=True)
             return VacuumResult(reusable_bytes=free, has_more=True)
     if size - free > min(free, spare_bytes, size if urgent else REWRITE_BYTES_MAX):
