@@ -190,8 +190,7 @@ def test_next_process_writes_nothing_where_the_disk_is_gone(store: Store) -> Non
     away = path.rename(path.with_name("away"))
     path.mkdir()
     os.kill(first, signal.SIGKILL)
-    log = store.cluster.root / "n1" / "dwd.log"
-    until("the next process has tried", lambda: "blocks.device_missing" in log.read_text().partition("replacing a")[2])
+    until("the device is missing", lambda: store.devices()[0]["missing"])
     assert not list(path.iterdir())
     away.replace(path)
     store.wait_active()
