@@ -12,11 +12,16 @@ from __future__ import annotations
 
 import asyncio
 import ctypes
+import gc
+import os
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 
+from dwd.base.clock import Clock
 from dwd.base.units import MIB
+from dwd.runtime.clock import SystemClock
 from dwd.runtime.libc import LIBRARY, call
+from dwd.runtime.processes import resident_bytes
 from dwd.runtime.worker import Progress
 
 _M_TRIM_THRESHOLD, _M_MMAP_THRESHOLD, _M_ARENA_MAX = -1, -3, -8
@@ -28,6 +33,10 @@ HOLES_BYTES_MAX = 32 * MIB
 """Free memory inside the heaps that is worth a walk through them."""
 ARENAS_MAX = 4
 LOOK_SECONDS = 2.0
+COLLECT_SECONDS = 600.0
+"""The least time between two full garbage collections by the worker. Each holds the event loop for a moment."""
+GROWTH_BYTES = 2 * MIB
+"""A process that has grown by less since the last collection needs none."""
 
 
 class _Mallinfo2(ctypes.Structure):
@@ -84,18 +93,31 @@ def _trim(keep_bytes: int) -> None:
 
 
 class TrimWorker:
-    """Returns the holes in the heaps."""
+    """Returns the holes in the heaps. When a process has grown, it also collects reference cycles now and then.
+
+    Python schedules full collections by the number of objects, not by their size. Under light load, cycles would keep
+    their buffers for months.
+    """
 
     name = "node.memory"
     idle_seconds = LOOK_SECONDS
 
-    def __init__(self) -> None:
+    def __init__(self, clock: Clock | None = None) -> None:
+        self._clock = clock or SystemClock()
+        self._collected_at, self._resident_bytes = self._clock.monotonic(), 0
         self._info = getattr(ctypes.CDLL(None), "mallinfo2", None)
         if self._info is not None:
             self._info.restype = _Mallinfo2
 
     async def work(self) -> Progress:
-        if self._info is not None and holes_bytes(self._info()) > HOLES_BYTES_MAX:
+        now = self._clock.monotonic()
+        if now - self._collected_at >= COLLECT_SECONDS:
+            self._collected_at = now
+            if resident_bytes(os.getpid()) > self._resident_bytes + GROWTH_BYTES:
+                gc.collect()
+                await asyncio.to_thread(_trim, 0)
+                self._resident_bytes = resident_bytes(os.getpid())
+        elif self._info is not None and holes_bytes(self._info()) > HOLES_BYTES_MAX:
             # ctypes lets go of the GIL: only who allocates from the same heap waits, for a few milliseconds.
             await asyncio.to_thread(_trim, TRIMMED_FROM_BYTES)
         return Progress.IDLE

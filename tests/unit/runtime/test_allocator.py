@@ -8,6 +8,9 @@ import sys
 
 import pytest
 
+from dwd.runtime.allocator import TrimWorker
+from tests.fakes.manual_clock import ManualClock
+
 PROGRAM = """
 import asyncio, ctypes, sys
 from dwd.runtime.allocator import TrimWorker, give_memory_back, holes_bytes
@@ -48,3 +51,15 @@ for manager in (keeping_no_spare_memory, contextlib.nullcontext):
 def test_buffers_of_a_thread_are_given_back_during_a_start_and_kept_for_reuse_after_it() -> None:
     during, after = map(int, subprocess.check_output([sys.executable, "-c", STARTING], timeout=60).split())
     assert after - during > 8_000_000
+
+
+async def test_cycles_are_collected_when_the_process_has_grown(monkeypatch):
+    clock, collections, sizes = ManualClock(), [], [100 << 20]
+    monkeypatch.setattr("gc.collect", lambda: collections.append(sizes[-1] >> 20))
+    monkeypatch.setattr("dwd.runtime.allocator.resident_bytes", lambda _: sizes[-1])
+    worker = TrimWorker(clock)
+    for seconds, mebibytes in ((600, 100), (600, 101), (1, 150), (600, 160)):
+        clock.advance(seconds)
+        sizes.append(mebibytes << 20)
+        await worker.work()
+    assert collections == [100, 160]
