@@ -21,7 +21,10 @@ from tests.integration.harness import until
 
 SETTLE_DAYS = 11
 """Abandoned uploads expire after seven days. Then their blocks are collected, and the volumes compacted."""
-IDLE_DAYS, TRACE_SECONDS = 3, 2.5
+IDLE_DAYS = 7
+"""One scrub period, so that the figure does not depend on the day of the week."""
+TRACE_SECONDS = 1.0
+DAILY_WORKERS = ("blocks.", "meta.scan")
 EXCLUDED = re.compile(rf"audit|ballast|metrics\.sqlite|{AUDIT_GROUP:016x}")
 """The audit log and the metric history are meant to grow. The ballast is reserved free space."""
 IN_AUDIT_BUCKET = "bucket LIKE 'dwd-audit-%'"
@@ -48,7 +51,7 @@ class Footprint:
     tables: Counter[str]
     """Preallocated logs dominate the files of a small store, and would hide a growing table."""
     idle_calls: Counter[str]
-    """File reads and writes on the median day without clients."""
+    """File reads and writes of a week without clients."""
 
 
 def settle_and_measure(store: Store) -> Footprint:
@@ -58,13 +61,15 @@ def settle_and_measure(store: Store) -> Footprint:
         store.pass_night()
         until("the workers rest", lambda: _require_rest(store), seconds=HEAL_SECONDS)
     assert store.client.count_uploads() == 0, "abandoned uploads did not expire"
-    idle_calls = sorted((_trace_idle_day(store) for _ in range(IDLE_DAYS)), key=Counter.total)[IDLE_DAYS // 2]
+    idle_calls = sum((_trace_idle_day(store) for _ in range(IDLE_DAYS)), Counter())
     memory, files, tables, device_bytes = Counter(), Counter(), Counter(), 0
     for host in store.hosts:
         daemon, *children = host.list_processes()
         assert len(children) > len(host.disks), "a gateway worker or a device process is not running"
         memory["daemons"] += KIB * _read_status(daemon, "RssAnon")
-        memory["their processes"] += KIB * sum(_read_status(pid, "RssAnon") for pid in children)
+        for pid in children:
+            is_device = b"device_processes" in Path(f"/proc/{pid}/cmdline").read_bytes()
+            memory["device processes" if is_device else "gateway workers"] += KIB * _read_status(pid, "RssAnon")
         files += _measure_directory(host.data) + _measure_directory(host.identity)
         for disk in host.disks:
             sizes = _measure_directory(disk.path)
@@ -88,7 +93,7 @@ def settle_and_measure(store: Store) -> Footprint:
 def _require_rest(store: Store) -> bool:
     time.sleep(0.2)
     workers = store.ask(lambda client: client.ask(client.stub.ListWorkers, client.pb.ListWorkersRequest()))["workers"]
-    busy = [worker for worker in workers if worker["name"].startswith("blocks.") and worker["state"] != "idle"]
+    busy = [worker for worker in workers if worker["name"].startswith(DAILY_WORKERS) and worker["state"] != "idle"]
     failing = [worker for worker in workers if worker["state"] in {"backing_off", "failed"}]
     assert not busy + failing, busy + failing
     return True
@@ -102,6 +107,7 @@ def _trace_idle_day(store: Store) -> Counter[str]:
     with _tracing(store) as daily_calls:
         store.pass_night()
         time.sleep(TRACE_SECONDS)
+        until("the workers rest", lambda: _require_rest(store), seconds=HEAL_SECONDS)
     with _tracing(store) as quiet_calls:
         time.sleep(TRACE_SECONDS)
     return Counter([call for call in daily_calls if not call.startswith("read state.db")] + quiet_calls)
