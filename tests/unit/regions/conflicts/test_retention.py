@@ -108,6 +108,28 @@ def delayed(which: Callable[[Offered], bool] = lambda one: one.content is not No
         yield
 
 
+@contextmanager
+def order_arrivals(*, tombstone_first: bool) -> Iterator[None]:
+    """Decides the race between a record's tombstone and its replacement, which one round sends together.
+
+    A tombstone that comes first is deferred. Its retry follows after a second here, instead of up to a minute.
+    """
+    take = Receiver._take
+
+    async def take_in_order(
+        self: Receiver, sender: Region, row: BucketRow, offered: Offered, *rest: Any
+    ) -> Acknowledgement:
+        if offered.register.deleted != tombstone_first:
+            await asyncio.sleep(1)
+        return await take(self, sender, row, offered, *rest)
+
+    with (
+        patch.object(Receiver, "_take", take_in_order),
+        patch("dwd.regions.replication.send_queues.DEFERRED_MS_MAX", 1000),
+    ):
+        yield
+
+
 @pytest.mark.parametrize("keep", [Keep.LOSER, Keep.BOTH, Keep.MERGED])
 def test_record_stays_until_its_replacement_has_arrived(tmp_path: Path, keep: Keep) -> None:
     async def scenario(eu: Site, us: Site, net: Nemesis) -> None:
@@ -361,8 +383,10 @@ def test_old_disks_do_not_reopen_the_record_of_an_overruled_winner(
     in_two_regions(scenario)(tmp_path)
 
 
-@pytest.mark.parametrize("has_record", [False, True])
-def test_old_disks_leave_a_record_to_a_region_that_refuses_its_replacement(tmp_path: Path, has_record: bool) -> None:
+@pytest.mark.parametrize(("has_record", "tombstone_first"), [(False, True), (True, False), (True, True)])
+def test_old_disks_leave_a_record_to_a_region_that_refuses_its_replacement(
+    tmp_path: Path, has_record: bool, tombstone_first: bool
+) -> None:
     async def scenario(eu: Site, us: Site, net: Nemesis) -> None:
         ap = net.sites[2]
         await clash(eu, us, net)
@@ -378,8 +402,11 @@ def test_old_disks_leave_a_record_to_a_region_that_refuses_its_replacement(tmp_p
         await asyncio.sleep(SETTLE_SECONDS)
         leap(net.sites, TOMBSTONE_MS_MIN - 3_600_000)
         await asyncio.sleep(3)
-        restore()
-        await asyncio.sleep(2 * SETTLE_SECONDS)
+        with order_arrivals(tombstone_first=tombstone_first):
+            restore()
+            await asyncio.sleep(SETTLE_SECONDS)
+            await caught_up(us)
+        assert sizes(us, "objects") == [WON, LOST]
         assert (sizes(us, "displaced"), sizes(ap, "objects"), sizes(ap, "displaced")) == ([], [LOST], [WON])
 
     in_three_regions(scenario)(tmp_path)
