@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from contextlib import closing
+from dataclasses import field
 from pathlib import Path
 
 from dwd.base.checksum import crc32c
@@ -38,7 +39,7 @@ class Opened:
     logs: dict[GroupId, RecoveredLog]
     indexes: dict[GroupId, GroupIndex]
     segments: list[int]
-    sizes: dict[int, int]
+    sizes: dict[int, int] = field(default_factory=dict)
     damages: Sequence[Damage]
 
 
