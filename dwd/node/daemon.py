@@ -83,7 +83,7 @@ class Daemon:
         await network.require_compatible_peers(node_context)
         await stack.enter_async_context(migrated(node_context))
         storage = await stack.enter_async_context(Storage.open(node_context))
-        require_not_behind(self._settings, node_context.files, node_context.identity.node_id, storage.log.recovered())
+        _require_current_metadata(node_context, storage)
         metadata = await stack.enter_async_context(Metadata.open(node_context, network, storage.log))
         window = await stack.enter_async_context(guard_version(node_context, metadata))
         audit_recovery(node_context.files, node_context.paths, node_context.identity.credential, metadata.trail)
@@ -156,3 +156,10 @@ class Daemon:
         while True:
             self._notifier.watchdog()
             await asyncio.sleep(self._notifier.ping_seconds)
+
+
+def _require_current_metadata(context: NodeContext, storage: Storage) -> None:
+    """A disk that has not opened delays this check only if data_dir is known to be an older copy."""
+    skips = not context.data_is_old and any(slot.device is None for slot in storage.devices.slots)
+    logs = storage.log.recovered()
+    require_not_behind(context.settings, context.files, context.identity.node_id, logs, skips_slow_disks=skips)

@@ -25,7 +25,7 @@ from dwd.runtime.files import Files
 RESTORING = "restoring"
 """Marks a data_dir that is being restored. The last step renames it to node.json."""
 START_SECONDS = 1.0
-"""How long an ordinary start waits for the manifests."""
+"""How long a start waits for the manifests if a disk may be hung."""
 _DISCARD = f"to discard the copy instead, remove the directory `{DIRECTORY}` from each device"
 T = TypeVar("T")
 
@@ -76,9 +76,16 @@ def require_nothing_to_restore(settings: Settings, files: Files) -> None:
             )
 
 
-def require_not_behind(settings: Settings, files: Files, node: NodeId, logs: Mapping[GroupId, RecoveredLog]) -> None:
+def require_not_behind(
+    settings: Settings,
+    files: Files,
+    node: NodeId,
+    logs: Mapping[GroupId, RecoveredLog],
+    *,
+    skips_slow_disks: bool = False,
+) -> None:
     """Raises SafetyRefused if data_dir is older than the copy, which a start would overwrite."""
-    for device, manifest in _find_usable(settings, files, START_SECONDS).items():
+    for device, manifest in _find_usable(settings, files, START_SECONDS if skips_slow_disks else CALL_SECONDS).items():
         if manifest.node != node:
             continue
         ends = {group: log.entries[-1] if log.entries else log.compacted for group, log in logs.items()}

@@ -304,6 +304,12 @@ async def test_start_is_refused_when_data_dir_is_older_than_the_copy(
     await run_and_add(node, "bob")
     node.lose_metadata_disk()
     backup.rename(node.root / "meta")
+    ask = search.ask_devices
+
+    def ask_slow_devices(devices, read, seconds):
+        return ask(devices if seconds > search.START_SECONDS else (), read, seconds)
+
+    monkeypatch.setattr(search, "ask_devices", ask_slow_devices)
     with pytest.raises(SafetyRefused, match="older than its copy"):
         await run_and_add(node, "cat")
 
