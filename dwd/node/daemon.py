@@ -160,6 +160,12 @@ class Daemon:
 
 def _require_current_metadata(context: NodeContext, storage: Storage) -> None:
     """A disk that has not opened delays this check only if data_dir is known to be an older copy."""
-    skips = not context.data_is_old and any(slot.device is None for slot in storage.devices.slots)
-    logs = storage.log.recovered()
-    require_not_behind(context.settings, context.files, context.identity.node_id, logs, skips_slow_disks=skips)
+    lacks_disks = any(slot.device is None for slot in storage.devices.slots)
+    require_not_behind(
+        context.settings,
+        context.files,
+        context.identity.node_id,
+        storage.log.recovered(),
+        skips_slow_disks=lacks_disks and not context.data_is_old,
+        lacks_disks_at_ms=context.clock.unix_ms() if lacks_disks else 0,
+    )

@@ -71,7 +71,7 @@ class CopiedNode:
 
     @asynccontextmanager
     async def run(self) -> AsyncIterator[None]:
-        failures: list[BaseException] = []
+        self.failures = failures = list[BaseException]()
         require_nothing_to_restore(self.settings, FILES)
         context = load_context(self.settings, Ports(), failures.append)
         self.id, self.epochs = context.identity.node_id, context.epochs
@@ -83,7 +83,8 @@ class CopiedNode:
                 files=FILES, directory=self.paths.log, rng=RNG, on_fatal=failures.append, options=options
             )
             stack.push_async_callback(log.close)
-            require_not_behind(self.settings, FILES, self.id, log.recovered())
+            now_ms = 0 if all(disk.exists() for disk in self.disks) else CLOCK.unix_ms()
+            require_not_behind(self.settings, FILES, self.id, log.recovered(), lacks_disks_at_ms=now_ms)
             await self._start_groups(stack, context, log)
             context = replace(context, clock=self.clock, started=0.0)
             copy = MetadataCopy.open(context, self.host, log, self.meta.view, lambda: self.devices)

@@ -16,6 +16,7 @@ from dwd.net.pki import identity as identities
 from dwd.node.config.settings import Settings
 from dwd.node.data_dir.paths import load_peers, paths_of
 from dwd.node.metadata_copy.disk_calls import CALL_SECONDS, start_call
+from dwd.node.metadata_copy.downtimes import is_from_downtime, record_downtime
 from dwd.node.metadata_copy.manifest import DIRECTORY, Manifest, read_manifest, sort_newest_first
 from dwd.raft.ports import RecoveredLog
 from dwd.runtime.clock import SystemClock
@@ -83,20 +84,32 @@ def require_not_behind(
     logs: Mapping[GroupId, RecoveredLog],
     *,
     skips_slow_disks: bool = False,
+    lacks_disks_at_ms: int = 0,
 ) -> None:
-    """Raises SafetyRefused if data_dir is older than the copy, which a start would overwrite."""
-    for device, manifest in _find_usable(settings, files, START_SECONDS if skips_slow_disks else CALL_SECONDS).items():
-        if manifest.node != node:
-            continue
-        ends = {group: log.entries[-1] if log.entries else log.compacted for group, log in logs.items()}
-        newest_ms = max((stamp_ms(end.stamp) for end in ends.values()), default=0)
+    """Raises SafetyRefused if data_dir is older than the copy, which a start would overwrite.
+
+    If a disk is absent, pass the time as `lacks_disks_at_ms`, so that its copy can be checked when it returns.
+    """
+    paths = paths_of(settings)
+    ends = {group: log.entries[-1] if log.entries else log.compacted for group, log in logs.items()}
+    tolerated_ms = max((stamp_ms(end.stamp) for end in ends.values()), default=0) + int(LOSS_SECONDS_MAX * 1000)
+    usable = _find_usable(settings, files, START_SECONDS if skips_slow_disks else CALL_SECONDS)
+    own = {device: manifest for device, manifest in usable.items() if manifest.node == node and manifest.groups}
+    for device, manifest in own.items():
         ahead = [copy for copy in manifest.groups if copy.group not in ends or copy.index > ends[copy.group].index]
-        if any(stamp_ms(Stamp(copy.stamp)) > newest_ms + LOSS_SECONDS_MAX * 1000 for copy in ahead):
-            raise SafetyRefused(
-                "node.metadata_lost",
-                f"the metadata in {settings.node.data_dir} is older than its copy on {device}",
-                hint=f"move everything but `devices` out of data_dir, and run `dwd restore-metadata`; {_DISCARD}",
-            )
+        is_ahead = any(stamp_ms(Stamp(copy.stamp)) > tolerated_ms for copy in ahead)
+        if is_ahead or is_from_downtime(manifest, files, paths):
+            raise describe_outdated(paths, device)
+    if not own and lacks_disks_at_ms > tolerated_ms and len(load_peers(files, paths).keys() - {node}) <= 1:
+        record_downtime(files, paths, tolerated_ms, lacks_disks_at_ms)
+
+
+def describe_outdated(paths: Paths, device: Path) -> SafetyRefused:
+    return SafetyRefused(
+        "node.metadata_lost",
+        f"the metadata in {paths.data} is older than its copy on {device}",
+        hint=f"move everything but `devices` out of data_dir, and run `dwd restore-metadata`; {_DISCARD}",
+    )
 
 
 def _find_usable(settings: Settings, files: Files, seconds: float) -> dict[Path, Manifest]:

@@ -7,6 +7,7 @@ import math
 from collections.abc import Callable, Coroutine, Mapping
 from dataclasses import dataclass
 from enum import Enum
+from functools import partial
 from typing import Any
 
 import structlog
@@ -20,6 +21,9 @@ from dwd.node.device_processes.device import DeviceProcess
 from dwd.node.device_processes.server import DeviceServer
 from dwd.node.metadata_copy.directory import Action, CopyDirectory, Reply, Request
 from dwd.node.metadata_copy.disk_calls import DiskCalls
+from dwd.node.metadata_copy.downtimes import is_from_downtime
+from dwd.node.metadata_copy.manifest import Manifest
+from dwd.node.metadata_copy.search import describe_outdated
 from dwd.node.metadata_copy.source import CopySource, Cut
 from dwd.node.metadata_copy.writer import CopyWriter
 from dwd.runtime.config.sections import MetadataCopyMode
@@ -163,6 +167,8 @@ class CopyTarget:
         scope, self.file_system = await self._calls.run(self._find_scope)
         try:
             stored = (await self._send(Action.LOAD)).manifest
+            if stored is not None:
+                await self._require_not_newer(stored)
         finally:  # a device becomes a candidate only when it is known whether it has a copy
             self.scope = scope
         self._writer = CopyWriter(self._context, self._source, self._send, stored)
@@ -171,6 +177,15 @@ class CopyTarget:
         self.wants_cut = True
         if not self.is_active:
             self._update.reset()
+
+    async def _require_not_newer(self, stored: Manifest) -> None:
+        """Stops the node if a disk that was absent at the start shows that data_dir is outdated."""
+        context = self._context
+        check = partial(is_from_downtime, stored, context.files, context.paths)
+        if stored.node == context.identity.node_id and await self._calls.run(check):
+            error = describe_outdated(context.paths, self.path)
+            context.on_fatal(error)
+            raise error
 
     async def _advance(self, writer: CopyWriter, cut: Cut, sizes: Mapping[GroupId, int]) -> None:
         if await writer.advance(cut):

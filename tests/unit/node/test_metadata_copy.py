@@ -345,3 +345,28 @@ async def test_fenced_node_starts_with_an_empty_data_dir(node: CopiedNode) -> No
     search.require_nothing_to_restore(node.settings, FILES)
     with pytest.raises(NotFound, match="stopped keeping"):
         await node.restore()
+
+
+@pytest.mark.parametrize("is_outdated", [True, False])
+async def test_data_dir_is_compared_with_a_copy_that_was_absent_at_the_start(node, monkeypatch, is_outdated):
+    monkeypatch.setattr(search, "LOSS_SECONDS_MAX", 0)
+    await run_and_add(node, "ann")
+    backup = shutil.copytree(node.root / "meta", node.root / "backup")
+    await run_and_add(node, "bob")
+    if is_outdated:
+        node.lose_metadata_disk()
+        backup.rename(node.root / "meta")
+    copies, devices, node.devices = read_disks(node), node.devices, []
+    absent = {disk: disk.rename(disk.with_suffix(".absent")) for disk in node.disks}
+    async with node.run():
+        await node.add_user("cat")
+        for disk, place in absent.items():
+            place.rename(disk)
+        node.devices = [device for device in devices if device.path in node.read_manifests()]
+        await node.work_until(lambda: len(node.failures) == 2 or len(node.list_current()) == 2)
+        assert len(node.failures) == 2 * is_outdated
+        node.failures.clear()
+    if is_outdated:
+        with pytest.raises(SafetyRefused, match="older than its copy"):
+            await run_and_add(node, "dan")
+        assert read_disks(node) == copies

@@ -1,0 +1,45 @@
+"""Detects an outdated data_dir that was started while the disks with the copy were absent.
+
+Such a start adds log entries, after which data_dir no longer looks old. So it first records the downtime: the period
+from the last entry to the start. A copy with an entry from that period has changes that data_dir lacks.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+
+from dwd.base.errors import DwError
+from dwd.base.frozen import frozen
+from dwd.base.ids import Stamp, stamp_ms
+from dwd.base.json_form import from_json, to_json
+from dwd.node.metadata_copy.manifest import Manifest
+from dwd.runtime.config.paths import Paths
+from dwd.runtime.files import Files
+
+FILE = "downtimes.json"
+DOWNTIMES_MAX = 32
+
+
+@frozen
+class Downtimes:
+    periods_ms: tuple[tuple[int, int], ...] = ()
+
+
+def record_downtime(files: Files, paths: Paths, begin_ms: int, end_ms: int) -> None:
+    """Keeps the longest periods. A full disk does not prevent the start."""
+    periods = sorted((*_load(files, paths), (begin_ms, end_ms)), key=lambda period: period[0] - period[1])
+    with suppress(DwError):
+        files.write_durably(paths.data / FILE, to_json(Downtimes(periods_ms=tuple(periods[:DOWNTIMES_MAX]))))
+
+
+def is_from_downtime(manifest: Manifest, files: Files, paths: Paths) -> bool:
+    """Returns whether the copy changed at a time when, according to data_dir, the node was not running."""
+    changed_ms = max((stamp_ms(Stamp(copy.stamp)) for copy in manifest.groups), default=0)
+    return any(begin < changed_ms and max(changed_ms, manifest.unix_ms) < end for begin, end in _load(files, paths))
+
+
+def _load(files: Files, paths: Paths) -> tuple[tuple[int, int], ...]:
+    try:
+        return from_json(Downtimes, files.read(paths.data / FILE)).periods_ms
+    except DwError:
+        return ()
