@@ -60,6 +60,8 @@ class CopyWriter:
         """The number of the snapshot that is being written."""
         self._finished: dict[GroupId, tuple[Snapshot, int]] = {}
         """Snapshots that are not in use yet, each with the log segment that was newest when it began."""
+        self._attempts: dict[GroupId, int] = {}
+        """The segment number of each group's last snapshot attempt. Groups take turns, so none blocks the others."""
         self._writing = asyncio.Lock()
         self._content: object = None
 
@@ -89,7 +91,8 @@ class CopyWriter:
         log_bytes = sum(segment.size for segment in self._log.values())
         is_log_long = log_bytes > max(LOG_BYTES_MIN, snapshot_bytes * LOG_SHARE_MAX)
         is_log_long |= len(self._log) > SPARE_SEGMENTS_MAX + 2 * len(self._groups)
-        for copy in sorted(self._groups.values(), key=lambda copy: copy.snapshot is not None):
+        self._attempts = {group: self._attempts.get(group, 0) for group in self._groups}
+        for copy in sorted(self._groups.values(), key=lambda copy: (bool(copy.snapshot), self._attempts[copy.group])):
             if copy.group in self._finished or copy.group not in cut.groups or cut.groups[copy.group].failed:
                 continue
             if copy.snapshot is None:
@@ -107,7 +110,7 @@ class CopyWriter:
             if self._tail.batches:  # entries from before the snapshot can be removed only with their whole segment
                 self._tail = self._make_segment()
             segment, first_segment = self._make_segment(), self._tail.number
-            self._partial = segment.number
+            self._partial = self._attempts[group] = segment.number
         try:
             async with self._source.pin(group) as pinned:
                 for offset in range(0, pinned.size, PAGES_BYTES):

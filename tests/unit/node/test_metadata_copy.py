@@ -370,3 +370,27 @@ async def test_data_dir_is_compared_with_a_copy_that_was_absent_at_the_start(nod
         with pytest.raises(SafetyRefused, match="older than its copy"):
             await run_and_add(node, "dan")
         assert read_disks(node) == copies
+
+
+async def test_snapshot_that_always_fails_does_not_block_other_groups(node, monkeypatch):
+    pin, attempted = CopySource.pin, []
+
+    def pin_unless_first(source, group):
+        attempted.append(group)
+        if group == attempted[0]:
+            raise Busy("test.fault", "the group is busy")
+        return pin(source, group)
+
+    def has_renewed():
+        node.clock.advance(0.2)
+        copies = [copy for manifest in node.read_manifests().values() for copy in manifest.groups]
+        return any(copy.snapshot.unix_ms >= due_ms for copy in copies)
+
+    async with node.run():
+        await node.catch_up()
+        node.devices = [device for device in node.devices if device.path == node.list_current()[0]]
+        monkeypatch.setattr(CopySource, "pin", pin_unless_first)
+        node.clock.advance(7 * 86_400)
+        due_ms = node.clock.unix_ms()
+        await node.work_until(has_renewed)
+    await assert_restores(node)
