@@ -32,6 +32,7 @@ from dwd.runtime.journal.segments import JOURNAL_ID_BYTES
 
 ENTRIES_BYTES = MIB // 2
 PAGES_BYTES = 2 * MIB
+REST_SECONDS_MAX = 1.0
 LOG_SHARE_MAX = 1 / 8
 """The log's size relative to the snapshots. It bounds the space, the time of a restore and the cost of snapshots."""
 LOG_BYTES_MIN = MIB
@@ -111,11 +112,15 @@ class CopyWriter:
                 self._tail = self._make_segment()
             segment, first_segment = self._make_segment(), self._tail.number
             self._partial = self._attempts[group] = segment.number
+        clock, is_renewal = self._context.clock, is_restorable(self._groups, group)
         try:
             async with self._source.pin(group) as pinned:
                 for offset in range(0, pinned.size, PAGES_BYTES):
+                    began = clock.monotonic()
                     pages = await asyncio.to_thread(pinned.read, offset, PAGES_BYTES)
                     segment = await self._append_to(segment, [(group, pages)])
+                    if is_renewal and offset:  # it is not urgent, so clients get half of the disk's time
+                        await asyncio.sleep(min(clock.monotonic() - began, REST_SECONDS_MAX))
         except BaseException:
             self._content = None  # the next advance removes the partial file
             raise
