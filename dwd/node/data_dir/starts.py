@@ -45,7 +45,7 @@ class StartTokens:
         """
         known = self._current.get(str(directory))
         old = known is not None and self._present(directory) not in known
-        if old:
+        if old and not self.has_current_token(directory):  # otherwise two disks only exchanged their paths
             _log.warning("directory is older than the one this node last used", path=str(directory))
         return old
 
