@@ -51,6 +51,18 @@ class FormerPathFinder:
         sys.modules[module.__name__] = getattr(current, member) if member else current
 
 
+def offer_moved_names(module: str) -> None:
+    """Lets a module that still exists provide the names that the table lists as having moved out of it."""
+
+    def load_moved_name(name: str) -> object:
+        if name.startswith("_") or (row := _table().get(f"{module}.{name}")) is None:
+            raise AttributeError(f"module {module!r} has no attribute {name!r}")
+        path, _, member = row[0].partition(":")
+        return getattr(import_module(path), member)
+
+    vars(sys.modules[module])["__getattr__"] = load_moved_name
+
+
 def current_path(name: str) -> str:
     """Returns the path that a module has now."""
     if name in _table():

@@ -69,3 +69,9 @@ def test_tree_imports_by_current_paths():
     found = ((path, re.findall(r"^ *from (dw[\w.]+) import", path.read_text(), re.MULTILINE)) for path in paths)
     former = [(path.name, name) for path, names in found for name in names if current_path(name) != name]
     assert former == [("standby.py", "dwd.config.load")], "release 1.0 runs that one"
+
+
+def test_name_that_left_a_module_is_still_found_there():
+    former = import_module("dwd.node.blocks.devices")
+    assert former.DeviceOpener is import_module("dwd.node.blocks.device_opener").DeviceOpener
+    assert not hasattr(former, "Nothing")

@@ -17,6 +17,7 @@ from dwd.base.units import DAY_SECONDS
 from dwd.meta.state_check import StateChecker
 from dwd.raft.host.host import Host
 from dwd.raft.ports import Scan, StateMachine
+from dwd.runtime.clock import SystemClock
 from dwd.runtime.observability.metrics import Audience, counter
 from dwd.runtime.passes import Passes
 from dwd.runtime.worker import Progress
@@ -42,7 +43,10 @@ class ScanWorker:
     name = "meta.scan"
     idle_seconds = REST_SECONDS
 
-    def __init__(self, *, host: Host, audit: StateChecker, clock: Clock, passes: Passes | None = None) -> None:
+    def __init__(
+        self, *, host: Host, audit: StateChecker, clock: Clock | None = None, passes: Passes | None = None
+    ) -> None:
+        clock = clock or SystemClock()
         self._clock, self._passes = clock, passes or Passes(clock)
         self._rests_until = -math.inf
         self._rows: Counter[GroupId] = Counter()
