@@ -17,6 +17,7 @@ identity_dir/  identity.json, certificates, keys (dwd.net.pki.identity)
 data_dir/      node.json           whose data this is, and its active version (dwd.node.data_dir.data_marker)
                lock                flocked by the running daemon
                started             the token of the last start
+               downtimes.json      starts without the metadata copy (dwd.node.metadata_copy.downtimes)
                recovery.json       which recovery epoch the data is of (dwd.raft.quorum_loss.epochs)
                outage.json         this node has sent the alert that control has no quorum (dwd.features.alerting)
                migrations/         the offline migrations that were applied here (dwd.features.upgrade.offline.history)

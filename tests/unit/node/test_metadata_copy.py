@@ -360,6 +360,7 @@ async def test_data_dir_is_compared_with_a_copy_that_was_absent_at_the_start(nod
     absent = {disk: disk.rename(disk.with_suffix(".absent")) for disk in node.disks}
     async with node.run():
         await node.add_user("cat")
+        await node.add_user("eve")
         for disk, place in absent.items():
             place.rename(disk)
         node.devices = [device for device in devices if device.path in node.read_manifests()]
