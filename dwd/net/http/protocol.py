@@ -20,6 +20,7 @@ from aiohttp import StreamReader, web
 from aiohttp.web_protocol import RequestHandler
 
 from dwd.net.http.limiter import TIMED_OUT, TOO_LARGE, Permit
+from dwd.net.http.transfer import Transfer
 
 PIPELINED_MAX = 2
 """The most requests queued while another is served. Beyond it, reading pauses."""
@@ -56,11 +57,12 @@ KEPT, CLOSED = _Answered(keep_alive=True), _Answered(keep_alive=False)
 class GuardedProtocol(RequestHandler):
     """Releases its permit when the connection is lost."""
 
-    __slots__ = ("_place", "body")
+    __slots__ = ("_place", "body", "transfer")
 
     def __init__(self, manager: web.Server, place: Permit, **settings: Any) -> None:
         super().__init__(manager, **settings)
         self._place = place
+        self.transfer = Transfer()
         self.body: StreamReader | None = None
         """The body of the latest request that aiohttp took from its queue. `announced` sets it."""
         self._max_msg_queue_size = PIPELINED_MAX
@@ -108,7 +110,13 @@ class GuardedProtocol(RequestHandler):
             answer, lost = await super()._handle_request(request, *rest)
             return KEPT if answer.keep_alive else CLOSED, lost
         finally:
+            self.transfer.reset()
             self._place.ended()
+
+
+def transfer_of(request: web.BaseRequest) -> Transfer:
+    protocol = request.protocol
+    return protocol.transfer if isinstance(protocol, GuardedProtocol) else Transfer()
 
 
 def announced(make: Callable[..., web.BaseRequest], *arguments: Any) -> web.BaseRequest:
