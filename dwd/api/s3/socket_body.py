@@ -14,6 +14,7 @@ from aiohttp.web_protocol import RequestPayloadError
 
 from dwd.base.errors import InvalidArgument
 from dwd.base.units import KIB
+from dwd.net.http.protocol import transfer_of
 
 UNJOINED_BYTES_MIN = 16 * KIB
 _CONTINUE = b"HTTP/1.1 100 Continue\r\n\r\n"
@@ -67,8 +68,9 @@ class SocketBody:
         if self._request.transport is None:
             raise ConnectionResetError
         try:
-            async with asyncio.timeout(self._idle_seconds):
-                return await self._piece()
+            with transfer_of(self._request):
+                async with asyncio.timeout(self._idle_seconds):
+                    return await self._piece()
         except TimeoutError:
             self.silent = True
             raise InvalidArgument(
