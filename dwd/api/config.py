@@ -104,8 +104,8 @@ class S3(Section):
         ge=1,
         le=100_000,
         description=(
-            "Maximum number of concurrent requests. Half as many can queue for up to a second; further requests "
-            "get 503 SlowDown."
+            "Maximum number of small requests being worked on, and of large ones. Slow clients do not count. "
+            "Further requests queue for [limits] queue_seconds."
         ),
     )
     bucket_log_seconds: float = Field(
@@ -162,8 +162,8 @@ class Gateway(Section):
         le=64,
         description=(
             "Number of worker processes. auto: one for every two cores, from four cores on and as far as memory "
-            "allows. 0: the daemon serves S3 itself. The limits on S3 connections and concurrent requests are divided "
-            "equally among workers."
+            "allows. 0: the daemon serves S3 itself. Workers share the S3 limits, but each keeps 128 of "
+            "[s3] requests_max."
         ),
     )
     worker_bytes_max: Size = Field(
@@ -195,7 +195,7 @@ class Rest(Section):
         ),
     )
     requests_max: int = Field(
-        default=128, ge=1, le=100_000, description="Maximum number of concurrent requests; further requests get 503."
+        default=128, ge=1, le=100_000, description="Like [s3] requests_max, for REST and the console."
     )
     requests_per_second: float = Field(
         default=500.0, gt=0.0, le=1_000_000.0, description="Sustained request rate per token; excess requests get 429."

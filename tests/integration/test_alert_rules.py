@@ -344,7 +344,7 @@ def test_third_restart_of_a_daemon_raises_an_alert(alerts: AlertWatch) -> None:
     alerts.resolve("NodeRestarting")
 
 
-@on(1, DWD_S3_REQUESTS_MAX="16", DWD_LIMITS_CONNECTIONS_PER_ADDRESS_MAX="16")
+@on(1, DWD_LIMITS_TRANSFERS_MAX="16", DWD_LIMITS_CONNECTIONS_PER_ADDRESS_MAX="16")
 @proves("RequestsFailing")
 @proves("SignInsRefused", "RequestsShed", "ConnectionsRefused", "DescriptorsRunningOut", "EventLoopSlow")
 def test_guessed_keys_floods_and_a_starved_daemon_raise_alerts(alerts: AlertWatch) -> None:
@@ -369,7 +369,7 @@ def test_guessed_keys_floods_and_a_starved_daemon_raise_alerts(alerts: AlertWatc
     alerts.fires("SignInsRefused", guess, door="s3")
     url = cluster.client("n1").generate_presigned_url("put_object", {"Bucket": "busy", "Key": "k"})
 
-    head = f"PUT {url.removeprefix(s3['endpoint'])} HTTP/1.1\r\nHost: {host}:{port}\r\nContent-Length: 9\r\n\r\n"
+    head = f"PUT {url.removeprefix(s3['endpoint'])} HTTP/1.1\r\nHost: {host}:{port}\r\nContent-Length: 999999\r\n\r\n"
 
     def upload(stack: ExitStack, address: str, times: int) -> None:
         """Begins uploads that send no body."""
@@ -379,7 +379,7 @@ def test_guessed_keys_floods_and_a_starved_daemon_raise_alerts(alerts: AlertWatc
                 stack.enter_context(made).sendall(head.encode())
 
     def flood() -> None:
-        """One address takes all places. Its further connections are refused, and the requests of another are shed."""
+        """One address takes all transfers. Its further connections are refused, and the uploads of another are shed."""
         with ExitStack() as stack:
             upload(stack, "127.0.0.2", 16)
             stall(1)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import os
 from concurrent.futures import ThreadPoolExecutor, wait
 from pathlib import Path
@@ -86,22 +85,16 @@ async def test_nothing_is_left_behind_when_clients_vanish_in_the_middle(clients:
     until("what was half sent is collected", lambda: clients.cluster.fragments_held() == held)
 
 
-async def test_others_are_told_to_slow_down_when_too_many_requests_wait(clients: Clients, s3: Any) -> None:
+async def test_others_are_served_when_many_requests_wait_for_their_clients(clients: Clients, s3: Any) -> None:
     waiting = [
         await connect(clients, head(clients, "PUT", f"crowd/{number}", length=10) + b"half")
         for number in range(GatewayOptions().requests_max)
     ]
-    answer = ""
     try:
-        while not answer and len(waiting) < 700:
-            reader, writer = await connect(clients, head(clients, "PUT", "late", length=10) + b"half")
-            waiting.append((reader, writer))
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(2 * GatewayOptions().place_seconds):
-                    answer = (await reader.readuntil(b"</Error>")).decode().lower()
-        assert answer.startswith("http/1.1 503 ")
-        assert "\r\nretry-after: 1\r\n" in answer
-        assert "<code>slowdown</code>" in answer
+        reader, writer = await connect(clients, head(clients, "PUT", "late", length=5) + b"whole")
+        waiting.append((reader, writer))
+        async with asyncio.timeout(30):
+            assert (await reader.readline()).startswith(b"HTTP/1.1 200 ")
         assert resident_bytes(clients) < RESIDENT_BYTES_MAX
     finally:
         await abort(waiting)

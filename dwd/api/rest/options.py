@@ -29,7 +29,8 @@ class RestOptions:
         )
     )
     requests_max: int = 128
-    """Requests in progress; the next one is told to come again later."""
+    """Small requests that the node works on at a time, and as many large ones. Others wait for a place."""
+    place_seconds: float = 5.0
     rate: Rate = field(default_factory=lambda: Rate(per_second=500.0, burst=1_000))
     """Of one caller."""
     operation_seconds: float = 30.0

@@ -29,6 +29,7 @@ from dwd.api.s3.core.head import RequestHead, check_headers, parse_head, parse_q
 from dwd.api.s3.exchange import Reply
 from dwd.api.s3.middleware import run_request
 from dwd.api.s3.reply_writer import send
+from dwd.api.s3.request_limiter import RequestLimiter, Ticket
 from dwd.api.s3.socket_body import SocketBody
 from dwd.api.s3.telemetry import AccessRecord, Classes, count_request
 from dwd.base.admission import Admission
@@ -41,6 +42,7 @@ from dwd.net.http.drain import drain
 from dwd.net.http.http import HttpLimits, HttpServer, can_be_kept, joined_headers, sender_of
 from dwd.net.http.limiter import ConnectionLimiter
 from dwd.net.http.listener import Listener
+from dwd.net.http.protocol import BUSY_RESPONSE
 from dwd.net.http.proxies import Sender
 from dwd.net.http.sockets import is_loopback
 from dwd.net.keys.api_tokens import id_in_header
@@ -99,7 +101,6 @@ class RestServer:
         )
         self._id_prefix = secrets.token_hex(5)
         self._served = 0
-        self._active = 0
         self._stopping = False
         self.meter = meter or SloMeter()
         """Counts the requests for blobs against the SLOs."""
@@ -111,6 +112,9 @@ class RestServer:
         """Who answers below each first segment of a path, like "/ui"."""
         self.port = self._options.port
         self._limiter = ConnectionLimiter("admin", self._options.gate, clock)
+        self.requests = RequestLimiter(
+            self._limiter, clock, places=self._options.requests_max, queue_seconds=self._options.place_seconds
+        )
         self._refusals = Refusals("rest")
         self._http: HttpServer | None = None
         self._listener: Listener | None = None
@@ -120,7 +124,13 @@ class RestServer:
         options = self._options
         self._http = HttpServer(self._serve, self._malformed, _LIMITS, cancels=True)
         listener = Listener(
-            self._limiter, self._http.protocol, host=options.host, port=options.port, clock=self._clock, tls=options.tls
+            self._limiter,
+            self._http.protocol,
+            host=options.host,
+            port=options.port,
+            clock=self._clock,
+            tls=options.tls,
+            refusal=BUSY_RESPONSE,
         )
         try:
             self.port = await listener.start()
@@ -169,9 +179,9 @@ class RestServer:
             expects_continue=headers.get("expect", "").lower() == "100-continue",
             idle_seconds=self._options.idle_seconds,
         )
-        self._active += 1
+        ticket = Ticket(request, record)
         try:
-            reply = await self._reply(request, headers, body, record)
+            reply = await self._reply(ticket, headers, body)
             leaving = self._stopping or self.admission() is not Admission.OPEN
             close = leaving or body.withheld or body.silent or not can_be_kept(request, headers)
             record.status = reply.status
@@ -179,26 +189,30 @@ class RestServer:
                 request, reply, record, close=close, idle_seconds=self._options.idle_seconds, id_header=ID_HEADER
             )
         finally:
-            self._active -= 1
+            self.requests.finish(ticket)
             self.clients.discard(record.request_id)
             seconds = self._clock.monotonic() - started
             telemetry.finished(record, seconds, self._clock)
             if record.operation in self._of_blobs:
                 record.bytes_in = body.received
-                count_request(self.meter, record, seconds, _CLASSES)
+                count_request(self.meter, record, seconds - ticket.transfer.waited_seconds, _CLASSES)
 
-    async def _reply(
-        self, request: web.BaseRequest, headers: dict[str, str], body: SocketBody, record: AccessRecord
-    ) -> Reply:
+    async def _reply(self, ticket: Ticket, headers: dict[str, str], body: SocketBody) -> Reply:
+        request, record = ticket.request, ticket.record
         try:
             path, query = split_target(request.raw_path)
             if mount := self.mounts.get("/" + path[1:].partition("/")[0]):
-                return await mount.answer(self._mount_request(request, headers, body, record))
+                record.operation = "console"
+                await self._require_capacity(ticket, headers)
+                reply = await mount.answer(self._mount_request(request, headers, body, record))
+                return reply if reply.stream is None else await self._admit_reply(reply, record)
             if not self._is_loaded and path not in self._probe_paths:
                 await self._load_endpoints()
             endpoint, variables = self._router.find(request.method, path)
             record.operation, record.bucket = endpoint.operation.name, variables.get("bucket", "")
-            self._admit(endpoint, record)
+            if endpoint.operation.roles:  # probes and metrics are always answered: they show why a node is busy
+                self._admit(endpoint, record)
+                await self._require_capacity(ticket, headers)
             pairs = parse_query(query)
             head = RequestHead(
                 method=request.method,
@@ -255,7 +269,8 @@ class RestServer:
                 request=request,
                 local=principal is None and self._is_local(record.sender, head.headers.get("host", "")),
             )
-            return await endpoint.handle(exchange)
+            reply = await endpoint.handle(exchange)
+            return await self._admit_reply(reply, record) if operation.tag == BLOBS else reply
 
         try:
             return await (run_request(middleware, request, work()) if operation.roles else work())
@@ -286,8 +301,6 @@ class RestServer:
     def _mount_request(
         self, request: web.BaseRequest, headers: dict[str, str], body: SocketBody, record: AccessRecord
     ) -> MountRequest:
-        record.operation = "console"
-        self._require_capacity()
         sender = sender_of(request)
         secure = bool(sender.tls_version) or self._options.tls_proxy
         head = parse_head(request.method, request.raw_path, headers)
@@ -296,22 +309,20 @@ class RestServer:
         return MountRequest(head=head, body=body, record=record, request=asked, secure=secure, private=private)
 
     def _admit(self, endpoint: Endpoint, record: AccessRecord) -> None:
-        """Probes and metrics are always answered: who looks why a node is busy must not be turned away."""
-        if not endpoint.operation.roles:
-            return
         if endpoint.operation.tag == BLOBS:
             if self.admission() is Admission.CLOSED:
                 raise Unavailable("rest.failed_over", "this node is out of service", hint="use another node")
             self.clients.add(record.request_id)
             record.trace = sampling.begin_request(self._clock)
-        self._require_capacity()
 
-    def _require_capacity(self) -> None:
-        if self._active > self._options.requests_max:
-            telemetry.limited("requests")
-            raise Busy(
-                "rest.busy", f"this node has reached its limit of {self._options.requests_max} concurrent requests"
-            )
+    async def _require_capacity(self, ticket: Ticket, headers: dict[str, str]) -> None:
+        if not (self._options.requests_max and await self.requests.admit(ticket, headers, ticket.record.operation)):
+            raise _shed()
+
+    async def _admit_reply(self, reply: Reply, record: AccessRecord) -> Reply:
+        if record.method == "GET" and not await self.requests.admit_download(record, reply):
+            raise _shed()
+        return reply
 
     async def _authenticate(
         self, operation: Operation, head: RequestHead, sender: Sender, request: Request
@@ -367,6 +378,11 @@ class RestServer:
     def _next_id(self) -> str:
         self._served += 1
         return f"{self._id_prefix}{self._served:010x}"
+
+
+def _shed() -> Busy:
+    telemetry.limited("requests")
+    return Busy("rest.busy", "this node has reached its limit of concurrent requests", hint="retry later")
 
 
 def _is_tunnel(request: web.BaseRequest, sender: Sender, host: str) -> bool:

@@ -33,8 +33,8 @@ class GatewayOptions:
     gate: ConnectionLimits = field(default_factory=ConnectionLimits)
     """Connections, and what their unfinished heads may take."""
     requests_max: int = 512
-    """Requests in progress; half as many may wait for a place, and the next one is told to slow down."""
-    place_seconds: float = 1.0
+    """Small requests that the node works on at a time, and as many large ones. Others wait for a place."""
+    place_seconds: float = 5.0
     """How long a request waits for a place."""
     rate: Rate | None = None
     """Limits each user, and each address that sends unsigned requests."""

@@ -7,18 +7,18 @@ costs more than one that waits.
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable
-from contextlib import AsyncExitStack, asynccontextmanager, suppress
+from contextlib import asynccontextmanager, suppress
 
 from dwd.base.clock import Clock
 from dwd.base.errors import Busy
-from dwd.runtime.budget import ByteBudget
+from dwd.runtime.budget import ByteBudget, Lease
 
 REQUESTS_MAX = 16
 """So many requests never queue, and those beyond them share as many turns."""
 OF_ONE_METHOD_MAX = 12
-"""Slow uploads leave turns for reads and probes."""
+"""Large uploads leave turns for reads and probes."""
 WAIT_SECONDS = 20.0
-"""After this a request goes ahead anyway, since slow clients may hold all turns."""
+"""After this a request goes ahead anyway, since long requests may hold all turns."""
 LASTS_SECONDS = 30.0
 """How long requests queue after the last sign of overload."""
 
@@ -42,10 +42,13 @@ class OverloadQueue:
         return now < self._until
 
     @asynccontextmanager
-    async def turn(self, method: str) -> AsyncIterator[None]:
-        """Waits for a turn, and holds it for the time of the block."""
-        async with AsyncExitStack() as stack:
-            with suppress(Busy):
-                deadline = self._turns.soon(WAIT_SECONDS)
-                await stack.enter_async_context(self._turns.holding(1, deadline=deadline, line=method))
-            yield
+    async def turn(self, method: str) -> AsyncIterator[Lease | None]:
+        """Waits for a turn, and holds it for the time of the block, unless the caller gives it back sooner."""
+        lease = None
+        with suppress(Busy):
+            lease = await self._turns.take(1, deadline=self._turns.soon(WAIT_SECONDS), line=method)
+        try:
+            yield lease
+        finally:
+            if lease is not None:
+                lease.give()

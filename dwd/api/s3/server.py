@@ -39,6 +39,7 @@ from dwd.api.s3.options import GatewayOptions
 from dwd.api.s3.overload import OverloadQueue
 from dwd.api.s3.redirects import redirection
 from dwd.api.s3.reply_writer import send
+from dwd.api.s3.request_limiter import RequestLimiter, Ticket
 from dwd.api.s3.socket_body import SocketBody
 from dwd.api.s3.sockets import s3_sockets
 from dwd.api.s3.telemetry import S3_CLASSES, AccessRecord, count_request
@@ -56,7 +57,7 @@ from dwd.net.middleware.request import Request
 from dwd.objects.authentication import Credentials
 from dwd.objects.core.names import BUCKET_NAME, KEY
 from dwd.objects.ports import Objects
-from dwd.runtime.budget import ByteBudget, Lease
+from dwd.runtime.budget import ByteBudget
 from dwd.runtime.observability import sampling
 from dwd.runtime.observability.refusals import Refusals
 from dwd.runtime.threads import started_pool
@@ -92,8 +93,10 @@ class S3Server:
         self._executor = started_pool(HASH_THREADS, "dwd-gateway-hash")
         self._id_prefix = secrets.token_hex(5).upper()
         self._served = 0
-        places = self._options.requests_max
-        self._places = ByteBudget(clock, places, name="requests in progress", waiting_max=places // 2)
+        self._limiter = ConnectionLimiter("s3", self._options.gate, clock)
+        self.requests = RequestLimiter(
+            self._limiter, clock, places=self._options.requests_max, queue_seconds=self._options.place_seconds
+        )
         self._unwatch = telemetry.IN_FLIGHT.watch(lambda: self.active)
         self._main_server = main_server
         self.keeps_connections = True
@@ -107,7 +110,6 @@ class S3Server:
         """Counts the requests against the SLOs."""
         self._http: HttpServer | None = None
         self._listener: Listener | None = None
-        self._limiter = ConnectionLimiter("s3", self._options.gate, clock)
         self._refusals = Refusals("s3")
         self._rates = Rates(self._options.rate) if self._options.rate else None
         self.logs = AccessLogs(
@@ -122,7 +124,7 @@ class S3Server:
     @property
     def active(self) -> int:
         """Requests in progress."""
-        return self._places.used
+        return len(self.requests.admitted)
 
     async def start(self) -> int:
         """Listen; the bound port. Raises Unavailable gateway.cannot_listen."""
@@ -181,11 +183,14 @@ class S3Server:
         )
         reply = _NO_REPLY
         record.trace = sampling.begin_request(self._clock)
-        place = self._places.take_now(1) or await self._wait_for_place(request)
+        ticket = Ticket(request, record)
         try:
-            queues = self.queue.applies(self.active) and self.admission() is Admission.OPEN
-            answer = self._reply_in_turn if queues else self._reply
-            reply = await answer(request, headers, body, record) if place else self._shed(request, record)
+            if not await self.requests.admit(ticket, headers, record.method):
+                reply = self._refuse(_shed(record), request.raw_path, record)
+            elif self.queue.applies(self.requests.working) and self.admission() is Admission.OPEN:
+                reply = await self._reply_in_turn(ticket, headers, body)
+            else:
+                reply = await self._reply(request, headers, body, record)
             if "origin" in headers:
                 reply = with_cors(self._objects, reply, bucket=record.bucket, method=request.method, headers=headers)
             stays = self.keeps_connections and self.admission() is Admission.OPEN
@@ -198,37 +203,18 @@ class S3Server:
                 seconds = self._clock.monotonic() - started
                 telemetry.finished(record, seconds, self._clock, log=self._options.access_log)
                 if record.bucket or request.raw_path != "/" or "authorization" in headers:  # else it is a probe
-                    count_request(self.meter, record, seconds, S3_CLASSES)
+                    count_request(self.meter, record, seconds - ticket.transfer.waited_seconds, S3_CLASSES)
                 if reply.touched or self.logs.is_wanted(record.bucket):
                     access = access_of(request, record, reply, seconds, self._clock.unix_ms())
                     await in_turns(self.logs.note(access, reply.touched))
             finally:
-                if place:
-                    place.give()
+                self.requests.finish(ticket)
 
-    async def _wait_for_place(self, request: web.BaseRequest) -> Lease | None:
-        """A client that is refused asks again, which costs more than its waiting. Methods take turns."""
-        try:
-            place = await self._places.take(
-                1, deadline=self._places.soon(self._options.place_seconds), line=request.method
-            )
-        except Busy:
-            return None
-        if request.transport is None:  # the client gave up, and may have sent something newer since
-            place.give()
-            return None
-        return place
-
-    def _shed(self, request: web.BaseRequest, record: AccessRecord) -> Reply:
-        telemetry.shed()
-        return self._refuse(Busy("s3.slow_down", "Please reduce your request rate."), request.raw_path, record)
-
-    async def _reply_in_turn(
-        self, request: web.BaseRequest, headers: dict[str, str], body: SocketBody, record: AccessRecord
-    ) -> Reply:
-        async with self.queue.turn(request.method):
+    async def _reply_in_turn(self, ticket: Ticket, headers: dict[str, str], body: SocketBody) -> Reply:
+        request, record = ticket.request, ticket.record
+        async with self.queue.turn("large" if ticket.transfers else request.method) as ticket.turn:
             if request.transport is None:  # the client gave up, and may have sent something newer since
-                return self._shed(request, record)
+                return self._refuse(_shed(record), request.raw_path, record)
             return await self._reply(request, headers, body, record)
 
     async def _reply(
@@ -264,7 +250,7 @@ class S3Server:
         operation = route(head) if site is None or head.method == "OPTIONS" else Operation.WEBSITE
         record.head, record.operation = head, operation.value
         if self._main_server is not None and self._main_server.is_needed(head, operation):
-            return await self._main_server.carry_out(target, headers, body, record)
+            return await self._admit_reply(await self._main_server.carry_out(target, headers, body, record), record)
         if operation is Operation.PREFLIGHT:
             return preflight(self._objects, head)
         request = request_of(head, operation, record)
@@ -273,7 +259,7 @@ class S3Server:
             with suppress(DwError):  # the daemon refuses it, and so counts and records it at once
                 identity = await self._authenticator.authenticate(head, record.sender, request)
             if identity is None or self._main_server.suspects(request):
-                return await self._main_server.carry_out(target, headers, body, record)
+                return await self._admit_reply(await self._main_server.carry_out(target, headers, body, record), record)
         return await run_request(
             self._middleware, request, self._work(head, operation, body, record, request, identity)
         )
@@ -307,7 +293,7 @@ class S3Server:
         ):  # there the form says who sends what
             await self._middleware.admit(request)
         if self.other_regions is not None and (home := self.other_regions.home_of(head)):
-            return await self.other_regions.forward(home, head, body, record)
+            return await self._admit_reply(await self.other_regions.forward(home, head, body, record), record)
         exchange = Exchange(
             head=head,
             operation=operation,
@@ -324,11 +310,18 @@ class S3Server:
             issuer=self.issuer,
         )
         try:
-            return await HANDLERS[operation](exchange)
+            reply = await HANDLERS[operation](exchange)
         except DwError as error:
             if (onward := redirection(exchange, error)) is None:
                 raise
             raise onward from error
+        return await self._admit_reply(reply, record) if record.method == "GET" else reply
+
+    async def _admit_reply(self, reply: Reply, record: AccessRecord) -> Reply:
+        """Raises Busy if there is no room for a download. The middleware then does not record the object as read."""
+        if record.method == "GET" and not await self.requests.admit_download(record, reply):
+            raise _shed(record)
+        return reply
 
     async def keep_rate(self, caller: str) -> None:
         """Raises Busy. Comes after the signature is verified, so that nobody can use up the rate of another."""
@@ -368,6 +361,13 @@ class S3Server:
     def _next_id(self) -> str:
         self._served += 1
         return f"{self._id_prefix}{self._served:010X}"
+
+
+def _shed(record: AccessRecord) -> Busy:
+    """Counts a request that the node has no room for, and returns its error."""
+    telemetry.shed()
+    record.is_shed = True
+    return Busy("s3.slow_down", "Please reduce your request rate.")
 
 
 def _check_size(request: web.BaseRequest, options: GatewayOptions) -> None:

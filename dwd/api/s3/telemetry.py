@@ -106,6 +106,8 @@ class AccessRecord:
     s3_error: str = ""
     broken: str = ""
     """The code of the error by which this node, and not the client, broke the answer off."""
+    is_shed: bool = False
+    """Whether the node had no room for the request."""
     head: RequestHead | None = None
     """Set once the operation is known."""
     facts: RequestFacts | None = None
@@ -213,5 +215,5 @@ def _count_for_bucket(record: AccessRecord, seconds: float) -> None:
 
 
 def _is_over_its_rate(record: AccessRecord) -> bool:
-    """S3 has one answer for a caller over its rate and for a node that is overloaded. The node sheds before parsing."""
-    return record.error in {"s3.slow_down", "security.slowed"} and record.head is not None
+    """S3 has one answer for a caller over its rate and for a node that is overloaded."""
+    return record.error in {"s3.slow_down", "security.slowed"} and record.head is not None and not record.is_shed

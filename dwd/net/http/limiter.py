@@ -1,10 +1,10 @@
 """Limits connections in total and per address, and bounds the time and memory of unfinished request heads.
 
-A connection is *waiting* until its first head is complete, and again between requests. Otherwise it is *busy*. Only
-waiting ones may be closed. At a limit, a new connection evicts a waiting one: from its own address if that is at its
-limit, else from the address with most connections. The oldest that never finished a head goes first, then the one idle
-longest. So a client with thousands of half-open connections loses only its own. If all are busy, the new connection is
-refused.
+A connection is *waiting* until its first head is complete, and again between requests. Otherwise it is *busy*. At a
+limit, a new connection evicts a busy one that moves next to nothing, or else a waiting one: from its own address if
+that is at its limit, else from the address with most connections. The oldest that never finished a head goes first,
+then the one idle longest. So a client with thousands of half-open connections loses only its own. If none can go, the
+new connection is refused.
 
 A head must be complete within `head_seconds`, counted from the accept, or from its first byte on a reused connection.
 All unfinished heads together hold at most `head_bytes_total`. Beyond that, the oldest is closed.
@@ -42,7 +42,7 @@ _CUT = counter(
 )
 
 TIMED_OUT, CROWDED_OUT, TOO_MANY_BYTES, TOO_LARGE = "head-deadline", "limit", "head-bytes", "head-size"
-STOPPING = "stopping"
+STOPPING, TOO_SLOW = "stopping", "slow"
 
 
 @frozen
@@ -56,6 +56,10 @@ class ConnectionLimits:
     head_seconds: float = 15.0
     head_bytes_max: int = 64 * KIB
     head_bytes_total: int = 16 * MIB
+    transfers: int = 3_072
+    """Large uploads and downloads in progress."""
+    bytes_per_second_min: int = KIB
+    """At a limit, a request whose client is slower than this may be shed."""
 
     def __post_init__(self) -> None:
         if not 0 < self.per_address <= self.connections or self.head_bytes_max > self.head_bytes_total:
@@ -101,6 +105,11 @@ class Permit:
         if not self.left:
             self._gate.ended(self)
 
+    def shed(self) -> None:
+        """Releases the permit of a busy connection that is closed for being too slow."""
+        _CUT.add(1, listener=self._gate.name, reason=TOO_SLOW)
+        self.leave()
+
     def leave(self) -> None:
         if not self.left:
             self._gate.leave(self)
@@ -123,6 +132,8 @@ class ConnectionLimiter:
         self.limits = limits
         self.count = 0
         self.head_bytes = 0
+        self.shed_slowest: Callable[[str], bool] = lambda _address: False
+        """Closes a connection that moves next to nothing, of any address if that is empty. Returns whether it did."""
         self._clock = clock
         self._addresses: dict[str, _Address] = {}
         self._heads: OrderedDict[int, Permit] = OrderedDict()
@@ -136,10 +147,10 @@ class ConnectionLimiter:
         key = grouped(address)
         found = self._addresses.get(key)
         if found is not None and not is_proxy and found.count >= self.limits.per_address:
-            if not self._make_room(found):
+            if not (self.shed_slowest(key) or self._make_room(found)):
                 _REFUSED.add(1, listener=self.name)
                 return None
-        elif self.count >= self.limits.connections:
+        elif self.count >= self.limits.connections and not self.shed_slowest(""):
             largest = max(self._addresses.values(), key=lambda each: each.count)
             if not (self._make_room(largest) or any(map(self._make_room, list(self._addresses.values())))):
                 _REFUSED.add(1, listener=self.name)

@@ -30,7 +30,7 @@ _ANSWERS = {
     TIMED_OUT: f"HTTP/1.1 408 Request Timeout{_EMPTY}".encode(),
     TOO_LARGE: f"HTTP/1.1 431 Request Header Fields Too Large{_EMPTY}".encode(),
 }
-_BUSY = f"HTTP/1.1 503 Slow Down\r\nRetry-After: 1{_EMPTY}".encode()
+BUSY_RESPONSE = f"HTTP/1.1 503 Slow Down\r\nRetry-After: 1{_EMPTY}".encode()
 
 
 class _Answered(web.StreamResponse):
@@ -73,8 +73,21 @@ class GuardedProtocol(RequestHandler):
         transport = self.transport
         told = self._place.held > 0 and not self._place.busy
         if told and transport is not None and not transport.is_closing():
-            transport.write(_ANSWERS.get(reason, _BUSY))
+            transport.write(_ANSWERS.get(reason, BUSY_RESPONSE))
         self.force_close()
+
+    def shed(self, request: web.BaseRequest, address: str) -> bool:
+        """Closes the connection in the middle of `request`, unless `address` names another. Returns whether it did."""
+        transport = self.transport
+        if transport is None or address not in ("", self._place.address):
+            return False
+        if request.writer.output_size or transport.is_closing() or transport.get_write_buffer_size():
+            transport.abort()
+        else:
+            transport.write(BUSY_RESPONSE)
+            transport.close()
+        self._place.shed()
+        return True
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         super().connection_made(transport)

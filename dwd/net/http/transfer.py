@@ -5,6 +5,13 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 
+from dwd.base.units import KIB
+
+TRANSFER_BYTES = 512 * KIB
+"""The memory that admission plans for one large upload or download."""
+CREDIT_SECONDS = 20.0
+"""How far a client may fall behind the minimum rate. TCP reports a slow reader's progress only every few seconds."""
+
 
 class Transfer:
     """The state of a connection's current request. Enter it with `with` around every wait for the client.
@@ -47,3 +54,22 @@ class Transfer:
     def reset(self) -> None:
         """Prepares for the connection's next request."""
         self._waited, self.on_wait = 0.0, None
+
+
+class RateCredit:
+    """How many seconds a client is ahead of the minimum rate. Only the time spent waiting for it counts."""
+
+    __slots__ = ("_moved_bytes", "_waited_seconds", "seconds")
+
+    def __init__(self, moved_bytes: int) -> None:
+        self._moved_bytes, self._waited_seconds, self.seconds = moved_bytes, 0.0, CREDIT_SECONDS
+
+    def may_be_spent(self, waited_seconds: float) -> bool:
+        """Returns whether no credit is left unless bytes have moved since the last update."""
+        return waited_seconds - self._waited_seconds > self.seconds
+
+    def update(self, moved_bytes: int, waited_seconds: float, bytes_per_second_min: int) -> None:
+        """Takes running totals. A client that is back at the minimum rate is forgiven its debt."""
+        gain = (moved_bytes - self._moved_bytes) / bytes_per_second_min - (waited_seconds - self._waited_seconds)
+        self.seconds = min(CREDIT_SECONDS, gain + (max(0.0, self.seconds) if gain > 0 else self.seconds))
+        self._moved_bytes, self._waited_seconds = moved_bytes, waited_seconds

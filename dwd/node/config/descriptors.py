@@ -3,6 +3,8 @@
     store   databases (3 per writer, 2 per reader), open volumes, the log, channels and bulk sockets, and a reserve
     s3, admin, grpc, sql   connections: the configured limits, scaled down together if descriptors are short
 
+Limits that are left to the machine need only a base, and grow into the descriptors that remain.
+
 Invariant: connections never use descriptors that the store may need, unless the limit is so low that they would get
 almost none. `short` reports that case.
 """
@@ -10,6 +12,7 @@ almost none. `short` reports that case.
 from __future__ import annotations
 
 from dwd.net.rpc.bulk.tickets import BulkMode, lanes_max
+from dwd.node.config.client_limits import ADMIN_CONNECTIONS_MIN, choose_admin_connections, choose_s3_connections
 from dwd.node.config.settings import Settings
 from dwd.runtime.config.fd_budget import FdBudget
 
@@ -24,6 +27,7 @@ FILES_A_DEVICE = 64 + 8
 FILES_OF_LOG = 32
 FILES_OF_PROCESS = 192
 """Event loop, threads' pipes, logs, snapshots, and channels to some hundred nodes."""
+S3_CONNECTIONS_BASE = 4_096
 CONNECTIONS_MIN = 64
 """What all listeners together may have, however low the limit is."""
 
@@ -31,10 +35,11 @@ CONNECTIONS_MIN = 64
 def fd_budget(settings: Settings, limit: int) -> FdBudget:
     """How `limit` descriptors are shared out."""
     bounds = settings.limits
+    chosen = {"s3": choose_s3_connections(settings), "admin": choose_admin_connections(settings)}
     wanted = {
-        "s3": bounds.s3_connections_max,
+        "s3": bounds.s3_connections_max or min(chosen["s3"], S3_CONNECTIONS_BASE),
         "grpc": bounds.grpc_connections_max,
-        "admin": bounds.admin_connections_max,
+        "admin": bounds.admin_connections_max or ADMIN_CONNECTIONS_MIN,
         **({"sql": settings.postgres.connections_max} if settings.postgres.enabled else {}),
     }
     store = (
@@ -49,12 +54,15 @@ def fd_budget(settings: Settings, limit: int) -> FdBudget:
     left = max(CONNECTIONS_MIN, limit - store, limit // 4)
     if left < total:
         wanted = {name: max(8, count * left // total) for name, count in wanted.items()}
+    elif growth := sum(count - wanted[name] for name, count in chosen.items()):
+        for name, count in chosen.items():
+            wanted[name] += (count - wanted[name]) * min(growth, left - total) // growth
     return FdBudget(limit=limit, needed=store + total, store=store, **wanted)
 
 
 def described(found: FdBudget) -> str:
     """One line for people."""
     return (
-        f"{found.limit} file descriptors, {found.needed} needed at most: {found.store} for the store, connections "
+        f"{found.limit} file descriptors, {found.needed} needed: {found.store} for the store, connections "
         f"{found.s3} S3, {found.grpc} gRPC, {found.admin} admin{f', {found.sql} SQL' if found.sql else ''}"
     )

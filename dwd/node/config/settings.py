@@ -263,7 +263,7 @@ def _sizes(settings: Settings) -> Iterator[tuple[Fault, tuple[str, ...]]]:
             ("limits.calls_per_peer_max", "limits.calls_max"),
             f"{limits.calls_per_peer_max} must not exceed calls_max ({limits.calls_max})",
         )
-    if limits.connections_per_address_max > limits.s3_connections_max:
+    if limits.connections_per_address_max > limits.s3_connections_max > 0:
         yield _fault(
             ("limits.connections_per_address_max", "limits.s3_connections_max"),
             f"{limits.connections_per_address_max} must not exceed s3_connections_max ({limits.s3_connections_max})",

@@ -11,6 +11,13 @@ from dwd.base.validation.rates import Rate
 from dwd.net.http.limiter import ConnectionLimits
 from dwd.net.http.proxies import TrustedProxies
 from dwd.net.http.reloading_tls import ReloadingTls
+from dwd.node.config.client_limits import (
+    S3_CONNECTIONS_MIN,
+    WORKER_REQUESTS_MIN,
+    choose_connections_per_address,
+    choose_transfers,
+    divide_limit,
+)
 from dwd.node.config.settings import Settings
 
 HEAD_BYTES_MAX = 64 * KIB
@@ -20,7 +27,7 @@ HEAD_BYTES_MAX = 64 * KIB
 def gateway_options(
     settings: Settings, connections: int, tls: ReloadingTls | None, *, among: int = 1
 ) -> GatewayOptions:
-    """Returns the options of one of `among` processes, which share the node's connections and requests equally."""
+    """Returns the options of one of `among` processes, which share the node's connections and requests."""
     rate = Rate(per_second=settings.s3.requests_per_second, burst=settings.s3.burst)
     version_2, proxies = settings.s3.signature_v2, settings.s3.trusted_proxies
     return GatewayOptions(
@@ -34,7 +41,9 @@ def gateway_options(
         tls=tls.context if tls else None,
         plain_too=settings.tls.s3_plain_too,
         gate=_gate(settings, connections, among),
-        requests_max=ceil(settings.s3.requests_max / among),
+        requests_max=divide_limit(settings.s3.requests_max, among, least=WORKER_REQUESTS_MIN),
+        place_seconds=settings.limits.queue_seconds,
+        idle_seconds=settings.limits.client_idle_seconds,
         bucket_log_seconds=settings.s3.bucket_log_seconds,
         rate=rate if rate.per_second else None,
         customer_keys_over_http=settings.s3.customer_keys_over_http,
@@ -45,9 +54,13 @@ def gateway_options(
 
 def _gate(settings: Settings, connections: int, among: int) -> ConnectionLimits:
     limits, head_bytes = settings.limits, max(HEAD_BYTES_MAX, 2 * settings.s3.header_line_bytes_max)
+    share = divide_limit(connections, among, least=1 if limits.s3_connections_max else S3_CONNECTIONS_MIN)
+    per_address = ceil(limits.connections_per_address_max / among) or choose_connections_per_address(share)
     return ConnectionLimits(
-        connections=ceil(connections / among),
-        per_address=ceil(min(limits.connections_per_address_max, connections) / among),
+        connections=share,
+        per_address=min(per_address, share),
+        transfers=choose_transfers(settings, share, workers=min(among, settings.gateway.workers)),
+        bytes_per_second_min=limits.stalled_bytes_per_second,
         head_seconds=limits.head_seconds,
         head_bytes_max=head_bytes,
         head_bytes_total=max(head_bytes, limits.head_bytes_total // among),

@@ -20,6 +20,7 @@ from dwd.features.context import FeatureContext
 from dwd.features.upgrade.regions.weight import Weight
 from dwd.net.http.reloading_tls import ReloadingTls
 from dwd.node.background import Background
+from dwd.node.config.client_limits import choose_connections_per_address, choose_transfers
 from dwd.node.context import NodeContext
 from dwd.runtime import lazy
 from dwd.runtime.config.values import Address
@@ -68,7 +69,15 @@ def _options(node_context: NodeContext, tls: ReloadingTls | None) -> RestOptions
         tls=tls.context if tls else None,
         tls_proxy=settings.rest.tls_proxy,
         public_bucket_metrics=settings.rest.public_bucket_metrics,
-        gate=replace(defaults.gate, connections=connections, per_address=connections // 2),
+        gate=replace(
+            defaults.gate,
+            connections=connections,
+            per_address=choose_connections_per_address(connections),
+            transfers=choose_transfers(settings, connections),
+            bytes_per_second_min=settings.limits.stalled_bytes_per_second,
+        ),
+        place_seconds=settings.limits.queue_seconds,
+        idle_seconds=settings.limits.client_idle_seconds,
         requests_max=settings.rest.requests_max,
         rate=Rate(per_second=settings.rest.requests_per_second, burst=settings.rest.burst),
     )

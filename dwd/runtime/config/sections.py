@@ -456,29 +456,52 @@ class Limits(Section):
         default=1_000, ge=50, le=100_000, description="Maximum number of gRPC calls in progress per peer."
     )
     s3_connections_max: int = Field(
-        default=4_096,
-        ge=16,
+        default=0,
+        ge=0,
         le=100_000,
         description=(
-            "Maximum number of S3 client connections. At the limit, a new connection replaces a waiting one. "
-            "Connections that never sent complete request headers are closed first, starting with the client that "
-            "has the most connections."
+            "Maximum number of S3 client connections. At the limit, a new connection replaces a stalled or waiting "
+            "one. 0: two per MiB of memory, from 1,024 to 8,192 per process."
         ),
     )
     connections_per_address_max: int = Field(
-        default=1_024,
-        ge=8,
+        default=0,
+        ge=0,
         le=100_000,
-        description=(
-            "Maximum number of S3 connections per address (IPv6: per /64). Raise it if all clients connect "
-            "through one proxy."
-        ),
+        description="Maximum number of S3 connections per address (IPv6: per /64). 0: seven eighths of all.",
     )
     admin_connections_max: int = Field(
-        default=128,
-        ge=8,
+        default=0,
+        ge=0,
         le=10_000,
-        description="Maximum number of connections to the admin listener. One address can use half of them.",
+        description=(
+            "Maximum number of connections to the admin listener. One address can use seven eighths of them. 0: one "
+            "per 2 MiB of memory, from 128 to 4,096."
+        ),
+    )
+    transfers_max: int = Field(
+        default=0,
+        ge=0,
+        le=100_000,
+        description=(
+            "Maximum number of copies, and of uploads and downloads over 256 KiB, per listener. They never get more "
+            "than three quarters of its connections. 0: one per MiB of memory."
+        ),
+    )
+    queue_seconds: float = Field(
+        default=5.0, ge=0.0, le=60.0, description="How long a request over requests_max waits before it gets 503."
+    )
+    client_idle_seconds: float = Field(
+        default=60.0, ge=1.0, le=3_600.0, description="How long a client may be silent during an upload or download."
+    )
+    stalled_bytes_per_second: int = Field(
+        default=1_024,
+        ge=1,
+        le=1_000_000_000,
+        description=(
+            "At the limit of transfers or connections, clients that are 20 seconds behind this rate are "
+            "disconnected, the slowest first."
+        ),
     )
     grpc_connections_max: int = Field(
         default=2_048, ge=16, le=100_000, description="Maximum number of connections from other nodes and dwctl."

@@ -125,12 +125,12 @@ async def test_continue_is_never_sent_when_the_head_is_refused(
 
 async def test_requests_over_the_limit_are_told_to_slow_down_before_their_body_is_read() -> None:
     store = Gated()
-    options = GatewayOptions(port=0, requests_max=1)
+    options = GatewayOptions(port=0, requests_max=1, place_seconds=0)
     async with gateway(options, store) as running:
         other = Gateway(port=running.port, server=running.server, objects=store)
         await running.send(running.signed("GET", "/bkt?location"))
         await until(lambda: store.waiting)
-        await other.send(other.signed("PUT", "/bkt/k", length=10 * BLOCK_BYTES))
+        await other.send(other.signed("PUT", "/bkt/k", length=1_000))
         answer = await other.receive()
         assert (answer.status, code(answer), answer.headers["retry-after"]) == (503, "SlowDown", "1")
         other.forget()
@@ -140,14 +140,14 @@ async def test_requests_over_the_limit_are_told_to_slow_down_before_their_body_i
         assert (await running.call("GET", "/")).status == 200
 
 
-@pytest.mark.parametrize(("place_seconds", "served"), [(600.0, 3), (0.01, 2)])
-async def test_a_request_waits_for_a_place_when_few_do(place_seconds: float, served: int) -> None:
+@pytest.mark.parametrize(("place_seconds", "served"), [(600.0, 4), (0.01, 2)])
+async def test_a_request_waits_for_a_place_until_its_time_is_over(place_seconds: float, served: int) -> None:
     store = Gated()
     async with gateway(GatewayOptions(port=0, requests_max=2, place_seconds=place_seconds), store) as running:
         clients = [Gateway(port=running.port, server=running.server, objects=store) for _ in range(4)]
         async with asyncio.TaskGroup() as tasks:
             calls = [tasks.create_task(one.call("GET", "/bkt?location")) for one in clients]
-            await until(lambda: sum(call.done() for call in calls) >= 4 - served)
+            await until(lambda: sum(call.done() for call in calls) >= 4 - served and store.waiting == 2)
             assert running.server.active == 2
             store.gate.set()
         for one in clients:

@@ -1,0 +1,189 @@
+"""Admits the requests of one listener by the work that they cause and the memory that they hold.
+
+A request holds a *place* while the node works on it. Uploads over SMALL_BYTES and copies have places of their own, so
+small requests never queue behind them. A request gives up its place for good once its client has proved slow, or its
+large download begins. The byte budgets of the store pace the rest of its work.
+
+A large upload or download also counts as a *transfer* until it ends. At the limit of transfers or of connections, the
+slowest client that is below the minimum rate makes room. If there is none, the newcomer is refused.
+
+Invariant: an admitted request never queues here again, and is never shed while its client keeps the minimum rate.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping
+
+from aiohttp import web
+
+from dwd.api.s3.exchange import Reply
+from dwd.api.s3.telemetry import AccessRecord
+from dwd.base.clock import Clock
+from dwd.base.errors import Busy
+from dwd.base.numbers import parse_number
+from dwd.base.units import KIB
+from dwd.net.http.http import acknowledged_bytes
+from dwd.net.http.limiter import ConnectionLimiter
+from dwd.net.http.protocol import GuardedProtocol, transfer_of
+from dwd.net.http.transfer import TRANSFER_BYTES, RateCredit
+from dwd.runtime.budget import ByteBudget, Lease
+
+SMALL_BYTES = 256 * KIB
+SLOW_SECONDS = 0.05
+"""A client is slow once its request has waited this long for it in total."""
+RANK_SECONDS = 1.0
+"""While a limit is reached, the slow clients are measured this often. Otherwise they are not measured."""
+FULL_QUEUE_SECONDS = 1.0
+"""The longest wait for a place at the limit of transfers, when many requests would wait only to be refused."""
+
+
+class Ticket:
+    """What one request holds. `turn` is its lease in the overload queue, and is released with its place."""
+
+    __slots__ = ("place", "record", "request", "transfer", "transfers", "turn")
+
+    def __init__(self, request: web.BaseRequest, record: AccessRecord) -> None:
+        self.request, self.record, self.transfer = request, record, transfer_of(request)
+        self.place: Lease | None = None
+        self.turn: Lease | None = None
+        self.transfers = 0
+
+    def release_place(self) -> None:
+        if self.place is not None:
+            self.place.give()
+        if self.turn is not None:
+            self.turn.give()
+
+    def count_moved_bytes(self) -> int:
+        """Returns a counter that grows with what the client sends and receives."""
+        connection = self.request.get_extra_info("socket")
+        acknowledged = 0 if connection is None else acknowledged_bytes(connection)
+        return self.request.content.total_bytes + (acknowledged or self.record.bytes_out)
+
+
+class RequestLimiter:
+    """Use it only on its listener's event loop. Call `finish` for every request, admitted or not."""
+
+    def __init__(self, connections: ConnectionLimiter, clock: Clock, *, places: int, queue_seconds: float) -> None:
+        self._limits, self._clock, self._queue_seconds = connections.limits, clock, queue_seconds
+        self._small = ByteBudget(clock, places, name="small requests", waiting_max=self._limits.connections)
+        self._large = ByteBudget(clock, places, name="large requests", waiting_max=self._limits.connections)
+        self.admitted: dict[str, Ticket] = {}
+        """The requests in progress, by id."""
+        self.transfers = 0
+        self._watched: set[Ticket] = set()
+        """The requests that have waited for a client which has not yet proved slow."""
+        self._timer: asyncio.TimerHandle | None = None
+        self._slow: dict[Ticket, RateCredit] = {}
+        self._stalled: dict[Ticket, None] = {}
+        """The requests below the minimum rate, the slowest first."""
+        self._ranked_at = float("-inf")
+        connections.shed_slowest = self.shed_slowest
+
+    @property
+    def working(self) -> int:
+        """The number of requests that hold a place."""
+        return self._small.used + self._large.used
+
+    async def admit(self, ticket: Ticket, headers: Mapping[str, str], line: str) -> bool:
+        """Waits for a place, and returns whether the request got one. Lines take turns.
+
+        A client that is refused asks again, which costs more than its waiting.
+        """
+        places = self._small
+        if _is_large(headers):
+            if not self._add_transfers(ticket, 1):
+                return False
+            places = self._large
+        ticket.place = places.take_now(1)
+        if ticket.place is None:
+            is_full = self.transfers >= self._limits.transfers
+            seconds = min(self._queue_seconds, FULL_QUEUE_SECONDS) if is_full else self._queue_seconds
+            try:
+                ticket.place = await places.take(1, deadline=places.soon(seconds), line=line)
+            except Busy:
+                return False
+            if ticket.request.transport is None:  # the client gave up, and may have sent something newer since
+                return False
+        self.admitted[ticket.record.request_id] = ticket
+        ticket.transfer.on_wait = lambda: self._watch(ticket)
+        return True
+
+    async def admit_download(self, record: AccessRecord, reply: Reply) -> bool:
+        """Counts a large reply to a GET as a transfer, once. Returns False, and closes it, if there is no room."""
+        if (reply.length or len(reply.body)) <= SMALL_BYTES:
+            return True
+        ticket = self.admitted.get(record.request_id)
+        if ticket is None or ticket.transfers:
+            return True
+        if self._add_transfers(ticket, 1 + len(reply.body) // TRANSFER_BYTES):
+            ticket.release_place()
+            return True
+        if reply.stream is not None:
+            await reply.stream.aclose()
+        return False
+
+    def finish(self, ticket: Ticket) -> None:
+        """Releases all that the request holds. A second call changes nothing."""
+        ticket.release_place()
+        self.admitted.pop(ticket.record.request_id, None)
+        self.transfers -= ticket.transfers
+        ticket.transfers = 0
+        if ticket.transfer.on_wait is None:
+            self._watched.discard(ticket)
+            self._slow.pop(ticket, None)
+            self._stalled.pop(ticket, None)
+
+    def shed_slowest(self, address: str = "", *, only_transfers: bool = False) -> bool:
+        """Closes the slowest request below the minimum rate, of `address` if given. Returns whether there was one."""
+        self._rank()
+        for ticket in self._stalled:
+            protocol = ticket.request.protocol
+            is_eligible = ticket.transfer.is_waiting and (ticket.transfers or not only_transfers)
+            if is_eligible and isinstance(protocol, GuardedProtocol) and protocol.shed(ticket.request, address):
+                self.finish(ticket)
+                return True
+        return False
+
+    def _add_transfers(self, ticket: Ticket, count: int) -> bool:
+        while self.transfers >= self._limits.transfers:
+            if not self.shed_slowest(only_transfers=True):
+                return False
+        ticket.transfers, ticket.transfer.shed_slowest = count, self.shed_slowest
+        self.transfers += count
+        return True
+
+    def _watch(self, ticket: Ticket) -> None:
+        self._watched.add(ticket)
+        if self._timer is None:
+            self._timer = asyncio.get_running_loop().call_later(SLOW_SECONDS, self._release_slow_clients)
+
+    def _release_slow_clients(self) -> None:
+        watched, self._watched, self._timer = self._watched, set(), None
+        for ticket in watched:
+            if ticket.transfer.waited_seconds < SLOW_SECONDS:
+                self._watch(ticket)
+            else:
+                ticket.release_place()
+                self._slow[ticket] = RateCredit(ticket.count_moved_bytes())
+
+    def _rank(self) -> None:
+        now, rate = self._clock.monotonic(), self._limits.bytes_per_second_min
+        if now - self._ranked_at < RANK_SECONDS:
+            return
+        self._ranked_at = now
+        for ticket, credit in self._slow.items():
+            waited_seconds = ticket.transfer.waited_seconds
+            if credit.may_be_spent(waited_seconds):
+                credit.update(ticket.count_moved_bytes(), waited_seconds, rate)
+        stalled = (ticket for ticket, credit in self._slow.items() if credit.seconds < 0)
+        self._stalled = dict.fromkeys(sorted(stalled, key=lambda ticket: self._slow[ticket].seconds))
+
+
+def _is_large(headers: Mapping[str, str]) -> bool:
+    """Returns whether the request may store more than SMALL_BYTES."""
+    if "transfer-encoding" in headers or "x-amz-copy-source" in headers:
+        length = parse_number(headers.get("x-amz-decoded-content-length", ""))
+        return length is None or length > SMALL_BYTES
+    return "content-length" in headers and (parse_number(headers["content-length"]) or 0) > SMALL_BYTES

@@ -1,0 +1,51 @@
+"""Chooses the limits on clients that the settings leave to the machine."""
+
+from __future__ import annotations
+
+from math import ceil
+
+from dwd.base.units import KIB, MIB
+from dwd.net.http.transfer import TRANSFER_BYTES
+from dwd.node.config.settings import Settings
+from dwd.runtime import resources
+
+S3_CONNECTIONS_MIN = 1_024
+S3_CONNECTIONS_MAX = 8_192
+"""Both are per process. One event loop cannot keep more transfers moving."""
+ADMIN_CONNECTIONS_MIN = 128
+ADMIN_CONNECTIONS_MAX = 4_096
+MEMORY_PER_S3_CONNECTION = 512 * KIB
+MEMORY_PER_ADMIN_CONNECTION = 2 * MIB
+WORKER_REQUESTS_MIN = 128
+
+
+def choose_s3_connections(settings: Settings) -> int:
+    """Returns the node's limit, if it has the descriptors."""
+    by_memory = max(S3_CONNECTIONS_MIN, resources.memory_bytes() // MEMORY_PER_S3_CONNECTION)
+    return settings.limits.s3_connections_max or min(by_memory, S3_CONNECTIONS_MAX * max(1, settings.gateway.workers))
+
+
+def choose_admin_connections(settings: Settings) -> int:
+    """Returns the node's limit, if it has the descriptors."""
+    by_memory = max(ADMIN_CONNECTIONS_MIN, resources.memory_bytes() // MEMORY_PER_ADMIN_CONNECTION)
+    return settings.limits.admin_connections_max or min(by_memory, ADMIN_CONNECTIONS_MAX)
+
+
+def choose_connections_per_address(connections: int) -> int:
+    """Leaves an eighth to other addresses. A whole crowd may sit behind one NAT."""
+    return ceil(connections * 7 / 8)
+
+
+def choose_transfers(settings: Settings, connections: int, *, workers: int = 0) -> int:
+    """Returns the limit of a process with so many connections. A quarter of them stays free for small requests."""
+    processes = max(1, workers)
+    memory = resources.memory_bytes() // 2 // processes
+    if workers:  # a worker that outgrows its limit is replaced, which would cut its transfers
+        memory = min(memory, settings.gateway.worker_bytes_max * 3 // 4)
+    wanted = ceil(settings.limits.transfers_max / processes) or ceil(memory / TRANSFER_BYTES)
+    return min(wanted, ceil(connections * 3 / 4))
+
+
+def divide_limit(total: int, processes: int, *, least: int) -> int:
+    """Returns one process's share, which is not divided below `least`."""
+    return max(ceil(total / processes), min(total, least))
