@@ -49,6 +49,8 @@ class DownloadBudget:
     def __init__(self, clock: Clock, limit: int = HELD_BYTES_MAX) -> None:
         self.budget = ByteBudget(clock, limit, name="blocks buffered for downloads")
         self.downloads = 0
+        self.slow: set[Hashable] = set()
+        """The downloads whose clients are slow. They are paced, and need no share."""
 
     def __enter__(self) -> None:
         """Counts one more download while the context lasts."""
@@ -61,12 +63,16 @@ class DownloadBudget:
         """Returns how much a download should fetch next: a power of two, from NARROW_BYTES to a block, so that spans
         cut at multiples of it lie inside fragments.
         """
-        share = max(self.budget.limit // max(1, self.downloads), self.budget.free // SPARE_SHARE)
+        share = max(self.budget.limit // max(1, self.downloads - len(self.slow)), self.budget.free // SPARE_SHARE)
         return 1 << max(NARROW_BYTES, min(share, BLOCK_BYTES)).bit_length() - 1
 
     def has_room(self) -> bool:
         """Returns whether a range of the usual size fits without waiting. Downloads read ahead only then."""
         return self.budget.free >= self.span_bytes()
+
+    def take_spare(self, size: int) -> Lease | None:
+        """Reserves memory for a slow client, if that leaves half of the budget to the fast ones."""
+        return self.budget.take_now(size) if self.budget.free - size >= self.budget.limit // 2 else None
 
     async def take(self, size: int, *, line: Hashable) -> Lease | None:
         """Reserves memory for a range. Returns None if there is none: the caller then fetches NARROW_BYTES."""

@@ -16,7 +16,7 @@ from bisect import bisect_right
 from collections import deque
 from collections.abc import AsyncGenerator, Sequence
 from contextlib import aclosing
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from dwd.base import backoff
 from dwd.base.blocks import Owner
@@ -35,13 +35,13 @@ from dwd.objects.consistency import look
 from dwd.objects.context import Context, object_info
 from dwd.objects.core.checksums import parse_checksum
 from dwd.objects.core.ranges import ByteRange, RangeRequest, resolve
-from dwd.objects.memory_budgets import NARROW_BYTES
 from dwd.objects.ports import STEP_SECONDS
+from dwd.objects.read_spans import Span, SpanQueue, read_remote_spans
 from dwd.objects.read_through import RemoteAnswer
 from dwd.objects.replication import status_of
 from dwd.objects.values import Caller, Checksum, ObjectInfo, ReplicationStatus
 from dwd.objects.version_ids import wanted_version
-from dwd.runtime.budget import LEND_SECONDS, Lease
+from dwd.runtime.budget import LEND_SECONDS
 from dwd.runtime.files import Buffer
 
 SPANS_MAX = 2
@@ -127,24 +127,6 @@ async def open_object(
     return Reader(context, found, answer, span, unsealer, parse_checksum(part.checksum), replication=status)
 
 
-@dataclass(slots=True)
-class _Span:
-    """Part of a block on its way. `end` it once, when its bytes are sent or nobody wants them."""
-
-    placed: PlacedBlock
-    position: int
-    length: int
-    lease: Lease | None
-    fetching: asyncio.Task[list[Buffer]] | None = None
-
-    def end(self) -> None:
-        if self.fetching is not None:
-            self.fetching.cancel()
-            self.fetching = None
-        if self.lease is not None:
-            self.lease.give()
-
-
 class Reader:
     """An opened object. `chunks` yields verified bytes of `range` in order."""
 
@@ -227,10 +209,11 @@ class Reader:
         """Yields the bytes that came with the row, or fetches them by read-through."""
         if self._answer.inline is not None:
             yield [self._open_inline(self._answer.inline)]
-        elif isinstance(self._answer, RemoteAnswer) and self._range.end > self._range.start:
-            async with aclosing(self._answer.loan.chunks(self._range, self._unsealer)) as pieces:
-                async for piece in pieces:
-                    yield [piece]
+        elif isinstance(self._answer, RemoteAnswer):
+            held = self._context.budgets.held
+            async with aclosing(read_remote_spans(self._answer.loan, self._range, self._unsealer, held)) as spans:
+                async for span in spans:
+                    yield span
 
     def _open_inline(self, sealed: bytes) -> Buffer:
         plain = self._unsealer.open_inline(sealed, self._row.size)
@@ -244,42 +227,24 @@ class Reader:
 
     async def _from_blocks(self) -> AsyncGenerator[list[Buffer], None]:
         """Fetches a span while the one before it is being sent, if memory allows. A lone one needs no task."""
-        under_way: deque[_Span] = deque()
-        held, position, end = self._context.budgets.held, self._range.start, self._range.end
-        blocks, more = deque(self._answer.blocks), self._answer.more
-        try:
-            with held:
-                while under_way or position < end:
-                    while position < end and (not under_way or (len(under_way) < SPANS_MAX and held.has_room())):
-                        if more and not blocks:
-                            blocks, more = await self._blocks_from(position)
-                        span = await self._next_span(blocks, position)
-                        position += span.length
-                        under_way.append(span)
-                        if position < end or len(under_way) > 1:
-                            span.fetching = self._context.tasks.spawn(self._fetch(span), name="read")
-                    yield await (under_way[0].fetching or self._fetch(under_way[0]))
-                    under_way.popleft().end()
-        finally:
-            for span in under_way:
-                span.end()
-
-    async def _next_span(self, blocks: deque[PlacedBlock], position: int) -> _Span:
-        """Cuts the next span from `blocks`, and drops those that are done. The span is narrow if memory is short."""
-        while blocks and blocks[0].end <= position:
-            blocks.popleft()
-        if not blocks or blocks[0].offset > position:
-            name = f"{self._row.bucket}/{self._row.key}"
-            raise Corrupt("objects.blocks_missing", f"{name}: the metadata has no block at byte {position}")
-        placed, held, lease = blocks[0], self._context.budgets.held, None
-        length = min(self._range.end, placed.end) - position
-        if length > NARROW_BYTES and length > (wide := held.span_bytes()):
-            length = wide - (placed.start + position - placed.offset) % wide
-        if length > NARROW_BYTES and (lease := await held.take(length, line=self)) is None:
-            length = NARROW_BYTES
-        if position + length == placed.end:
-            blocks.popleft()
-        return _Span(placed, position, length, lease)
+        end, more = self._range.end, self._answer.more
+        with SpanQueue(self._context.budgets.held, self._range, self._answer.blocks) as queue:
+            spans = queue.spans
+            while spans or queue.position < end:
+                while queue.position < end and (not spans or (len(spans) < SPANS_MAX and queue.may_read_ahead())):
+                    if more and not queue.blocks:
+                        queue.blocks, more = await self._blocks_from(queue.position)
+                    if (span := await queue.append_next()) is None:
+                        name, position = f"{self._row.bucket}/{self._row.key}", queue.position
+                        raise Corrupt("objects.blocks_missing", f"{name}: the metadata has no block at byte {position}")
+                    if len(spans) > 1 or (queue.position < end and queue.may_read_ahead()):
+                        span.fetching = self._context.tasks.spawn(self._fetch(span), name="read")
+                pieces = await (spans[0].fetching or self._fetch(spans[0]))
+                queue.is_sending = True
+                yield pieces
+                queue.is_sending = False
+                del pieces
+                spans.popleft().end()
 
     async def _blocks_from(self, position: int) -> tuple[deque[PlacedBlock], bool]:
         """Returns the next rows of the range, and whether more follow."""
@@ -294,7 +259,7 @@ class Reader:
         answer = await self._context.meta.read(query, deadline=self._step())
         return deque(answer.blocks), answer.more
 
-    async def _fetch(self, span: _Span) -> list[Buffer]:
+    async def _fetch(self, span: Span) -> list[Buffer]:
         """Lets others use the span's memory while its bytes are late, but not while they wait for the client."""
         if span.lease is not None:
             span.lease.lend_after(LEND_SECONDS)

@@ -18,6 +18,7 @@ from dwd.api.s3.exchange import Reply
 from dwd.base.errors import InvalidArgument, Unavailable
 from dwd.base.frozen import fast_dataclass
 from dwd.objects.core.ranges import RangeRequest
+from dwd.objects.download_pace import begin_download
 from dwd.objects.ports import ObjectReader, Objects
 from dwd.objects.s3protocol.dates import http_date
 from dwd.objects.values import Caller, ObjectInfo
@@ -108,6 +109,7 @@ async def content_reply(reader: ObjectReader, status: int, headers: Mapping[str,
         return Reply(
             status=status, headers=headers, object_bytes=reader.info.size, body=await _read_small(reader, length)
         )
+    _ = begin_download()
     spans = reader.spans()
     first = await anext(spans, None)
     if first is None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import socket
 from collections.abc import Callable
 from functools import partial
 from typing import Any
@@ -13,16 +14,24 @@ from dwd.api.s3 import telemetry
 from dwd.api.s3.exchange import Reply
 from dwd.api.s3.telemetry import AccessRecord
 from dwd.base.errors import DwError
-from dwd.base.units import MIB
+from dwd.base.units import KIB, MIB
 from dwd.net.http.http import acknowledged_bytes
-from dwd.net.http.protocol import CLOSED
+from dwd.net.http.protocol import CLOSED, transfer_of
 from dwd.net.http.response import ResponseWriter
+from dwd.net.http.send_queue import UNSENT_BYTES_LOW, discard_on_close, room_bytes, unsent_bytes, wait_for_room
+from dwd.objects.download_pace import FAST_BYTES_PER_SECOND, DownloadPace, current_pace
 from dwd.objects.s3protocol.encoded_words import header_text
 from dwd.runtime.files import Buffer
 
 _SERVER = "dwd"
 GATHERED_BYTES_MAX = MIB
 """Larger spans are written piece by piece: TLS copies all that it is given, however slowly the client reads."""
+PACED_TLS_BYTES = 32 * KIB
+"""A slow client's bytes are encrypted in pieces of this size, which leaves most of its TLS buffer untouched."""
+FLUSHED_FROM_BYTES = 16 * KIB
+"""A socket takes a smaller reply at once."""
+MEASURE_SECONDS = 0.25
+"""After a download has waited this long, its client's speed is measured for as long again."""
 
 
 async def send(
@@ -40,14 +49,20 @@ async def send(
         headers = _headers(reply, id_header, record.request_id)
         answer = ResponseWriter(request, reply.status, headers, length, close=close, reason=reply.reason)
         if reply.stream is not None and answer.has_body:
-            await _write_span(request, answer, reply.ahead, record, idle_seconds)
+            await _write_part(request, answer, reply.ahead, record, idle_seconds)
             async for part in reply.stream:
-                await _write_span(request, answer, part if isinstance(part, list) else [part], record, idle_seconds)
+                span = part if isinstance(part, list) else [part]
                 del part
+                await _write_part(request, answer, span, record, idle_seconds)
             answer.end()
         else:
             await _write_span(request, answer, [reply.body] if answer.has_body else [], record, idle_seconds)
+        if record.bytes_out >= FLUSHED_FROM_BYTES and _is_buffering(request):
+            await _wait_for_client(request, idle_seconds, flush=True)
     except (TimeoutError, ConnectionError, DwError) as error:
+        error.__traceback__ = None  # it forms a cycle with the awaited future, and its frames hold the unsent bytes
+        if isinstance(error, TimeoutError) and (connection := request.get_extra_info("socket")) is not None:
+            discard_on_close(connection)
         record.broken = error.code if isinstance(error, DwError) else ""
         return _break(request, record, _reason(error))
     except Exception as error:  # noqa: BLE001  # left to aiohttp it would be answered, in the middle of the body
@@ -55,6 +70,7 @@ async def send(
         record.broken = "gateway.failed"
         return _break(request, record, record.broken)
     finally:
+        reply.ahead.clear()
         if reply.stream is not None:
             await reply.stream.aclose()
     if answer.left:
@@ -63,19 +79,91 @@ async def send(
     return answer.outcome
 
 
+async def _write_part(
+    request: web.BaseRequest, answer: ResponseWriter, span: list[Buffer], record: AccessRecord, idle_seconds: float
+) -> None:
+    """Writes part of a stream. For a paced download, it returns only when the socket has room for the next part."""
+    pace = current_pace()
+    if pace is None:
+        await _write_span(request, answer, span, record, idle_seconds)
+        return
+    transfer = transfer_of(request)
+    sent, waited = record.bytes_out, transfer.waited_seconds
+    await _write_span(request, answer, span, record, idle_seconds)
+    if pace.span_bytes and answer.left != 0:
+        connection = _socket_of(request)
+        if unsent_bytes(connection) >= UNSENT_BYTES_LOW:
+            await _wait_for_client(request, idle_seconds, flush=True, unsent_max=UNSENT_BYTES_LOW)
+        pace.record(record.bytes_out - sent, transfer.waited_seconds - waited, room_bytes(connection))
+
+
 async def _write_span(
     request: web.BaseRequest, answer: ResponseWriter, span: list[Buffer], record: AccessRecord, idle_seconds: float
 ) -> None:
     """Writes the pieces and empties their list. Waits, and needs a timer, only when the connection is full."""
-    for pieces in [span] if sum(map(len, span)) <= GATHERED_BYTES_MAX else [[piece] for piece in span]:
-        size = answer.write(pieces)
-        if request.protocol.writing_paused and request.transport is not None:
-            async with IdleTimeout(
-                partial(acknowledged_bytes, request.transport.get_extra_info("socket")), idle_seconds
-            ):
-                await request.writer.drain()
+    count = len(span) if sum(map(len, span)) <= GATHERED_BYTES_MAX else 1
+    if (pace := current_pace()) is not None and pace.span_bytes and request.secure:
+        count, step = 1, PACED_TLS_BYTES
+        span[:] = [memoryview(piece)[at : at + step] for piece in span for at in range(0, len(piece), step)]
+    while True:
+        size = answer.write(span[:count])
+        del span[:count]
+        if request.protocol.writing_paused:
+            await _wait_for_client(request, idle_seconds)
         record.bytes_out += size
-    span.clear()
+        if not span:
+            return
+
+
+async def _wait_for_client(
+    request: web.BaseRequest, idle_seconds: float, *, flush: bool = False, unsent_max: int = 0
+) -> None:
+    """Waits until the transport accepts more. Raises TimeoutError or ConnectionError.
+
+    With `flush` it waits until the transport is empty: closing TLS would give the rest only a few seconds.
+    With `unsent_max` it also waits until the kernel's queue is shorter than that.
+    """
+    connection, pace = _socket_of(request), current_pace()
+    taken = partial(acknowledged_bytes, connection)
+    check = None if pace is None or pace.is_slow else _SpeedCheck(taken, pace)
+    try:
+        with transfer_of(request):
+            async with IdleTimeout(taken, idle_seconds):
+                await request.writer.drain()
+                while flush and _is_buffering(request):
+                    await wait_for_room(request, connection)
+                if unsent_max:
+                    await wait_for_room(request, _socket_of(request), unsent_max=unsent_max)
+    finally:
+        if check is not None:
+            check.timer.cancel()
+
+
+def _is_buffering(request: web.BaseRequest) -> bool:
+    return (transport := request.transport) is not None and transport.get_write_buffer_size() > 0
+
+
+def _socket_of(request: web.BaseRequest) -> socket.socket:
+    """Raises ConnectionError if the client is gone."""
+    connection: socket.socket | None = request.get_extra_info("socket")
+    if connection is None:
+        raise ConnectionResetError
+    return connection
+
+
+class _SpeedCheck:
+    """Marks a download as slow in the middle of a wait, which may last minutes. The waiter cancels `timer`."""
+
+    def __init__(self, taken: Callable[[], int], pace: DownloadPace) -> None:
+        self._taken, self._pace = taken, pace
+        self.timer = asyncio.get_running_loop().call_later(MEASURE_SECONDS, self._measure, None)
+
+    def _measure(self, before: int | None) -> None:
+        taken = self._taken()
+        if before is not None and taken - before < FAST_BYTES_PER_SECOND * MEASURE_SECONDS:
+            self._pace.set_slow(is_slow=True)
+        else:
+            self.timer = asyncio.get_running_loop().call_later(MEASURE_SECONDS, self._measure, taken)
 
 
 class IdleTimeout:

@@ -13,6 +13,7 @@ from typing import Any
 from urllib.parse import quote
 
 from dwd.api.s3.exchange import Reply
+from dwd.objects.download_pace import begin_download
 from dwd.runtime.files import Buffer
 
 _NOT_PLAIN = re.compile(r"[^\w. -]", re.ASCII)
@@ -36,6 +37,7 @@ async def download(key: str, replies: AsyncGenerator[Any, None]) -> Reply:
             async for reply in replies:
                 yield reply.chunk
 
+    _ = begin_download()
     stream = chunks()
     if (first := await anext(stream, None)) is None:
         return Reply(headers=attachment(key))

@@ -11,6 +11,7 @@ from dwd.base.errors import DwError, Unavailable
 from dwd.base.units import KIB
 from dwd.node.gateway_workers.messages import Forwarded, Step, encode_head
 from dwd.node.processes.calls import CALL_SECONDS, STALL_SECONDS, Handlers, IpcCall, Verb
+from dwd.objects.download_pace import DownloadPace, current_pace
 from dwd.runtime.files import Buffer
 from dwd.runtime.observability import metrics, tracing
 from dwd.runtime.observability.metrics import Audience
@@ -59,7 +60,10 @@ class ForwardedRequests:
         return await request.next_step()
 
     async def _next(self, call: IpcCall) -> bytes:
-        return await self._request(call).next_step()
+        request = self._request(call)
+        if call.payload and request.pace is not None:
+            request.pace.adopt(call.payload)
+        return await request.next_step()
 
     async def _feed(self, call: IpcCall) -> bytes:
         self._request(call).fed.put_nowait(call.payload)
@@ -88,6 +92,9 @@ class _Request:
     def __init__(self) -> None:
         self.fed = asyncio.Queue[bytes | DwError](1)
         self._steps = asyncio.Queue[bytes | Exception](1)
+        self._wanted = asyncio.Event()
+        """Is set while the worker has asked for a step that is not queued yet."""
+        self.pace: DownloadPace | None = None
 
     async def run(self, server: S3Server, passed: Forwarded) -> None:
         """Returns once the worker has taken the last step, or has taken none for STALL_SECONDS."""
@@ -100,12 +107,15 @@ class _Request:
                 await self._say(Step.HEAD, head)
                 await self._say_pieces([reply.body])
             else:
+                self.pace = current_pace()
                 async with aclosing(reply.stream):
                     await self._say(Step.HEAD, head)
                     await self._say_pieces(reply.ahead)
+                    await self._wait_if_paced()
                     async for chunk in reply.stream:
                         await self._say_pieces(chunk if isinstance(chunk, list) else [chunk])
                         del chunk
+                        await self._wait_if_paced()
         except Exception as error:  # noqa: BLE001 - `next_step` raises it
             last = error
         with suppress(TimeoutError):
@@ -122,6 +132,8 @@ class _Request:
         return piece
 
     async def next_step(self) -> bytes:
+        if self._steps.empty():
+            self._wanted.set()
         try:
             async with asyncio.timeout(WORKING_SECONDS):
                 step = await self._steps.get()
@@ -132,6 +144,11 @@ class _Request:
             raise step
         return step
 
+    async def _wait_if_paced(self) -> None:
+        if self.pace is not None and self.pace.span_bytes:
+            async with asyncio.timeout(STALL_SECONDS):
+                await self._wanted.wait()
+
     async def _say_pieces(self, span: list[Buffer]) -> None:
         while span:
             data = memoryview(span.pop(0))
@@ -141,3 +158,4 @@ class _Request:
     async def _say(self, step: Step, payload: Buffer = b"") -> None:
         async with asyncio.timeout(STALL_SECONDS):
             await self._steps.put(bytes([step]) + payload)
+        self._wanted.clear()

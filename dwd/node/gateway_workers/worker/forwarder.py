@@ -19,6 +19,7 @@ from dwd.net.middleware.request import Request
 from dwd.node.gateway_workers.messages import Forwarded, Step, decode_head
 from dwd.node.gateway_workers.requests import is_suspect
 from dwd.node.processes.calls import IpcClient, Verb
+from dwd.objects.download_pace import PACED_BYTES_MIN, begin_download, current_pace
 from dwd.runtime.files import Buffer
 from dwd.runtime.observability import tracing
 from dwd.runtime.tasks import Tasks
@@ -45,14 +46,15 @@ class Forwarder:
     async def carry_out(self, target: str, headers: dict[str, str], body: BodySource, record: AccessRecord) -> Reply:
         with tracing.span("gateway.pass_on") as span:
             answer = self._answer(Forwarded(target, headers, record, traced=span is not None), body)
-            reply, streams, spans = decode_head(bytes(await anext(answer)), record)
+            reply, streams, spans = decode_head(b"".join(await anext(answer)), record)
             if span is not None:
                 span.adopt(spans)
         if streams:
+            begin_download().span_bytes = PACED_BYTES_MIN
             return replace(reply, stream=answer)
-        return replace(reply, body=b"".join([piece async for piece in answer]))
+        return replace(reply, body=b"".join([piece async for span in answer for piece in span]))
 
-    async def _answer(self, passed: Forwarded, body: BodySource) -> AsyncGenerator[Buffer, None]:
+    async def _answer(self, passed: Forwarded, body: BodySource) -> AsyncGenerator[list[Buffer], None]:
         """Yields the head of the reply, and then its bytes."""
         number = next(self._numbers)
         feeding: asyncio.Task[None] | None = None
@@ -62,7 +64,9 @@ class Forwarder:
                 if said[0] == Step.WANTS_BODY:  # in a task, for the daemon may answer before a slow client goes on
                     feeding = self._tasks.spawn(self._feed(number, body), name="feed")
                 elif said[0] != Step.WORKING:
-                    yield memoryview(said)[1:]
+                    span: list[Buffer] = [memoryview(said)[1:]]
+                    del said  # the writer empties the list before it waits for the client
+                    yield span
                 said = await self._next(number, passed.record.method)
         finally:
             with suppress(DwError):  # the daemon forgets it in the end
@@ -72,8 +76,9 @@ class Forwarder:
 
     async def _next(self, number: int, method: str) -> bytes:
         """Returns the next step. The daemon has the request by now, so no error may say that nothing was changed."""
+        pace = current_pace()
         try:
-            return await self._line.call(Verb.NEXT, number)
+            return await self._line.call(Verb.NEXT, number, pace.encode() if pace else b"")
         except DwError as error:
             if method in {"GET", "HEAD"}:
                 raise

@@ -1,0 +1,117 @@
+"""Watches the kernel's send queue of a connection, so that a slow client is awaited with no bytes in this process.
+
+A transport reports only on bytes that it holds, and the event loop lets nobody else watch a transport's socket.
+So these sockets are watched by a second epoll instance.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import fcntl
+import select
+import socket
+import struct
+import sys
+from collections.abc import Callable
+from contextlib import suppress
+
+from aiohttp import web
+
+from dwd.base.units import KIB
+
+UNSENT_BYTES_LOW = 64 * KIB
+"""A paced download refills its socket below this. Left alone, the kernel would queue megabytes for each."""
+WAKE_SECONDS = 0.002
+"""Each turn of the event loop wakes one connection, and one more for each such interval that the last turn took.
+So small requests run between the refills, and a busy loop does not starve them.
+"""
+_SIOCOUTQNSD = 0x894B
+
+
+def unsent_bytes(connection: socket.socket) -> int:
+    """Returns the bytes that the kernel has not sent yet, or 0 if it cannot tell."""
+    try:
+        return int.from_bytes(fcntl.ioctl(connection.fileno(), _SIOCOUTQNSD, bytes(4)), sys.byteorder)
+    except (OSError, ValueError):
+        return 0
+
+
+def room_bytes(connection: socket.socket) -> int:
+    """Estimates what a socket with a low queue accepts at once. The kernel sizes its buffer for the line."""
+    try:
+        return connection.getsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF) // 2
+    except OSError:
+        return 0
+
+
+def discard_on_close(connection: socket.socket) -> None:
+    """Makes closing reset the connection, which frees its send queue at once."""
+    with suppress(OSError):
+        connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+
+
+async def wait_for_room(request: web.BaseRequest, connection: socket.socket, *, unsent_max: int = 0) -> None:
+    """Waits until the socket is writable, and has less than `unsent_max` queued if that is given.
+
+    Nobody may write meanwhile, and the transport must not be paused. Raises ConnectionError.
+    """
+    loop, protocol, descriptor = asyncio.get_running_loop(), request.protocol, connection.fileno()
+    wake = protocol.resume_writing
+    _set_low_mark(connection, unsent_max)
+    try:
+        watcher = _watchers.get(loop) or _watchers.setdefault(loop, _Watcher(loop))
+        watcher.add(descriptor, wake)
+    except (OSError, ValueError):  # no descriptor is left for epoll, so the transport does the waiting
+        _set_low_mark(connection, 0)
+        await asyncio.sleep(WAKE_SECONDS)
+        return
+    protocol.pause_writing()  # makes `drain` wait, and end if the connection is lost
+    try:
+        await request.writer.drain()
+    finally:
+        watcher.remove(descriptor, wake)
+        if protocol.writing_paused:
+            wake()
+        if request.transport is not None:
+            _set_low_mark(connection, 0)
+
+
+def _set_low_mark(connection: socket.socket, unsent_max: int) -> None:
+    with suppress(OSError):  # the kernel wakes a writer at half of this option; 0 restores its default
+        connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, 2 * unsent_max)
+
+
+class _Watcher:
+    """The sockets that wait on one event loop. It closes when the last of them is removed."""
+
+    def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
+        self._loop, self._epoll = loop, select.epoll()
+        self._waiting: dict[int, Callable[[], None]] = {}
+        self._woke_at = loop.time()
+        loop.add_reader(self._epoll.fileno(), self._wake)
+
+    def add(self, descriptor: int, wake: Callable[[], None]) -> None:
+        self._epoll.register(descriptor, select.EPOLLOUT | select.EPOLLONESHOT)
+        self._waiting[descriptor] = wake
+
+    def remove(self, descriptor: int, wake: Callable[[], None]) -> None:
+        if self._waiting.get(descriptor) is not wake:  # it was woken, or closed and given to another connection
+            return
+        del self._waiting[descriptor]
+        with suppress(OSError):  # closing a socket unregisters it
+            self._epoll.unregister(descriptor)
+        if not self._waiting:
+            del _watchers[self._loop]
+            self._loop.remove_reader(self._epoll.fileno())
+            self._epoll.close()
+
+    def _wake(self) -> None:
+        before, self._woke_at = self._woke_at, self._loop.time()
+        count = min(len(self._waiting), int((self._woke_at - before) / WAKE_SECONDS))
+        for descriptor, _ in self._epoll.poll(0, 1 + count):
+            if (wake := self._waiting.get(descriptor)) is not None:
+                self.remove(descriptor, wake)
+                wake()
+
+
+_watchers: dict[asyncio.AbstractEventLoop, _Watcher] = {}

@@ -1,0 +1,80 @@
+"""Tells the reader of an object how much its HTTP client can take now.
+
+An unpaced download fetches whole blocks, and reads ahead. A paced one fetches a small span when its socket has room.
+The reply writer and the reader may be several generators apart, so they share the pace through the request's context.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextvars import ContextVar
+
+from dwd.base.units import KIB, MIB
+
+PACED_BYTES_MIN = 64 * KIB
+"""One page of a fragment, and one encrypted record."""
+PACED_BYTES_MAX = 256 * KIB
+"""One compressed frame."""
+FAST_BYTES_PER_SECOND = MIB
+
+
+class DownloadPace:
+    """The pace of one download. The writer updates it, and the reader sets `on_change`."""
+
+    __slots__ = ("_sent_bytes", "_waited_seconds", "has_reader", "is_slow", "on_change", "span_bytes")
+
+    def __init__(self) -> None:
+        self.span_bytes = 0
+        """The most to fetch next, or 0 if the download is not paced."""
+        self.is_slow = self.has_reader = False
+        self.on_change: Callable[[], object] = bool
+        self._sent_bytes, self._waited_seconds = 0, 0.0
+
+    def set_slow(self, *, is_slow: bool) -> None:
+        """Paces a client that was measured to be slow, or stops pacing a fast one."""
+        self.span_bytes = (self.span_bytes or PACED_BYTES_MIN) if is_slow else 0
+        self._sent_bytes, self._waited_seconds = 0, 0.0
+        if is_slow != self.is_slow:
+            self.is_slow = is_slow
+            self.on_change()
+
+    def record(self, sent_bytes: int, waited_seconds: float, room_bytes: int) -> None:
+        """Counts a paced span and the wait for its client. The next span is sized for the room in the socket."""
+        self.span_bytes = 1 << max(PACED_BYTES_MIN, min(room_bytes, PACED_BYTES_MAX)).bit_length() - 1
+        self._sent_bytes += sent_bytes
+        self._waited_seconds += waited_seconds
+        if self._waited_seconds >= 1 or self._sent_bytes >= FAST_BYTES_PER_SECOND:
+            self.set_slow(is_slow=self._waited_seconds >= 1)
+
+    def encode(self) -> bytes:
+        """Returns the state that a gateway worker sends to the daemon that reads for it."""
+        return bytes([self.is_slow, self.span_bytes // PACED_BYTES_MIN])
+
+    def adopt(self, encoded: bytes) -> None:
+        """Follows a worker's pace. A worker starts out pacing, which must not narrow a read that is not paced."""
+        is_slow, pages = encoded
+        if is_slow or self.span_bytes:
+            self.set_slow(is_slow=bool(is_slow))
+            self.span_bytes = pages * PACED_BYTES_MIN
+
+
+_PACE: ContextVar[DownloadPace | None] = ContextVar("download pace", default=None)
+
+
+def begin_download() -> DownloadPace:
+    """Declares that the next object that this task reads is sent to its client."""
+    _PACE.set(pace := DownloadPace())
+    return pace
+
+
+def current_pace() -> DownloadPace | None:
+    return _PACE.get()
+
+
+def claim_pace() -> DownloadPace | None:
+    """Returns the pace to the first reader that asks. Other tasks that inherit the context get None."""
+    pace = _PACE.get()
+    if pace is None or pace.has_reader:
+        return None
+    pace.has_reader = True
+    return pace
