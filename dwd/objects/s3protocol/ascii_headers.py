@@ -1,0 +1,43 @@
+"""Writes response headers in ASCII without changing what they mean to browsers and caches.
+
+Hazard: browsers do not decode a standard header that is one encoded word. They would render an attachment as a page.
+Source: RFC 6266 (Content-Disposition); RFC 8187 (`filename*`).
+"""
+
+from __future__ import annotations
+
+import re
+from functools import partial
+from urllib.parse import quote
+
+from dwd.objects.s3protocol.encoded_words import header_text
+
+_WITH_PARAMETERS = frozenset({"content-disposition", "content-type"})
+_PERCENT_ENCODED = frozenset(
+    {"cache-control", "content-encoding", "content-language", "expires", "location", "x-amz-website-redirect-location"}
+)
+_PARAMETER = re.compile(r'((?:^|;)\s*)([\w*-]+)\s*=\s*(?:"((?:[^"\\]|\\.)*)"|([^;]*))', re.ASCII)
+_NOT_ASCII = re.compile(r"[^\x00-\x7f]")
+_NOT_IN_FALLBACK = re.compile(r'[^ -~]|["\\%]')
+
+
+def ascii_header(name: str, value: str) -> str:
+    """Returns the value to send. ASCII stays unchanged, and user metadata becomes encoded words, as on AWS."""
+    if value.isascii():
+        return value
+    if name.lower() in _WITH_PARAMETERS:
+        names = {parameter[2].lower() for parameter in _PARAMETER.finditer(value)}
+        value = _PARAMETER.sub(partial(_encode_parameter, names), value)
+    elif name.lower() not in _PERCENT_ENCODED:
+        return header_text(value)
+    return _NOT_ASCII.sub(lambda character: quote(character[0]), value)
+
+
+def _encode_parameter(names: set[str], parameter: re.Match[str]) -> str:
+    """Returns an ASCII fallback, followed by the extended form unless `names` has that already."""
+    separator, name, quoted, bare = parameter.groups()
+    if parameter[0].isascii() or name.endswith("*"):
+        return parameter[0]
+    text = bare.strip(' \t"') if quoted is None else re.sub(r"\\(.)", r"\1", quoted)
+    fallback = f'{separator}{name}="{_NOT_IN_FALLBACK.sub("_", text)}"'
+    return fallback if f"{name.lower()}*" in names else f"{fallback}; {name}*=UTF-8''{quote(text, safe='')}"
