@@ -14,6 +14,7 @@ from dwd.base.frozen import frozen
 from dwd.base.json_form import from_json
 from dwd.base.work import Work
 from dwd.objects.core.names import KEY
+from dwd.objects.s3protocol.encoding import encode
 from dwd.objects.s3protocol.xml_read import Element, children, malformed, parse_document, text_of
 from dwd.objects.s3protocol.xml_write import document, element
 
@@ -46,9 +47,12 @@ class RoutingRule:
         return key.startswith(self.prefix) and int(self.condition.get("HttpErrorCodeReturnedEquals", 0)) == status
 
     def target(self, key: str) -> str:
+        """Returns the URL after the host's slash. The owner's text is URL syntax, and the visitor's key is data."""
+        if "ReplaceKeyWith" in self.redirect:
+            return _escape_url(self.redirect["ReplaceKeyWith"])
         if "ReplaceKeyPrefixWith" in self.redirect:
-            return self.redirect["ReplaceKeyPrefixWith"] + key.removeprefix(self.prefix)
-        return self.redirect.get("ReplaceKeyWith", key)
+            return _escape_url(self.redirect["ReplaceKeyPrefixWith"]) + encode(key.removeprefix(self.prefix), keep="/")
+        return encode(key, keep="/")
 
 
 @frozen
@@ -97,6 +101,11 @@ def website_document(site: Website) -> bytes:
         _group("ErrorDocument", {"Key": site.error} if site.error else {}),
         listed and f"<RoutingRules>{listed}</RoutingRules>",
     )
+
+
+def _escape_url(text: str) -> str:
+    """Escapes only what no URL may contain."""
+    return encode(re.sub("%(?![0-9A-Fa-f]{2})", "%25", text), keep="/?#[]@:!$&'()*+,;=%")
 
 
 def _rule(tree: Element) -> RoutingRule:

@@ -53,7 +53,7 @@ async def handle_page(exchange: Exchange) -> Reply:
     _ = await exchange.objects.bucket(exchange.caller, head.bucket, action=None, deadline=exchange.deadline())
     site = _website(exchange, exchange.objects.known_document(head.bucket, KIND))
     if site.redirect_all:
-        return _redirect(exchange, site.redirect_all, head.key, head.raw_query)
+        return _redirect(exchange, site.redirect_all, encode(head.key, keep="/"))
     if routed := _routed(exchange, site):
         return routed
     is_folder = not head.key or head.key.endswith("/")
@@ -61,7 +61,8 @@ async def handle_page(exchange: Exchange) -> Reply:
         reply = await _read(exchange, head.key + site.index if is_folder else head.key, head.headers, head.method)
     except DwError as error:
         if isinstance(error, _ABSENT) and not is_folder and await _try(exchange, f"{head.key}/{site.index}", "HEAD"):
-            return Reply(status=302, headers={"Location": f"{object_path('', head.key)}/"})
+            folder = f"{object_path('', head.key)}/"
+            return Reply(status=302, headers={"Location": _add_query(folder, head.raw_query)})
         return await _instead_of(exchange, site, error)
     if location := reply.headers.get(REDIRECT):
         if reply.stream is not None:
@@ -87,19 +88,24 @@ async def _instead_of(exchange: Exchange, site: Website, error: DwError) -> Repl
 def _routed(exchange: Exchange, site: Website, status: int = 0) -> Reply | None:
     key = exchange.head.key
     rule = next((one for one in site.rules if one.applies(key, status)), None)
-    return _redirect(exchange, rule.redirect, rule.target(key), exchange.head.raw_query) if rule else None
+    return _redirect(exchange, rule.redirect, rule.target(key)) if rule else None
 
 
-def _redirect(exchange: Exchange, to: Mapping[str, str], key: str, query: str) -> Reply:
+def _redirect(exchange: Exchange, to: Mapping[str, str], target: str) -> Reply:
     scheme = to.get("Protocol") or ("https" if exchange.has_tls else "http")
     if not HOST.fullmatch(host := to.get("HostName") or exchange.head.headers["host"]):
         raise InvalidArgument("s3.invalid_request", "The Host header is not valid.")
-    location = f"{scheme}://{host}/{encode(key, keep='/')}"
-    is_kept = query and query.isascii() and query.isprintable()
-    return Reply(
-        status=int(to.get("HttpRedirectCode", 301)),
-        headers={"Location": f"{location}?{query}" if is_kept else location},
-    )
+    location = _add_query(f"{scheme}://{host}/{target}", exchange.head.raw_query)
+    return Reply(status=int(to.get("HttpRedirectCode", 301)), headers={"Location": location})
+
+
+def _add_query(url: str, query: str) -> str:
+    """Puts the visitor's query after the URL's own, and before its fragment."""
+    if not query:
+        return url
+    start, mark, fragment = url.partition("#")
+    escaped = encode(query, keep=string.punctuation.replace("#", ""))
+    return f"{start}{'&' if '?' in start else '?'}{escaped}{mark}{fragment}"
 
 
 async def _try(exchange: Exchange, key: str, method: str) -> Reply | None:

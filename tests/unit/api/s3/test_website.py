@@ -24,6 +24,9 @@ SITE = {
             "Condition": {"KeyPrefixEquals": "img/", "HttpErrorCodeReturnedEquals": "403"},
             "Redirect": {"HostName": "cdn.example", "Protocol": "https"},
         },
+        {"Condition": {"KeyPrefixEquals": "app/"}, "Redirect": {"ReplaceKeyPrefixWith": "#!/"}},
+        {"Condition": {"KeyPrefixEquals": "small/"}, "Redirect": {"ReplaceKeyPrefixWith": "resize?key="}},
+        {"Condition": {"KeyPrefixEquals": "sale"}, "Redirect": {"ReplaceKeyWith": "ü 5%?a=%20#top"}},
     ],
 }
 
@@ -56,6 +59,10 @@ async def test_index_error_page_and_redirects(world: World) -> None:
         "/www/": (200, "www/index.html"),
         "/www/?acl&versionId=1&response-content-type=x": (200, "www/index.html"),
         "/www": (302, "/www/"),
+        "/www?x=1": (302, "/www/?x=1"),
+        "/app/users/7?x=1": (301, f"http://{HOST}/?x=1#!/users/7"),
+        "/small/a%26b%23%3F%2520?x=1": (301, f"http://{HOST}/resize?key=a%26b%23%3F%2520&x=1"),
+        "/sale": (301, f"http://{HOST}/%C3%BC%205%25?a=%20#top"),
         "/www/moved": (301, "/www/"),
         "/www/absent": (403, "www/oops.html"),
         "/a/k": (403, "www/oops.html"),
