@@ -194,5 +194,5 @@ def access_of(request: web.BaseRequest, record: AccessRecord, reply: Reply, seco
         signature_version=facts.signature_version if facts else "",
         auth_type=facts.auth_type if facts else "",
         host=request.headers.get("host", ""),
-        tls_version=record.sender.tls_version,
+        tls_version=record.sender.proxy_tls_version or record.sender.tls_version,
     )

@@ -163,7 +163,7 @@ def _facts(
 ) -> RequestFacts:
     return RequestFacts(
         address=sender.address,
-        tls_version=sender.tls_version,
+        tls_version=sender.proxy_tls_version or sender.tls_version,
         proxy_tls=sender.proxy_tls,
         headers=head.headers,
         query=head.query,

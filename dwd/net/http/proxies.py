@@ -13,6 +13,7 @@ import re
 import socket
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
+from dataclasses import replace
 from functools import lru_cache
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_address
 
@@ -26,7 +27,12 @@ _V2 = b"\r\n\r\n\0\r\nQUIT\n"
 _LOCAL, _PROXY = 0x20, 0x21
 _ADDRESS_BYTES = {0x11: 4, 0x21: 16}
 """By the family of version 2: TCP over IPv4 and over IPv6."""
-_SSL, _CLIENT_USED_SSL = 0x20, 0x01
+SIGNATURE_BYTES = 5
+SIGNATURES = (b"PROXY", _V2[:SIGNATURE_BYTES])
+"""How a PROXY header begins, unlike any HTTP request or TLS handshake."""
+_SSL, _SSL_VERSION, _CLIENT_USED_SSL = 0x20, 0x21, 0x01
+_SSL_HEAD_BYTES = 5
+_TLS_VERSIONS = {b"TLSv1": "1.0", b"TLSv1.0": "1.0", b"TLSv1.1": "1.1", b"TLSv1.2": "1.2", b"TLSv1.3": "1.3"}
 _WITH_PORT = re.compile(r"\[(.*)\](?::\d+)?|([^:]*):\d+")
 
 
@@ -40,6 +46,8 @@ class Sender:
     """That of the connection to this node, like 1.3. It is empty if that, or the client's own, is plain HTTP."""
     proxy_tls: bool = False
     """A trusted proxy says that the client has used TLS."""
+    proxy_tls_version: str = ""
+    """The version between the client and a trusted proxy, if its PROXY header names one."""
 
 
 class TrustedProxies:
@@ -57,9 +65,9 @@ class TrustedProxies:
             if not self.trusts(address := _address(entry)):
                 break
         if (schemes := headers.get("x-forwarded-proto")) is None:
-            return Sender(address=address, tls_version=peer.tls_version, proxy_tls=peer.proxy_tls)
+            return replace(peer, address=address)
         is_secure = all(one.strip().lower() == "https" for one in schemes.split(","))
-        return Sender(address=address, tls_version=peer.tls_version if is_secure else "", proxy_tls=is_secure)
+        return replace(peer, address=address, proxy_tls=True) if is_secure else Sender(address=address)
 
     def _trusts(self, address: str) -> bool:
         found = _parsed(address)
@@ -88,13 +96,24 @@ async def read_proxy_header(connection: socket.socket) -> Sender | None:
 def _of_version_2(size: int, body: bytes) -> Sender:
     if not size:
         return Sender()
-    at, has_tls = 2 * size + 4, False
-    if len(body) < at:
+    if len(body) < (fields_at := 2 * size + 4):
         raise _malformed()
-    while at + 3 < len(body):
-        has_tls |= body[at] == _SSL and bool(body[at + 3] & _CLIENT_USED_SSL)
-        at += 3 + int.from_bytes(body[at + 1 : at + 3])
-    return Sender(address=_address(str(ip_address(body[:size]))), proxy_tls=has_tls)
+    address, tls = _address(str(ip_address(body[:size]))), _find_field(body[fields_at:], _SSL)
+    if not (tls and tls[0] & _CLIENT_USED_SSL):
+        return Sender(address=address)
+    version = _TLS_VERSIONS.get(_find_field(tls[_SSL_HEAD_BYTES:], _SSL_VERSION), "")
+    return Sender(address=address, proxy_tls=True, proxy_tls_version=version)
+
+
+def _find_field(fields: bytes, kind: int) -> bytes:
+    """Returns the value of the first type-length-value field of that type, or nothing."""
+    at = 0
+    while at + 3 < len(fields):
+        end = at + 3 + int.from_bytes(fields[at + 1 : at + 3])
+        if fields[at] == kind:
+            return fields[at + 3 : end]
+        at = end
+    return b""
 
 
 async def _exactly(connection: socket.socket, count: int) -> bytes:

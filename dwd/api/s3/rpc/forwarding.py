@@ -54,6 +54,7 @@ class Forwarding:
             client_address=record.sender.address,
             tls_version=record.sender.tls_version,
             proxy_tls=record.sender.proxy_tls,
+            proxy_tls_version=record.sender.proxy_tls_version,
         )
         async with self._links.stream(home, FORWARD) as stream:
             _ = await _send(stream, request)
@@ -75,7 +76,12 @@ class Forwarding:
             raise InvalidArgument(
                 "geo.malformed", "only requests for uploads that started in this region can be forwarded to it"
             )
-        client = Sender(address=request.client_address, tls_version=request.tls_version, proxy_tls=request.proxy_tls)
+        client = Sender(
+            address=request.client_address,
+            tls_version=request.tls_version,
+            proxy_tls=request.proxy_tls,
+            proxy_tls_version=request.proxy_tls_version,
+        )
         record = AccessRecord(request_id=request.request_id, method=request.method, sender=client)
         reply = await self.carry_out(target, headers, _ForwardedBody(stream), record)
         if reply.stream is not None:
