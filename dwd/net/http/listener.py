@@ -22,7 +22,7 @@ import structlog
 
 from dwd.base.clock import Clock
 from dwd.net.http.limiter import ConnectionLimiter, Permit
-from dwd.net.http.proxies import TrustedProxies, read_proxy_header
+from dwd.net.http.proxies import SIGNATURE_BYTES, SIGNATURES, TrustedProxies, read_proxy_header
 from dwd.net.http.sockets import listening_sockets
 from dwd.runtime import tls_transport
 from dwd.runtime.descriptors import RESERVED
@@ -67,6 +67,7 @@ class Listener:
     """`start` and `close` are called once each, on the same event loop. `refusal` is written to who is turned away.
 
     With `plain_too`, the first byte of each connection decides whether `tls` is used for it.
+    `health_checkers` may send a PROXY header, which is skipped. Where it is optional, their clients could forge it.
     """
 
     def __init__(
@@ -82,8 +83,9 @@ class Listener:
         backlog: int = 1_024,
         refusal: bytes = b"",
         proxies: TrustedProxies | None = None,
+        health_checkers: TrustedProxies | None = None,
     ) -> None:
-        self._proxies = proxies
+        self._proxies, self._health_checkers = proxies, health_checkers
         self._gate, self._make, self._clock = gate, make, clock
         self._host, self._port, self._backlog = host, port, backlog
         self._tls, self._plain_too, self._refusal = tls, plain_too, refusal
@@ -185,7 +187,9 @@ class Listener:
             if has_header:
                 async with asyncio.timeout(HANDSHAKE_SECONDS):
                     place.proxied = await read_proxy_header(accepted)
-            if tls is not None and self._plain_too and await _first_byte(accepted) != TLS_HANDSHAKE:
+            elif self._health_checkers is not None and self._health_checkers.trusts(accepted.getpeername()[0]):
+                await _skip_proxy_header(accepted)
+            if tls is not None and self._plain_too and await _peek(accepted, 1) != TLS_HANDSHAKE:
                 tls = None
             make = partial(self._make, place)
             if tls is None:
@@ -252,8 +256,15 @@ class Listener:
         _log.error("cannot set up a connection", task=name, error=repr(error))
 
 
-async def _first_byte(accepted: socket.socket) -> bytes:
-    """Peeks at the first byte. Raises OSError, also on a timeout."""
+async def _skip_proxy_header(accepted: socket.socket) -> None:
+    async with asyncio.timeout(HANDSHAKE_SECONDS):
+        if await _peek(accepted, SIGNATURE_BYTES) in SIGNATURES:
+            _ = await read_proxy_header(accepted)
+
+
+async def _peek(accepted: socket.socket, count: int) -> bytes:
+    """Waits for the first bytes, and leaves them unread. Raises OSError, also on a timeout."""
+    accepted.setsockopt(socket.SOL_SOCKET, socket.SO_RCVLOWAT, count)
     loop, readable = asyncio.get_running_loop(), asyncio.Event()
     loop.add_reader(accepted, readable.set)
     try:
@@ -261,7 +272,8 @@ async def _first_byte(accepted: socket.socket) -> bytes:
             await readable.wait()
     finally:
         loop.remove_reader(accepted)
-    return accepted.recv(1, socket.MSG_PEEK)
+    accepted.setsockopt(socket.SOL_SOCKET, socket.SO_RCVLOWAT, 1)
+    return accepted.recv(count, socket.MSG_PEEK)
 
 
 class _Connecting:
