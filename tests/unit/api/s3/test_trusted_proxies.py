@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+import re
 import shutil
 import subprocess
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
+from dataclasses import replace
 from ipaddress import ip_network
 from pathlib import Path
 
@@ -27,6 +29,7 @@ HAPROXY = (
     "defaults\n timeout connect 9s\n timeout client 9s\n timeout server 9s\nlisten s3\n bind {front} ssl crt {pem}\n"
 )
 NGINX = "daemon off; master_process off; pid {root}/pid; error_log stderr; events {{}}\n"
+NGINX_SITE = (Path(__file__).parents[4] / "deploy/nginx/cluster.conf").read_text()
 PROXIES = {
     "haproxy headers": HAPROXY
     + " mode http\n option forwardfor\n http-request set-header X-Forwarded-Proto https\n server n {back}\n",
@@ -34,10 +37,7 @@ PROXIES = {
     "nginx headers": NGINX
     + """http {{ access_log off; client_body_temp_path {root}; proxy_temp_path {root}; fastcgi_temp_path {root};
     uwsgi_temp_path {root}; scgi_temp_path {root};
-    server {{ listen {front} ssl; ssl_certificate {pem}; ssl_certificate_key {pem};
-    location / {{ proxy_pass http://{back}; proxy_set_header Host $http_host;
-    proxy_set_header X-Forwarded-For $proxy_add_x_forwarded_for;
-    proxy_set_header X-Forwarded-Proto $scheme; }} }} }}""",
+    {site} }}""",
 }
 
 
@@ -70,6 +70,8 @@ async def guarded(root: Path, *, proxy_protocol: bool, secure: str = "true") -> 
     """Only CLIENT may read the bucket one."""
     async with iam_world(root, proxies=TrustedProxies([ip_network(PROXY)], proxy_protocol=proxy_protocol)) as world:
         reach = {"IpAddress": {"aws:SourceIp": CLIENT}, "Bool": {"aws:SecureTransport": secure}}
+        if proxy_protocol and secure == "true":
+            reach["NumericEquals"] = {"s3:TlsVersion": "1.3"}
         document = policy(("Allow", "GetObject", "one/*"), Principal="*", Condition=reach)
         await world.context.objects.access.set_policy(OPERATOR, "one", document.encode(), deadline=soon())
         yield world
@@ -82,28 +84,44 @@ async def status(url: str, source: str) -> int:
         return (await http.get(f"{url}/one/a/k", headers=forged)).status
 
 
-@pytest.mark.parametrize("name", PROXIES)
-async def test_policy_sees_the_client_behind_a_real_proxy(tmp_path: Path, name: str) -> None:
-    kind, way = name.split()
+@asynccontextmanager
+async def run_proxy(root: Path, name: str, world: World) -> AsyncIterator[str]:
+    """Yields the URL of a proxy whose certificate is in both.pem. nginx runs the configuration that dwd ships."""
+    kind, back = name.split(maxsplit=1)[0], world.url.removeprefix("http://")
     if (program := shutil.which(kind) or shutil.which(kind, path="/usr/sbin")) is None:
         pytest.skip(f"{kind} is not installed")
-    pem, config, front = tmp_path / "both.pem", tmp_path / "proxy.conf", f"{PROXY}:{free_ports(1)[0]}"
-    pem.write_text("".join(one.read_text() for one in self_signed(tmp_path)))
-    async with guarded(tmp_path, proxy_protocol=way == "protocol") as world:
-        config.write_text(
-            PROXIES[name].format(front=front, back=world.url.removeprefix("http://"), pem=pem, root=tmp_path)
-        )
-        arguments = ["-db", "-n", "99", "-f"] if kind == "haproxy" else ["-e", "stderr", "-c"]
-        process = await asyncio.create_subprocess_exec(program, *arguments, config, stdout=subprocess.DEVNULL)
-        try:
-            await until(
-                lambda: int(front.partition(":")[2]) in (listening_ports(process.pid) or ()), "the proxy listens"
-            )
-            assert [await status(f"https://{front}", one) for one in (CLIENT, STRANGER)] == [200, 403]
-            assert [await status(world.url, one) for one in (CLIENT, STRANGER)] == [403, 403]
-        finally:
-            process.terminate()
-            await process.wait()
+    pem, config, port = root / "both.pem", root / "proxy.conf", free_ports(1)[0]
+    pem.write_text("".join(one.read_text() for one in self_signed(root)))
+    site = re.sub(r"\S+:7480", back, NGINX_SITE.replace("443", f"{PROXY}:{port}"))
+    site = re.sub(r"/etc/nginx/s3\.\w+", str(pem), site)
+    config.write_text(PROXIES[name].format(front=f"{PROXY}:{port}", back=back, pem=pem, root=root, site=site))
+    arguments = ["-db", "-n", "99", "-f"] if kind == "haproxy" else ["-e", "stderr", "-c"]
+    process = await asyncio.create_subprocess_exec(program, *arguments, config, stdout=subprocess.DEVNULL)
+    try:
+        await until(lambda: port in (listening_ports(process.pid) or ()), "the proxy listens")
+        yield f"https://{PROXY}:{port}"
+    finally:
+        process.terminate()
+        await process.wait()
+
+
+@pytest.mark.parametrize("name", PROXIES)
+async def test_policy_sees_the_client_behind_a_real_proxy(tmp_path: Path, name: str) -> None:
+    async with guarded(tmp_path, proxy_protocol="protocol" in name) as world, run_proxy(tmp_path, name, world) as url:
+        assert [await status(url, one) for one in (CLIENT, STRANGER)] == [200, 403]
+        assert [await status(world.url, one) for one in (CLIENT, STRANGER)] == [403, 403]
+
+
+async def test_nginx_passes_large_bodies_and_unusual_names(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("AWS_CA_BUNDLE", str(tmp_path / "both.pem"))
+    metadata = {"file_name": "a", "file.type": "b"} | {f"n{number}": "v" for number in range(80)}
+    target, body = {"Bucket": "one", "Key": "a//b/./c %2F+ü"}, bytes(2_000_000)
+    async with iam_world(tmp_path) as world, run_proxy(tmp_path, "nginx headers", world) as url:
+        owner = await replace(world, url=url).key("owner")
+        assert await owner.code("put_object", Bucket="absent", Key="k", Body=body) == "NoSuchBucket"
+        await owner.call("put_object", **target, Body=body, Metadata=metadata)
+        reply = await owner.call("get_object", **target, ResponseContentLanguage="x" * 4_000)
+        assert (reply["Metadata"], await asyncio.to_thread(reply["Body"].read)) == (metadata, body)
 
 
 @pytest.mark.parametrize(
