@@ -35,6 +35,7 @@ TLS_HANDSHAKE = b"\x16"
 """The first byte that a client of TLS sends (RFC 8446, 5.1). No request of HTTP begins with it."""
 SHUTDOWN_SECONDS = 5.0
 SWEEP_SECONDS = 1.0
+BATCH_MAX = 32
 PAUSE_SECONDS = 0.2
 """How long accepting pauses when even the reserve descriptor did not help."""
 SAY_SECONDS = 10.0
@@ -118,7 +119,7 @@ class Listener:
             if made not in self._sockets:
                 made.setblocking(False)
                 self._sockets.append(made)
-                asyncio.get_running_loop().add_reader(made, self._accept, made)
+                asyncio.get_running_loop().add_reader(made, self._accept_batch, made)
 
     def give_back(self, sockets: Sequence[socket.socket]) -> None:
         """Accept on these sockets no longer, and leave them open."""
@@ -154,10 +155,17 @@ class Listener:
         self._gate.sweep()
         self._sweep = asyncio.get_running_loop().call_later(SWEEP_SECONDS, self._sweep_later)
 
-    def _accept(self, listening: socket.socket) -> bool:
-        """Accept one connection a turn of the loop: it costs some 0.2 ms until it is there, and requests take a dozen
-        turns. Returns whether there was one.
+    def _accept_batch(self, listening: socket.socket) -> None:
+        """Accepts few connections a turn of the loop, since each costs some 0.2 ms, and requests take a dozen turns.
+
+        With many open connections the turns are long, so it accepts more, or the backlog would wait for seconds.
         """
+        for _ in range(min(BATCH_MAX, 1 + self._gate.count // BATCH_MAX)):
+            if not self._accept(listening):
+                break
+
+    def _accept(self, listening: socket.socket) -> bool:
+        """Accepts one connection, and returns whether there was one."""
         try:
             accepted, address = listening.accept()
         except (BlockingIOError, InterruptedError, ConnectionAbortedError):
@@ -231,7 +239,7 @@ class Listener:
 
         def resume() -> None:
             if listening in self._sockets:
-                loop.add_reader(listening, self._accept, listening)
+                loop.add_reader(listening, self._accept_batch, listening)
 
         loop.call_later(PAUSE_SECONDS, resume)
 
