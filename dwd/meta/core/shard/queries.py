@@ -91,6 +91,8 @@ class GetBlocks(ShardQuery[BlocksAnswer]):
     offset: int
     length: int
     limit: int = 64
+    even_deleted: bool = False
+    """Also reads what is left of a deleted object's list. The caller must check the answer for gaps."""
 
 
 @frozen

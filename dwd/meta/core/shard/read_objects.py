@@ -102,7 +102,7 @@ def get(reader: Reader, query: GetObject) -> ObjectAnswer:
 
 def get_blocks(reader: Reader, query: GetBlocks) -> BlocksAnswer:
     end = query.offset + query.length
-    walk = _walk_manifest(reader, query.manifest, query.offset)
+    walk = _walk_manifest(reader, query.manifest, query.offset, even_deleted=query.even_deleted)
     placed, more = cover(walk, query.offset, end, page_limit(query.limit))
     return BlocksAnswer(blocks=placed, more=more)
 
@@ -198,10 +198,10 @@ def _walk(reader: Reader, row: Row, offset: int) -> Iterator[PlacedBlock]:
         yield from place(reader, row[_BLOCKS], 0, 0, b"")
 
 
-def _walk_manifest(reader: Reader, manifest: int, offset: int) -> Iterator[PlacedBlock]:
+def _walk_manifest(reader: Reader, manifest: int, offset: int, *, even_deleted: bool = False) -> Iterator[PlacedBlock]:
     """Blocks from the list row that holds byte `offset` on."""
     start = 0
-    for _, target, size in _parts(reader, manifest):
+    for _, target, size in _parts(reader, manifest, even_deleted=even_deleted):
         if start + size > offset:
             yield from walk_list(reader, target, start, max(0, offset - start))
         start += size
@@ -268,8 +268,10 @@ def cover(walk: Iterator[PlacedBlock], offset: int, end: int, limit: int) -> tup
     return tuple(covering), False
 
 
-def _parts(reader: Reader, manifest: int) -> list[tuple[int, int, int]]:
-    row = reader.row("SELECT parts FROM manifests WHERE manifest = ? AND refs > 0", (manifest,))
+def _parts(reader: Reader, manifest: int, *, even_deleted: bool = False) -> list[tuple[int, int, int]]:
+    row = reader.row(
+        "SELECT parts FROM manifests WHERE manifest = ? AND (refs > 0 OR ?)", (manifest, int(even_deleted))
+    )
     if row is None:
         raise NotFound("meta.no_such_manifest", "the object was replaced while it was read")
     return list(drain.iter_parts(row[0]))

@@ -1713,12 +1713,14 @@ class GetBlocks(_message.Message):
     OFFSET_FIELD_NUMBER: _builtins.int
     LENGTH_FIELD_NUMBER: _builtins.int
     LIMIT_FIELD_NUMBER: _builtins.int
+    EVEN_DELETED_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
     key: _builtins.str
     manifest: _builtins.int
     offset: _builtins.int
     length: _builtins.int
     limit: _builtins.int
+    even_deleted: _builtins.bool
     def __init__(
         self,
         *,
@@ -1728,10 +1730,11 @@ class GetBlocks(_message.Message):
         offset: _builtins.int = ...,
         length: _builtins.int = ...,
         limit: _builtins.int = ...,
+        even_deleted: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "key", b"key", "length", b"length", "limit", b"limit", "manifest", b"manifest", "offset", b"offset"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "even_deleted", b"even_deleted", "key", b"key", "length", b"length", "limit", b"limit", "manifest", b"manifest", "offset", b"offset"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
