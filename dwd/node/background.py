@@ -20,6 +20,7 @@ from dwd.blocks.healing.context import HealContext
 from dwd.blocks.healing.repair_log import RepairLogWorker
 from dwd.blocks.healing.repair_worker import ReportWorker
 from dwd.blocks.healing.sample import SampleWorker
+from dwd.blocks.pins.guard import PinGuard
 from dwd.blocks.rpc.client import RemoteFragments
 from dwd.blocks.rpc.server import FragmentServer
 from dwd.blocks.store import ErasureBlockStore
@@ -51,6 +52,7 @@ from dwd.node.blocks.device_membership import DeviceMembership
 from dwd.node.blocks.healing import build_device_membership, follow_pace, open_healing, scrub_days
 from dwd.node.blocks.layout_workers import FenceWorker, LayoutWorker, RetireWorker
 from dwd.node.blocks.owner import MetaBlockOwner
+from dwd.node.blocks.pins import connect_pins
 from dwd.node.blocks.remote_tiers import open_remotes, tiers_on
 from dwd.node.blocks.reports import NodeBlockReports
 from dwd.node.blocks.space_workers import build_space_workers
@@ -142,7 +144,7 @@ class Background:
                 open_healing(node_context, network, storage, topology, store, router, catalogue)
             )
             context = await stack.enter_async_context(open_objects(node_context, metadata.client, store))
-            objects = ObjectService(context)
+            connect_pins(node_context.identity.node_id, network, context, storage.fragments)
             tasks = await stack.enter_async_context(Tasks("workers", lambda _name, error: node_context.on_fatal(error)))
             workers = WorkerRunner(tasks, node_context.clock, node_context.rng)
             regions = await stack.enter_async_context(NodeRegions.open(node_context, network, context, tasks, workers))
@@ -162,7 +164,7 @@ class Background:
                 disks=build_device_membership(storage, metadata.client, topology, router, node_context.clock),
                 reports=_block_reports(node_context, storage, metadata, healing, catalogue, topology),
                 regions=regions,
-                objects=objects,
+                objects=ObjectService(context),
                 object_context=context,
                 tiers=tiers,
                 remotes=remotes,
@@ -290,7 +292,7 @@ class Background:
                 before_end=self.copy.flush,
             ),
             VersionWorker(host=host, client=meta, clock=clock, finalizing=partial(is_finalizing, meta)),
-            UpkeepWorker(client=meta, clock=clock),
+            UpkeepWorker(client=meta, clock=clock, may_drain=self._build_pin_guard().may_drain),
             wakes_on=WATCHED,
         )
         leaderships, loads = GrpcLeaderships(node, host, channels, clock), self.shards.balancer.notable_loads
@@ -307,6 +309,9 @@ class Background:
             rescan=partial(self.workers.wake, ScanWorker.name),
         )
         self._run(checkpoints, pace=PACE_FULL)
+
+    def _build_pin_guard(self) -> PinGuard:
+        return PinGuard(self.object_context.pins.ask_cluster, self.node_context.clock)
 
     def _start_object_workers(self) -> None:
         context, meta = self.node_context, self.metadata.client
@@ -354,6 +359,7 @@ class Background:
                 fragments=self.router,
                 local=self.storage.fragments,
                 tiers=self.tiers,
+                pins=self._build_pin_guard(),
                 tasks=self.tasks,
             ),
         )

@@ -17,6 +17,7 @@ from dwd.base.policy import Policy
 from dwd.base.regions import RegionState
 from dwd.base.versions import LATEST, UNLOCKED, Lock
 from dwd.base.work import Item, collect
+from dwd.blocks.pins.registry import PinRegistry
 from dwd.blocks.placement.goals import policy_of
 from dwd.blocks.placement.policies import class_policy
 from dwd.blocks.ports import BlockStore
@@ -109,6 +110,7 @@ class Context:
     validators: ValidatorCache = field(default_factory=ValidatorCache)
     regions: RegionPorts = field(default_factory=RegionPorts)
     restores: RestoresSocket = field(default_factory=RestoresSocket)
+    pins: PinRegistry = field(default_factory=PinRegistry)
 
     @property
     def gate(self) -> RegionGate:

@@ -13,17 +13,18 @@ from __future__ import annotations
 
 import asyncio
 from bisect import bisect_right
-from collections import deque
 from collections.abc import AsyncGenerator, Sequence
 from contextlib import aclosing
 from dataclasses import replace
 
 from dwd.base import backoff
 from dwd.base.blocks import Owner
-from dwd.base.errors import Busy, Corrupt, DeadlineExceeded, DwError, InvalidArgument, Unavailable
+from dwd.base.errors import Busy, Corrupt, DeadlineExceeded, InvalidArgument, Unavailable
 from dwd.base.ids import LogIndex
 from dwd.base.units import KIB
 from dwd.blocks.members import read_member
+from dwd.blocks.pins.block_list import BlockList
+from dwd.blocks.pins.registry import Pin
 from dwd.blocks.reader import KNOWN_DOWN
 from dwd.blocks.remote_tiers import AWAY
 from dwd.meta.core.shard.queries import GetBlocks, GetObject, GetPartBounds, HeadObject, ObjectAnswer, PartBounds
@@ -35,6 +36,7 @@ from dwd.objects.consistency import look
 from dwd.objects.context import Context, object_info
 from dwd.objects.core.checksums import parse_checksum
 from dwd.objects.core.ranges import ByteRange, RangeRequest, resolve
+from dwd.objects.moved_blocks import find_moved
 from dwd.objects.ports import STEP_SECONDS
 from dwd.objects.read_spans import Span, SpanQueue, read_remote_spans
 from dwd.objects.read_through import RemoteAnswer
@@ -128,7 +130,10 @@ async def open_object(
 
 
 class Reader:
-    """An opened object. `chunks` yields verified bytes of `range` in order."""
+    """An opened object. `chunks` yields verified bytes of `range` in order, and pins their blocks meanwhile."""
+
+    _last_moved: PlacedBlock | None = None
+    """Saves the later spans of a moved block from looking for it again."""
 
     def __init__(
         self,
@@ -227,13 +232,13 @@ class Reader:
 
     async def _from_blocks(self) -> AsyncGenerator[list[Buffer], None]:
         """Fetches a span while the one before it is being sent, if memory allows. A lone one needs no task."""
-        end, more = self._range.end, self._answer.more
-        with SpanQueue(self._context.budgets.held, self._range, self._answer.blocks) as queue:
-            spans = queue.spans
+        end, pin = self._range.end, Pin(self._context.pins, self._row.bucket, self._answer.blocks)
+        with pin, SpanQueue(self._context.budgets.held, self._range, self._answer.blocks) as queue:
+            spans, pin.rest = queue.spans, self._open_rest() if self._answer.more else None
             while spans or queue.position < end:
                 while queue.position < end and (not spans or (len(spans) < SPANS_MAX and queue.may_read_ahead())):
-                    if more and not queue.blocks:
-                        queue.blocks, more = await self._blocks_from(queue.position)
+                    if pin.rest and not queue.blocks:
+                        queue.blocks.extend((await pin.rest.read_page(queue.position)).blocks)
                     if (span := await queue.append_next()) is None:
                         name, position = f"{self._row.bucket}/{self._row.key}", queue.position
                         raise Corrupt("objects.blocks_missing", f"{name}: the metadata has no block at byte {position}")
@@ -246,8 +251,12 @@ class Reader:
                 del pieces
                 spans.popleft().end()
 
-    async def _blocks_from(self, position: int) -> tuple[deque[PlacedBlock], bool]:
-        """Returns the next rows of the range, and whether more follow."""
+    def _open_rest(self) -> BlockList | None:
+        """Returns the list of the range's blocks that did not come with the row, if there are any."""
+        context, blocks = self._context, self._answer.blocks
+        position = blocks[-1].end if blocks else self._range.start
+        if position >= self._range.end:
+            return None
         query = GetBlocks(
             bucket=self._row.bucket,
             key=self._row.key,
@@ -255,9 +264,9 @@ class Reader:
             offset=position,
             length=self._range.end - position,
             limit=BLOCKS_PER_LOOK,
+            even_deleted=True,
         )
-        answer = await self._context.meta.read(query, deadline=self._step())
-        return deque(answer.blocks), answer.more
+        return context.pins.open_list(query, context.meta, context.clock, context.tasks)
 
     async def _fetch(self, span: Span) -> list[Buffer]:
         """Lets others use the span's memory while its bytes are late, but not while they wait for the client."""
@@ -295,6 +304,8 @@ class Reader:
     async def _read(self, placed: PlacedBlock, start: int, end: int, deadline: float) -> list[memoryview]:
         """Bytes [start, end) of the block as it is stored."""
         owner, pause = Owner(bucket=placed.owned.bucket, key=placed.owned.key), AGAIN_SECONDS_MIN
+        if self._last_moved is not None and self._last_moved.offset == placed.offset:
+            placed = self._last_moved
         while True:
             stored = placed.owned.stored
             try:
@@ -313,9 +324,13 @@ class Reader:
             except DeadlineExceeded:
                 raise Unavailable("objects.read_stalled", "timed out reading the object data") from None
             except (Busy, Unavailable, Corrupt) as error:
-                moved = None if isinstance(error, Busy) else await self._moved(placed, deadline)
+                moved = (
+                    None
+                    if isinstance(error, Busy)
+                    else await find_moved(self._context.meta, self._row, placed, deadline)
+                )
                 if moved is not None:
-                    placed = moved
+                    placed = self._last_moved = moved
                     continue
                 is_first = placed.offset <= self._range.start
                 hopeless = (
@@ -326,33 +341,8 @@ class Reader:
             await asyncio.sleep(pause)
             pause = backoff.doubled(pause, AGAIN_SECONDS_MIN, AGAIN_SECONDS_MAX)
 
-    async def _moved(self, placed: PlacedBlock, deadline: float) -> PlacedBlock | None:
-        """Where the same bytes lie now, if repair or another profile put them elsewhere since this reader looked."""
-        query = GetObject(
-            bucket=self._row.bucket,
-            key=self._row.key,
-            offset=placed.offset,
-            length=1,
-            limit=1,
-            version=self._row.version,
-        )
-        try:
-            answer = await self._context.meta.read(query, deadline=deadline)
-        except DwError:
-            return None
-        found, row = answer.object, self._row  # a conflict resolution keeps the stamp of the write that it replaces
-        same = found and (found.modified, found.etag, found.sealing) == (row.modified, row.etag, row.sealing)
-        if not same or not answer.blocks or answer.blocks[0].owned.stored == placed.owned.stored:
-            return None
-        return answer.blocks[0] if _shape(answer.blocks[0]) == _shape(placed) else None
-
     def _step(self) -> float:
         return self._context.clock.monotonic() + STEP_SECONDS
-
-
-def _shape(placed: PlacedBlock) -> tuple[int, ...]:
-    """Returns what offsets into the stored block depend on. Another region cuts the same version otherwise."""
-    return placed.offset, placed.start, placed.content.length, placed.content.packing
 
 
 def _joined(pieces: Sequence[memoryview]) -> Buffer:

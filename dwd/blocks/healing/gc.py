@@ -20,6 +20,7 @@ from dwd.base.ids import BlockId, DeviceId, GroupId, LogIndex, Stamp, stamp_of
 from dwd.base.limits import CALL_SECONDS
 from dwd.blocks.devices.fragments import BLOCKS_ASKED_MAX, Fragments
 from dwd.blocks.devices.volumes.fragment import FragmentKey
+from dwd.blocks.pins.guard import PinGuard
 from dwd.blocks.placement.core.profiles import parse_scheme
 from dwd.blocks.placement.core.remote_tiers import is_remote_tier
 from dwd.blocks.placement.topology import DeviceHealth, Topology
@@ -54,7 +55,7 @@ _log = structlog.get_logger("dwd.blocks")
 @frozen
 class GcOptions:
     delay_seconds: float = 10.0
-    """A block stays this long after it was given up: reads that began before may still want it."""
+    """A block stays this long after it was given up, so that reads which began before have time to pin it."""
     page: int = 256
     blocks_per_second: int = 2_000
     idle_seconds: float = 5.0
@@ -79,10 +80,11 @@ class GcWorker:
         options: GcOptions | None = None,
         depots: TierStore | None = None,
         tasks: Tasks | None = None,
+        pins: PinGuard | None = None,
     ) -> None:
         """Without a tier store, garbage in remote tiers is not deleted."""
         self._catalogue, self._topology, self._fragments, self._clock = catalogue, topology, fragments, clock
-        self._tiers = depots
+        self._tiers, self._pins = depots, pins
         self._options = options or GcOptions()
         self._after: dict[GroupId, BlockId] = {}
         self._rests_until: dict[GroupId, float] = {}
@@ -137,23 +139,34 @@ class GcWorker:
             self._empty.note(group, position)
         self._after[group] = answer.rows[-1].stored.block if answer.more and answer.rows else FROM_THE_START
         rows = [row for row in answer.rows if not self._is_blocked(group, row)]
+        kept = await self._find_kept(rows)
+        rows = [row for row in rows if row.stored.block not in kept]
         new_rows = sum(row.stored.block not in self._waiting for row in rows)
         while pause := self._rows.take(new_rows):  # noqa: ASYNC110 - a rate limit, not a poll
             await asyncio.sleep(pause)
         here = [row.stored for row in rows if not is_remote_tier(row.stored.profile)]
-        away = [row.stored for row in answer.rows if is_remote_tier(row.stored.profile)]
+        away = [row.stored for row in rows if is_remote_tier(row.stored.profile)]
         gone, has_deleted = await self._collect(here)
         if away and self._tiers is not None:
             gone = (*gone, *await self._tiers.delete(away))
         if gone:
             _COLLECTED.add(await self._catalogue.ack_gc(group, gone, deadline=self._clock.monotonic() + CALL_SECONDS))
-        if gone or has_deleted:
+        if gone or has_deleted or kept:
             self._idle_seconds = self._options.idle_seconds
         elif answer.rows and not answer.more:
             first = self._options.idle_seconds
             self._idle_seconds = backoff.doubled(self._idle_seconds, first, max(IDLE_SECONDS_MAX, first))
         self._rests_until[group] = now + self._options.idle_seconds
         return answer.more
+
+    async def _find_kept(self, rows: Sequence[GcRow]) -> set[BlockId]:
+        """Returns the blocks that stay for running reads. It is too late for those whose deletion has begun."""
+        intact = [row for row in rows if row.stored.block not in self._waiting]
+        if self._pins is None or not intact:
+            return set()
+        return await self._pins.find_kept(
+            intact, lambda stored: () if is_remote_tier(stored.profile) else self._devices(stored) or ()
+        )
 
     def _is_blocked(self, group: GroupId, row: GcRow) -> bool:
         """Returns whether an earlier pass did all that can be done for a row, but had no memory left to note that."""

@@ -4,6 +4,8 @@ command, old tombstones.
 
 from __future__ import annotations
 
+from collections.abc import Awaitable, Callable
+
 from dwd.base.clock import Clock
 from dwd.base.frozen import frozen
 from dwd.base.ids import GroupId, stamp_of
@@ -38,7 +40,16 @@ class UpkeepWorker:
     name = "meta.upkeep"
     idle_seconds = 2.0
 
-    def __init__(self, *, client: MetaClient, clock: Clock, options: UpkeepOptions | None = None) -> None:
+    def __init__(
+        self,
+        *,
+        client: MetaClient,
+        clock: Clock,
+        options: UpkeepOptions | None = None,
+        may_drain: Callable[[GroupId], Awaitable[bool]] | None = None,
+    ) -> None:
+        """`may_drain` tells whether running reads can do without the block lists of a shard's deleted objects."""
+        self._may_drain = may_drain
         self._client = client
         self._clock = clock
         self._options = options or UpkeepOptions()
@@ -65,6 +76,9 @@ class UpkeepWorker:
             return False
         deadline = self._clock.monotonic() + CALL_SECONDS
         if (await self._client.read_group(group, GetShardStanding(), deadline=deadline)).trimming:
+            if await self._must_wait(group):  # a trim also drains
+                return False
+            deadline = self._clock.monotonic() + CALL_SECONDS
             await self._client.shard(group, TrimShard(limit=TRIM_ROWS), deadline=deadline)
             return True
         self._trimmed.add(group)
@@ -79,8 +93,14 @@ class UpkeepWorker:
         if not counts.drains_waiting:
             self._drained.note(group, position)
             return False
+        if await self._must_wait(group):
+            return False
+        deadline = self._clock.monotonic() + CALL_SECONDS
         done = await self._client.shard(group, Drain(limit=DRAIN_ROWS), deadline=deadline)
         return done.more
+
+    async def _must_wait(self, group: GroupId) -> bool:
+        return self._may_drain is not None and not await self._may_drain(group)
 
     async def _sweep(self, group: GroupId) -> bool:
         now = self._clock.monotonic()

@@ -8,6 +8,7 @@ from dwd.blocks.devices.volume_workers import SweptHere
 from dwd.blocks.healing.bundle_worker import BundleWorker
 from dwd.blocks.healing.gc import GcOptions, GcWorker, LeftoverWorker
 from dwd.blocks.healing.orphans import OrphanOptions, OrphanWorker
+from dwd.blocks.pins.guard import PinGuard
 from dwd.blocks.placement.topology import Topology
 from dwd.blocks.remote_tiers import TierStore
 from dwd.blocks.store import ErasureBlockStore
@@ -29,6 +30,7 @@ def build_space_workers(
     local: DeviceService,
     tiers: TierStore,
     tasks: Tasks,
+    pins: PinGuard | None = None,
 ) -> tuple[Worker, ...]:
     clock, settings, catalogue = context.clock, context.settings.gc, ClientCatalogue(meta)
     return (
@@ -39,6 +41,7 @@ def build_space_workers(
             clock=clock,
             options=GcOptions(blocks_per_second=settings.deletes_per_second),
             depots=tiers,
+            pins=pins,
             tasks=tasks,
         ),
         BundleWorker(meta=meta, store=store, clock=clock, passes=context.passes),

@@ -49,7 +49,7 @@ _log = structlog.get_logger("dwd.node")
 
 
 class Verb(IntEnum):
-    """The daemon calls PULSE and DRAIN. Gateway workers call the others, except METHOD (`methods.py`)."""
+    """The daemon calls PULSE, DRAIN and PINS. Gateway workers call the others, except METHOD (`methods.py`)."""
 
     PULSE = auto()
     DRAIN = auto()
@@ -66,6 +66,7 @@ class Verb(IntEnum):
     METHOD = auto()
     ADMIT = auto()
     RELEASE = auto()
+    PINS = auto()
 
 
 _CHANGING = frozenset({Verb.PROPOSE, Verb.PASS_ON, Verb.NEXT, Verb.RELEASE})

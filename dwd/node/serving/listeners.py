@@ -142,6 +142,7 @@ async def _start_s3(
             fragments,
             node_context.middleware,
             stopping=background.survival.door.stopping,
+            pins=background.object_context.pins,
             await_first_check=background.regions.await_first_check,
             pass_local=host.pass_local if isinstance(host := background.storage.host, ProcessHost) else None,
         )

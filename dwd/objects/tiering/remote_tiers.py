@@ -32,6 +32,7 @@ from dwd.objects.core.ranges import ByteRange
 from dwd.objects.core.records import RecordSeal
 from dwd.objects.deleted_keys import DeletedKeys
 from dwd.objects.s3client.ports import RemoteBucket, RemoteObject
+from dwd.objects.tiering.recent_keys import RecentKeys
 from dwd.objects.transfer.lookup import first_page
 from dwd.objects.transfer.remotes import Remotes
 from dwd.runtime.files import Buffer
@@ -57,6 +58,7 @@ class RemoteTiers:
     ) -> None:
         self._remotes, self._meta, self._keys, self._cluster, self._clock = remotes, meta, keys, cluster, clock
         self._deleted_keys = DeletedKeys(meta, clock, keys.keyring)
+        self._recent_keys = RecentKeys(clock)
         self._known: dict[str, RemoteTier] = {}
         """By scheme, which never changes its meaning."""
         self.resting: dict[str, tuple[float, float]] = {}
@@ -76,9 +78,12 @@ class RemoteTiers:
 
     async def read(self, stored: StoredBlock, *, owner: Owner, offset: int, length: int, deadline: float) -> memoryview:
         """Reads and decrypts a range of a block."""
-        deleted = self._deleted_keys.rows(owner.bucket)  # a backup also reads the blocks of deleted buckets
+        # backups and running downloads also read the blocks of deleted buckets
+        deleted = chain(self._deleted_keys.rows(owner.bucket), self._recent_keys.rows(owner.bucket))
         depot = self.find(stored.profile)
-        seal = self._seal(stored, owner, self._meta.view.bucket(owner.bucket) or next(deleted, None))
+        if bucket := self._meta.view.bucket(owner.bucket):
+            self._recent_keys.remember(bucket)
+        seal = self._seal(stored, owner, bucket or next(deleted, None))
         first, last = seal.span(offset, offset + length)
         wanted = ByteRange(start=first, end=last)
         try:

@@ -28,7 +28,7 @@ from dwd.node.jobs import job_kinds
 from dwd.node.membership.directory import Membership
 from dwd.pb.addresses.v1 import addresses_pb2
 from dwd.pb.admin.v1 import admin_pb2
-from dwd.pb.blocks.v1 import rebuilds_pb2
+from dwd.pb.blocks.v1 import pins_pb2, rebuilds_pb2
 from dwd.pb.meta.v1 import meta_pb2
 from dwd.pb.raft.v1 import raft_pb2
 from dwd.regions.replication.drop_copies import DropCopiesKind
@@ -54,7 +54,7 @@ def wire_files() -> list[Any]:
 
 
 INNER = (
-    *methods_of(raft_pb2, meta_pb2, addresses_pb2, rebuilds_pb2),
+    *methods_of(raft_pb2, meta_pb2, addresses_pb2, rebuilds_pb2, pins_pb2),
     *(f"/{wire.SERVICE}/{name}" for name in ("Exchange", "Probe")),
 )
 LISTED = tuple(METHODS)

@@ -83,7 +83,9 @@ class Movers:
 
 
 @pytest.mark.slow
-async def test_a_download_goes_on_when_all_it_reads_moves_twice(tmp_path: Path, node: ObjectNode) -> None:
+async def test_a_download_goes_on_when_all_it_reads_moves_twice_and_is_deleted(
+    tmp_path: Path, node: ObjectNode
+) -> None:
     async with MemoryCluster(tmp_path / "devices", nodes=12) as cluster:
         movers = Movers(cluster, node)
         movers.use(FIRST_HALF)
@@ -98,5 +100,7 @@ async def test_a_download_goes_on_when_all_it_reads_moves_twice(tmp_path: Path, 
             received += bytes(piece)
             if moves and len(received) >= moves[0][0]:
                 await movers.move(moves.pop(0)[1])
+                if not moves:
+                    await service.delete(ADMIN, "moving", "k", deadline=soon())
         assert not moves
         assert received == body.data

@@ -7,6 +7,8 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import AsyncExitStack, asynccontextmanager
 
 from dwd.base.clock import Clock
+from dwd.blocks.pins.messages import ASK_SECONDS, PinAnswer, PinQuery
+from dwd.meta.codec import decode_value, encode_value
 from dwd.node.gateway_workers.daemon.rpc_handler import WorkerRpcHandler
 from dwd.node.gateway_workers.local_socket import open_local_socket
 from dwd.node.gateway_workers.messages import DaemonState, WorkerConfig, WorkerReport
@@ -34,6 +36,13 @@ class Child(ChildProcess):
         super().__init__(process, line, clock, drain_seconds)
         self._handler, self._metrics = handler, metrics
         self._told: DaemonState | None = None
+
+    async def ask_pins(self, query: PinQuery) -> PinAnswer:
+        """Raises DwError if the worker does not respond. One that has not started, or has exited, has no pins."""
+        if self._told is None or self.line.over.done():
+            return PinAnswer()
+        deadline = self._clock.monotonic() + ASK_SECONDS
+        return decode_value(PinAnswer, await self.line.call(Verb.PINS, 0, encode_value(query), deadline=deadline))
 
     async def heartbeat(self) -> None:
         for _ in range(HEARTBEATS_IN_A_ROW_MAX):
@@ -67,7 +76,7 @@ async def start_child(
         metrics = IncrementMerger(gateway_worker=config.number)
         stack.callback(metrics.close)
         _ = tasks.spawn(answer_calls(calls, handler.handlers(tasks), clock, tasks), name="calls")
-        yield Child(
+        child = Child(
             process,
             IpcClient(heartbeats, clock, tasks),
             handler,
@@ -75,3 +84,6 @@ async def start_child(
             clock,
             drain_seconds=config.settings.stop.drain_seconds,
         )
+        handler.pins.workers.add(child.ask_pins)
+        stack.callback(handler.pins.workers.discard, child.ask_pins)
+        yield child

@@ -9,6 +9,7 @@ from dwd.base.admission import Admission
 from dwd.base.errors import DwError, OutcomeUnknown, WrongShard
 from dwd.base.ids import CONTROL_GROUP, GroupId
 from dwd.blocks.devices.volumes.fragment import FragmentKey
+from dwd.blocks.pins.registry import PinRegistry
 from dwd.blocks.rpc.server import FragmentServer
 from dwd.blocks.store import ErasureBlockStore
 from dwd.meta import codec
@@ -41,7 +42,9 @@ class WorkerRpcHandler:
         await_first_check: Callable[[], Awaitable[None]],
         pass_local: PassLocal | None = None,
         stopping: Callable[[], Admission | None] = lambda: None,
+        pins: PinRegistry | None = None,
     ) -> None:
+        self.pins = pins or PinRegistry()
         self._stopping = stopping
         self._middleware, self._await_first_check = middleware, await_first_check
         self.fragments, self.pass_local = fragments, pass_local

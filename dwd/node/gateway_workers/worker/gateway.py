@@ -14,10 +14,12 @@ from dwd.base.ids import NodeId, hex_id
 from dwd.base.units import MIB
 from dwd.blocks.devices.fragments import FragmentRouter
 from dwd.blocks.devices.service import LocalFragments
+from dwd.blocks.pins.messages import PinQuery
 from dwd.blocks.rpc.client import RemoteFragments
 from dwd.blocks.store import ErasureBlockStore
 from dwd.cluster.failover.listener_state import ListenerState
 from dwd.meta.client import MetaClient
+from dwd.meta.codec import decode_value, encode_value
 from dwd.meta.quorum_watch import until_quorum_is_lost
 from dwd.meta.store.guest import GuestDatabases
 from dwd.net.http.reloading_tls import tls_for
@@ -121,7 +123,11 @@ class Gateway:
         )
         self._server.admission = self._listener_state.admission
         self._server.queue.is_overloaded = lambda: self._news.is_overloaded
-        return {Verb.PULSE: self._heartbeat, Verb.DRAIN: self._drain}
+
+        async def answer_pins(call: IpcCall) -> bytes:
+            return encode_value(await context.pins.answer(decode_value(PinQuery, call.payload)))
+
+        return {Verb.PULSE: self._heartbeat, Verb.DRAIN: self._drain, Verb.PINS: answer_pins}
 
     def leave(self) -> None:
         """Asks the daemon, in the next heartbeat reply, to drain and replace this worker."""

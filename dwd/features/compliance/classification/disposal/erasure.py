@@ -7,6 +7,7 @@ Both are harmless when they are done twice or late, as the workers that they bor
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 
 from dwd.base.errors import Busy, Conflict, DwError, InvalidArgument, StorageFailed
 from dwd.base.ids import BlockId, DeviceId, GroupId, Stamp, hex_id, stamp_of
@@ -14,6 +15,7 @@ from dwd.base.limits import BLOCK_COPY_SECONDS_MAX
 from dwd.base.units import counted
 from dwd.blocks.devices.purges import CLOCK_MARGIN_MS, Purging
 from dwd.blocks.healing.bundle_worker import BundleRewriter
+from dwd.blocks.pins.messages import AskPins, PinQuery
 from dwd.blocks.placement.topology import DeviceHealth, Topology
 from dwd.meta.core.shard.bundles.commands import ERASURE_VERSION, FindNames, NextDueBundle
 from dwd.meta.core.shard.queries import FROM_THE_START, QUERY_PAGE_MAX, GcPage, GetCounts
@@ -78,13 +80,29 @@ async def wait_for_drains(job: RunningJob, listing: Listing, owners: Sequence[st
             await job.wait(LOOK_SECONDS)
 
 
-async def wait_for_collector(job: RunningJob, listing: Listing, owners: Sequence[str]) -> None:
-    """Waits until the blocks that were given up so far are deleted."""
-    waiting = GcPage(before=Stamp(await time_of_shards(job, listing) + 1), limit=1)
+async def wait_for_collector(
+    job: RunningJob, listing: Listing, owners: Sequence[str], ask_pins: AskPins | None = None
+) -> None:
+    """Waits until the blocks that were given up so far are deleted, except those that reads of other buckets pin."""
+    waiting = GcPage(before=Stamp(await time_of_shards(job, listing) + 1), limit=QUERY_PAGE_MAX)
     for group in shards_of(listing, owners):
-        while (await listing.meta.read_group(group, waiting, deadline=listing.soon())).rows:
+        query = waiting
+        while rows := (await listing.meta.read_group(group, query, deadline=listing.soon())).rows:
+            blocks = tuple(row.stored.block for row in rows)
+            if ask_pins is not None and await _end_pins(ask_pins, blocks, owners) == set(blocks):
+                query = replace(query, after=blocks[-1])
+                await job.report()
+                continue
             await job.report(blocker=f"garbage collection in shard {group}, which needs all devices of the blocks")
             await job.wait(LOOK_SECONDS)
+
+
+async def _end_pins(ask_pins: AskPins, blocks: tuple[BlockId, ...], owners: Sequence[str]) -> set[BlockId]:
+    """Ends the pins of these buckets on the blocks. Returns the blocks that other buckets are known to pin."""
+    try:
+        return set((await ask_pins(PinQuery(blocks=blocks, disposed_buckets=tuple(owners)))).pinned)
+    except DwError:
+        return set()
 
 
 async def outwait_copies(job: RunningJob) -> None:

@@ -201,7 +201,7 @@ class DisposalKind:
             before = now
             if rewrites:
                 await erasure.rewrite_bundles(job, listing, self.rewriter, owners)
-            await erasure.wait_for_collector(job, listing, owners)
+            await erasure.wait_for_collector(job, listing, owners, self.objects.pins.ask_cluster)
         if inventory.blocks:
             await erasure.outwait_copies(job)
         await stock.keep(replace(inventory, bundles_rewritten=rewrites and inventory.named, copied=copied))

@@ -67,7 +67,7 @@ async def find_traces(
 
 def proven(inventory: Inventory, traces: Traces) -> Iterator[str]:
     yield f"The shards no longer list the {counted(inventory.versions, 'version')} in the inventory."
-    yield "Garbage collection deleted every block that the shards released, on all devices that are not lost."
+    yield "Garbage collection deleted every released block of the bucket, on all devices that are not lost."
     if gone := inventory.blocks - traces.shared:
         answered = counted(traces.devices - len(traces.silent), "device")
         found = counted(traces.fragments, "fragment") if traces.fragments else "no fragments"

@@ -1,0 +1,1 @@
+"""Pins keep the blocks that running downloads need from being deleted."""

@@ -1,0 +1,105 @@
+"""A compressed copy of a large object's block list, so that a read can go on after the shard has removed the list."""
+
+from __future__ import annotations
+
+import asyncio
+import struct
+import zlib
+from bisect import bisect_left, bisect_right
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from dataclasses import replace
+
+import structlog
+
+from dwd.base.clock import Clock
+from dwd.base.errors import DwError, NotFound
+from dwd.base.frozen import frozen
+from dwd.base.ids import BLOCK_ID_BYTES, BlockId, GroupId
+from dwd.meta.client import MetaClient
+from dwd.meta.codec import decode_value, encode_value
+from dwd.meta.core.shard.queries import BlocksAnswer, GetBlocks
+from dwd.meta.core.shard.rows import PlacedBlock
+
+LOAD_AFTER_SECONDS = 5.0
+"""A read that ends sooner, such as a seek in a video, loads nothing ahead."""
+PAGE_SECONDS = 30.0
+RETRY_SECONDS = 1.0
+
+_log = structlog.get_logger("dwd.blocks")
+
+
+class BlockIds:
+    """The packed IDs of a page of blocks. IDs sort by age, so their bounds rule out most pages without a search."""
+
+    def __init__(self, extents: Sequence[PlacedBlock]) -> None:
+        ids = [placed.owned.stored.block for placed in extents]
+        self._packed, self._lowest, self._highest = b"".join(ids), min(ids, default=b""), max(ids, default=b"")
+
+    def select(self, sorted_ids: Sequence[BlockId]) -> set[BlockId]:
+        """Returns those of the IDs that the page has."""
+        near = set(sorted_ids[bisect_left(sorted_ids, self._lowest) : bisect_right(sorted_ids, self._highest)])
+        return near and {block for (block,) in struct.iter_unpack(f"{BLOCK_ID_BYTES}s", self._packed) if block in near}
+
+
+@frozen
+class _Page:
+    end: int
+    ids: BlockIds
+    compressed: bytes
+
+
+class BlockList:
+    """The blocks that `query` and its later pages name. The reads of one object share it."""
+
+    def __init__(self, meta: MetaClient, clock: Clock, query: GetBlocks) -> None:
+        self._meta, self._clock, self._query = meta, clock, query
+        self._pages: list[_Page] = []
+        self.start, self.end = query.offset, query.offset + query.length
+        self.key, self.manifest, self.created = query.key, query.manifest, clock.monotonic()
+        self.size_bytes = 0
+        self.readers = 0
+        self.needed_now = asyncio.Event()
+
+    def is_in(self, shard: GroupId) -> bool:
+        """Returns whether the shard may have the list. This node may not know yet of a shard that a split has made."""
+        owner = self._meta.view.group_of(self._query.bucket, self._query.key)
+        return shard == owner or shard not in self._meta.shards()
+
+    def select(self, sorted_ids: Sequence[BlockId]) -> set[BlockId]:
+        """Returns those of the IDs that are in the loaded pages."""
+        return {block for page in self._pages for block in page.ids.select(sorted_ids)}
+
+    async def read_page(self, position: int) -> BlocksAnswer:
+        """Returns a page that includes this byte, from the shard if it is not loaded. Raises as the shard does."""
+        index = bisect_right(self._pages, position, key=lambda page: page.end)
+        if index < len(self._pages):
+            return decode_value(BlocksAnswer, zlib.decompress(self._pages[index].compressed))
+        return await self._fetch_page(position)
+
+    async def load(self, has_memory: Callable[[], bool]) -> None:
+        """Loads all pages, after a delay or when `needed_now` is set. Outlasts elections."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(LOAD_AFTER_SECONDS):
+                await self.needed_now.wait()
+        position = self.start
+        while position < self.end:
+            if not has_memory():
+                _log.warning("too many huge downloads: deleting this one's object cuts it", bucket=self._query.bucket)
+                return
+            try:
+                answer = await self._fetch_page(position)
+            except NotFound:
+                return
+            except DwError:
+                await asyncio.sleep(RETRY_SECONDS)
+                continue
+            if not answer.blocks:
+                return
+            position, compressed = answer.blocks[-1].end, zlib.compress(encode_value(answer), 1)
+            self._pages.append(_Page(end=position, ids=BlockIds(answer.blocks), compressed=compressed))
+            self.size_bytes += len(compressed) + BLOCK_ID_BYTES * len(answer.blocks)
+
+    async def _fetch_page(self, position: int) -> BlocksAnswer:
+        query = replace(self._query, offset=position, length=self.end - position)
+        return await self._meta.read(query, deadline=self._clock.monotonic() + PAGE_SECONDS)

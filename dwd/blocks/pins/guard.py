@@ -1,0 +1,70 @@
+"""Decides, on a shard's leader, which garbage stays for running reads, and for how long."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Sequence
+
+import structlog
+
+from dwd.base.blocks import StoredBlock
+from dwd.base.clock import Clock
+from dwd.base.errors import DwError
+from dwd.base.ids import BlockId, DeviceId, GroupId, stamp_ms
+from dwd.base.limits import ORPHAN_GRACE_SECONDS
+from dwd.blocks.pins.messages import AskPins, PinQuery
+from dwd.blocks.pins.registry import SHARE_SECONDS
+from dwd.meta.core.shard.rows import GcRow
+
+PIN_SECONDS_MAX = ORPHAN_GRACE_SECONDS / 2 + SHARE_SECONDS
+"""Gives every read 12 hours. The orphan sweeps know no pins, but wait for most of their grace period."""
+DRAIN_WAIT_SECONDS_MAX = 300.0
+SPACE_SECONDS = 5.0
+"""How long the list of nearly full devices is reused."""
+
+_log = structlog.get_logger("dwd.blocks")
+
+
+class PinGuard:
+    def __init__(self, ask: AskPins, clock: Clock) -> None:
+        self._ask, self._clock = ask, clock
+        self._full_devices: set[DeviceId] = set()
+        self._space_due = clock.monotonic()
+        self._drain_waits: dict[GroupId, tuple[float, float]] = {}
+        """When each shard first and last had to wait."""
+
+    async def find_kept(
+        self, rows: Sequence[GcRow], devices_of: Callable[[StoredBlock], Iterable[DeviceId]]
+    ) -> set[BlockId]:
+        """Returns the blocks that must not be deleted yet: all of them while the pins are unknown."""
+        blocks = tuple(row.stored.block for row in rows)
+        try:
+            pinned = set((await self._ask(PinQuery(blocks=blocks))).pinned)
+            if pinned and self._clock.monotonic() >= self._space_due:
+                self._full_devices = set((await self._ask(PinQuery(checks_space=True))).full_devices)
+                self._space_due = self._clock.monotonic() + SPACE_SECONDS
+        except DwError:
+            return set(blocks)
+        rows, full = [row for row in rows if row.stored.block in pinned], self._full_devices
+        oldest_ms = self._clock.unix_ms() - 1000 * PIN_SECONDS_MAX
+        overdue = {row.stored.block for row in rows if stamp_ms(row.since) < oldest_ms}
+        crowding = {row.stored.block for row in rows if full and not full.isdisjoint(devices_of(row.stored))}
+        for reason, cut in (("time limit", overdue), ("device nearly full", crowding)):
+            if cut:
+                _log.warning("deleting blocks that a download still reads", reason=reason, blocks=len(cut))
+        return pinned - overdue - crowding
+
+    async def may_drain(self, shard: GroupId) -> bool:
+        """Returns whether the shard may remove the block lists of deleted objects, because all reads have theirs."""
+        try:
+            must_wait = (await self._ask(PinQuery(draining_shards=(shard,)))).is_loading
+        except DwError:
+            must_wait = True
+        now, limit = self._clock.monotonic(), DRAIN_WAIT_SECONDS_MAX
+        self._drain_waits = {group: wait for group, wait in self._drain_waits.items() if now - wait[1] < limit}
+        first, last = self._drain_waits.pop(shard, (now, now))
+        if not must_wait:
+            return True
+        self._drain_waits[shard] = first, now
+        if last < first + limit <= now:
+            _log.warning("no longer waiting for downloads to load their block lists", shard=shard)
+        return first + limit <= now

@@ -1,0 +1,42 @@
+"""The query that a node answers about its running reads. Gateway workers answer the same query to their daemon."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Sequence
+from typing import TypeAlias
+
+from dwd.base.frozen import frozen
+from dwd.base.ids import BlockId, DeviceId, GroupId
+
+ASK_SECONDS = 5.0
+
+
+@frozen
+class PinQuery:
+    blocks: tuple[BlockId, ...] = ()
+    """Asks which of these are pinned."""
+    disposed_buckets: tuple[str, ...] = ()
+    """Reads of these buckets first give up their pins on `blocks`."""
+    draining_shards: tuple[GroupId, ...] = ()
+    """These shards are about to remove the block lists of deleted objects, so reads must load theirs now."""
+    checks_space: bool = False
+
+
+@frozen
+class PinAnswer:
+    pinned: tuple[BlockId, ...] = ()
+    is_loading: bool = False
+    """A read still needs a block list from one of the draining shards."""
+    full_devices: tuple[DeviceId, ...] = ()
+    """The devices that are nearly full, if the query checks space."""
+
+
+AskPins: TypeAlias = Callable[[PinQuery], Awaitable[PinAnswer]]
+
+
+def merge_answers(answers: Sequence[PinAnswer]) -> PinAnswer:
+    return PinAnswer(
+        pinned=tuple({block for answer in answers for block in answer.pinned}),
+        is_loading=any(answer.is_loading for answer in answers),
+        full_devices=tuple(device for answer in answers for device in answer.full_devices),
+    )

@@ -1,0 +1,140 @@
+"""The pins of one process: the blocks that its running reads need.
+
+A pin is only an entry in memory. All other work is done when a shard's leader has garbage and asks.
+
+Hazard: a read must add its pin within the collector's delay after it has read the object's row.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+from contextlib import suppress
+from typing import Self
+
+import structlog
+
+from dwd.base.clock import Clock
+from dwd.base.ids import BlockId, GroupId
+from dwd.base.units import MIB
+from dwd.blocks.pins.block_list import BlockIds, BlockList
+from dwd.blocks.pins.messages import AskPins, PinAnswer, PinQuery, merge_answers
+from dwd.meta.client import MetaClient
+from dwd.meta.core.shard.queries import GetBlocks
+from dwd.meta.core.shard.rows import PlacedBlock
+from dwd.runtime.concurrency import map_concurrent
+from dwd.runtime.tasks import Tasks
+
+LIST_BYTES_MAX = 256 * MIB
+"""The limit for all block lists of a process. Further ones are read from their shards, page by page."""
+SHARE_SECONDS = 600.0
+"""A new read does not share an older list, whose blocks may have been re-encoded long ago."""
+LOAD_WAIT_SECONDS = 1.0
+
+_log = structlog.get_logger("dwd.blocks")
+
+
+class Pin:
+    """Holds a read's blocks in its context: those that came with the row, and the `rest` of a longer list."""
+
+    rest: BlockList | None = None
+    _ids: BlockIds | None = None
+    _disposed: set[BlockId] | None = None
+
+    def __init__(self, registry: PinRegistry, bucket: str, extents: Sequence[PlacedBlock]) -> None:
+        self._registry, self.bucket, self._extents = registry, bucket, extents
+
+    def __enter__(self) -> Self:
+        self._registry.active.add(self)
+        return self
+
+    def __exit__(self, *_raised: object) -> None:
+        self._registry.active.discard(self)
+        if self.rest is not None:
+            self._registry.close_list(self.rest)
+
+    def reads_from(self, bucket: str) -> bool:
+        """Returns whether the object is in the bucket, or shares its blocks."""
+        return bucket == self.bucket or any(placed.owned.bucket == bucket for placed in self._extents)
+
+    def select(self, sorted_ids: Sequence[BlockId], in_rest: set[BlockId]) -> set[BlockId]:
+        """Returns those of the IDs that it pins. `in_rest` are those that `rest` has."""
+        if self._ids is None:
+            self._ids = BlockIds(self._extents)
+        return (self._ids.select(sorted_ids) | in_rest) - (self._disposed or set())
+
+    def dispose(self, blocks: set[BlockId]) -> None:
+        """Stops pinning these blocks."""
+        if self._disposed is None:
+            self._disposed = set()
+            _log.warning("deleting blocks that a download still reads", reason="disposal", bucket=self.bucket)
+        self._disposed |= blocks
+
+
+class PinRegistry:
+    """A read is in `active` while it runs. In a daemon, the answers include those of its gateway `workers`."""
+
+    def __init__(self) -> None:
+        self.active: set[Pin] = set()
+        self.workers: set[AskPins] = set()
+        self.ask_cluster: AskPins = self.answer
+        """Asks all nodes, once the daemon has set it."""
+        self._lists: dict[int, list[BlockList]] = {}
+        self._loads: dict[BlockList, asyncio.Task[None]] = {}
+
+    def open_list(self, query: GetBlocks, meta: MetaClient, clock: Clock, tasks: Tasks) -> BlockList:
+        """Returns a list that covers the query's range, and loads itself until `close_list`. Raises Busy."""
+        for blocks in self._lists.get(query.manifest, ()):
+            covers = blocks.start <= query.offset and query.offset + query.length <= blocks.end
+            if covers and clock.monotonic() - blocks.created < SHARE_SECONDS and blocks.key == query.key:
+                break
+        else:
+            blocks = BlockList(meta, clock, query)
+            self._loads[blocks] = tasks.spawn(blocks.load(self._has_memory), name="block list")
+            self._lists.setdefault(query.manifest, []).append(blocks)
+        blocks.readers += 1
+        return blocks
+
+    def close_list(self, blocks: BlockList) -> None:
+        blocks.readers -= 1
+        if not blocks.readers:
+            self._loads.pop(blocks).cancel()
+            self._lists[blocks.manifest].remove(blocks)
+            if not self._lists[blocks.manifest]:
+                del self._lists[blocks.manifest]
+
+    async def answer(self, query: PinQuery) -> PinAnswer:
+        """Raises DwError if a worker does not respond."""
+        return merge_answers(await map_concurrent([self._answer_here, *self.workers], lambda ask: ask(query)))
+
+    async def _answer_here(self, query: PinQuery) -> PinAnswer:
+        is_loading = not await self._load_lists(query.draining_shards)
+        return PinAnswer(pinned=self._find_pinned(query) if query.blocks else (), is_loading=is_loading)
+
+    def _find_pinned(self, query: PinQuery) -> tuple[BlockId, ...]:
+        sorted_ids, pinned = sorted(query.blocks), set[BlockId]()
+        listed = {blocks: blocks.select(sorted_ids) for blocks in self._loads}
+        for pin in self.active:
+            needed = pin.select(sorted_ids, listed[pin.rest] if pin.rest else set())
+            if needed and any(map(pin.reads_from, query.disposed_buckets)):
+                pin.dispose(needed)
+            else:
+                pinned |= needed
+        return tuple(pinned)
+
+    async def _load_lists(self, shards: Sequence[GroupId]) -> bool:
+        """Starts loading the lists of these shards, waits briefly, and returns whether all are loaded."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(LOAD_WAIT_SECONDS):
+                while loading := self._find_loading(shards):
+                    for blocks in loading:
+                        blocks.needed_now.set()
+                    _ = await asyncio.wait([self._loads[blocks] for blocks in loading])
+                return True
+        return False
+
+    def _find_loading(self, shards: Sequence[GroupId]) -> list[BlockList]:
+        return [blocks for blocks, load in self._loads.items() if not load.done() and any(map(blocks.is_in, shards))]
+
+    def _has_memory(self) -> bool:
+        return sum(blocks.size_bytes for blocks in self._loads) < LIST_BYTES_MAX

@@ -1,0 +1,31 @@
+"""Both ends of the gRPC service dwd.blocks.v1.Pins."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import grpc
+
+from dwd.base.ids import NodeId
+from dwd.blocks.pins.messages import ASK_SECONDS, AskPins, PinAnswer, PinQuery
+from dwd.meta.codec import decode_value, encode_value
+from dwd.net.rpc.calls import call
+from dwd.net.rpc.channels import ChannelKind, Channels
+from dwd.net.rpc.server import RpcServer
+
+SERVICE = "dwd.blocks.v1.Pins"
+
+
+async def ask_peer(channels: Channels, node: NodeId, query: PinQuery) -> PinAnswer:
+    """Raises VersionRefused if the node's release has no pins, and another DwError if it does not respond."""
+    method: Any = channels.to(node, ChannelKind.URGENT).unary_unary(f"/{SERVICE}/Ask")
+    return decode_value(PinAnswer, await call(method, encode_value(query), seconds=ASK_SECONDS, mutation=False))
+
+
+def serve_pins(server: RpcServer, answer: AskPins) -> None:
+    """Adds the service to a server that has not started yet."""
+
+    async def ask(request: bytes, _context: grpc.aio.ServicerContext[Any, Any]) -> bytes:
+        return encode_value(await answer(decode_value(PinQuery, request)))
+
+    server.add_generic(SERVICE, {"Ask": grpc.unary_unary_rpc_method_handler(ask)})

@@ -1,0 +1,36 @@
+"""Connects the pins of this node's reads with the other nodes."""
+
+from __future__ import annotations
+
+from dwd.base.ids import NodeId
+from dwd.blocks.devices.ports import DeviceService
+from dwd.blocks.pins.cluster import ClusterPins
+from dwd.blocks.pins.messages import PinAnswer, PinQuery
+from dwd.blocks.pins.rpc.service import ask_peer, serve_pins
+from dwd.meta.core.control.rows import Liveness
+from dwd.node.network import Network
+from dwd.objects.context import Context
+
+NEARLY_FULL_RESERVES = 1.5
+"""Pins end when a device's free space falls to this multiple of its reserve, which is before it refuses writes."""
+
+
+def connect_pins(own_node: NodeId, network: Network, context: Context, devices: DeviceService) -> None:
+    """Registers the service, and lets `context.pins` ask the whole cluster."""
+
+    async def answer(query: PinQuery) -> PinAnswer:
+        if not query.checks_space:
+            return await context.pins.answer(query)
+        disks = await devices.stats(recount=False)
+        full = (disk for disk in disks if disk.available_bytes < NEARLY_FULL_RESERVES * disk.reserve_bytes)
+        return PinAnswer(full_devices=tuple(disk.device for disk in full if disk.total_bytes))
+
+    async def ask_node(node: NodeId, query: PinQuery) -> PinAnswer:
+        return await (answer(query) if node == own_node else ask_peer(network.channels, node, query))
+
+    def list_nodes() -> dict[NodeId, bool]:
+        rows = context.meta.view.topology().nodes
+        return {row.node: row.liveness is not Liveness.DOWN for row in rows} | {own_node: True}
+
+    serve_pins(network.server, answer)
+    context.pins.ask_cluster = ClusterPins(list_nodes, ask_node, context.clock).ask

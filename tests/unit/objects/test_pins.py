@@ -1,0 +1,152 @@
+"""A download that began ends whole, and its blocks are collected afterwards."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator, AsyncIterator
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+from unittest.mock import AsyncMock, Mock
+
+import pytest
+from structlog.testing import capture_logs
+
+from dwd.base.errors import DwError
+from dwd.base.ids import Stamp
+from dwd.blocks.pins import registry
+from dwd.blocks.pins.guard import PinGuard
+from dwd.blocks.pins.messages import PinAnswer, PinQuery
+from dwd.features.compliance.classification.disposal.erasure import wait_for_collector
+from dwd.meta.workers.upkeep import UpkeepWorker
+from dwd.objects import read
+from dwd.objects.memory_budgets import NARROW_BYTES, DownloadBudget
+from dwd.objects.values import CompletedPart, ObjectHeaders
+from dwd.runtime.files import Buffer
+from tests.fakes.manual_clock import ManualClock
+from tests.fakes.meta_nodes import CLOCK, soon
+from tests.fakes.tier_node import ADMIN, TierNode, finish, tier_node
+from tests.unit.objects.bodies import BytesBody, Pieces, pattern
+
+DATA = pattern(max(4 * NARROW_BYTES, 600_000))
+KEY = (ADMIN, "bkt", "k")
+
+
+class Site:
+    """A node whose collector respects pins."""
+
+    def __init__(self, tiered: TierNode) -> None:
+        self.tiered, self.service, self.meta = tiered, tiered.service, tiered.node.meta
+        self.pins, self.clock, self.is_full = tiered.node.context.pins, ManualClock(), False
+        self.clock.set_unix_ms(CLOCK.unix_ms())
+        tiered.gc._pins = guard = PinGuard(self._ask, self.clock)
+        self._upkeep = UpkeepWorker(client=self.meta, clock=CLOCK, may_drain=guard.may_drain)
+
+    async def _ask(self, query: PinQuery) -> PinAnswer:
+        full = tuple(self.tiered.cluster.topology.views) if self.is_full else ()
+        return replace(await self.pins.answer(query), full_devices=full)
+
+    async def put(self, storage_class: str = "") -> None:
+        headers = ObjectHeaders(storage_class=storage_class)
+        await self.service.put(*KEY, BytesBody(DATA), headers=headers, deadline=soon())
+
+    async def begin(self) -> tuple[Buffer, AsyncGenerator[Buffer, None]]:
+        chunks = (await self.service.open(*KEY, deadline=soon())).chunks()
+        return await anext(chunks), chunks
+
+    async def collect(self) -> int:
+        """Returns how many blocks remain as garbage."""
+        await finish(self._upkeep)
+        await self.tiered.settle()
+        return (await self.meta.counts(self.meta.shards()[0], deadline=soon())).gc_waiting
+
+
+async def complete(first: Buffer, chunks: AsyncGenerator[Buffer, None]) -> bytes:
+    return b"".join([first, *[piece async for piece in chunks]])
+
+
+@pytest.fixture
+async def site(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Site]:
+    monkeypatch.setattr(DownloadBudget, "span_bytes", lambda _: NARROW_BYTES)
+    async with tier_node(tmp_path) as tiered:
+        yield Site(tiered)
+
+
+async def test_only_the_version_being_read_is_kept_when_a_key_is_overwritten(site: Site) -> None:
+    await site.put()
+    download, (_, abandoned) = await site.begin(), await site.begin()
+    await site.put()
+    await site.put()
+    site.clock.advance(12 * 3600)
+    assert await site.collect() == 1
+    assert await complete(*download) == DATA
+    assert await site.collect() == 1
+    await abandoned.aclose()
+    assert await site.collect() == 0
+
+
+@pytest.mark.slow
+async def test_downloads_end_whole_when_the_object_is_tiered_and_its_bucket_deleted(site: Site) -> None:
+    await site.put("GLACIER")
+    from_devices = await site.begin()
+    await site.collect()
+    from_tier = await site.begin()
+    await site.service.delete(*KEY, deadline=soon())
+    await site.service.delete_bucket(ADMIN, "bkt", deadline=soon())
+    assert await site.collect() == 2
+    assert await complete(*from_devices) == await complete(*from_tier) == DATA
+    assert await site.collect() == 0
+    assert not await site.tiered.keys_there()
+
+
+@pytest.mark.slow
+async def test_downloads_share_a_paged_list_that_outlasts_the_object(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(read, "BLOCKS_PER_LOOK", 1)
+    monkeypatch.setattr(registry, "LOAD_WAIT_SECONDS", 60.0)
+    service, body = site.service, Pieces(3)
+    upload = (await service.create_upload(*KEY, headers=ObjectHeaders(), checksum_kind=None, deadline=soon())).upload_id
+    part = await service.put_part(*KEY, upload, 1, body, deadline=soon())
+    await service.complete_upload(*KEY, upload, [CompletedPart(number=1, etag=part.etag)], deadline=soon())
+    (_, abandoned), download = await site.begin(), await site.begin()
+    assert len({pin.rest for pin in site.pins.active}) == 1
+    await abandoned.aclose()
+    await service.delete(*KEY, deadline=soon())
+    assert await site.collect() == 3
+    assert await complete(*download) == body.data
+    assert await site.collect() == 0
+    assert not site.pins._lists
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("reason", ["time limit", "device nearly full"])
+async def test_cut_download_is_logged(site: Site, reason: str) -> None:
+    await site.put()
+    download = await site.begin()
+    await site.put()
+    site.is_full = reason == "device nearly full"
+    site.clock.advance(0 if site.is_full else 13 * 3600)
+    with capture_logs() as lines:
+        assert await site.collect() == 0
+    assert reason in [line.get("reason") for line in lines]
+    with pytest.raises(DwError):
+        await complete(*download)
+
+
+@pytest.mark.slow
+async def test_disposal_cuts_only_the_downloads_of_its_bucket(site: Site) -> None:
+    await site.put()
+    _, chunks = await site.begin()
+    await site.put()
+
+    async def collect(_seconds: float) -> None:
+        assert await site.collect() == 0
+
+    job: Any = AsyncMock(wait=collect, shard=AsyncMock(return_value=Mock(stamp=Stamp((1 << 63) - 2))))
+    listing: Any = Mock(meta=site.meta, soon=soon)
+    listing.spec = Mock(bucket="bkt")
+    await wait_for_collector(job, listing, ["other"], site.pins.answer)
+    assert await site.collect() == 1
+    with capture_logs() as lines:
+        await wait_for_collector(job, listing, ["bkt"], site.pins.answer)
+    assert await site.collect() == 0
+    assert "disposal" in [line.get("reason") for line in lines]
+    await chunks.aclose()
