@@ -50,6 +50,7 @@ QUICK = {
     "regions": "--quick",
     "backup": "--large 16 --small 3_000 --no-small-peers",
     "abusive_clients": "--quick",
+    "slow_clients": "--downloads 600 --uploads 150 --seconds 8 --ramp 3 --rest 0",
     "cost": "--sizes 4096 --no-counts",
     "scale": "--quick",
     "self_test": "--objects 100_000",

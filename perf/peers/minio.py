@@ -12,6 +12,7 @@ import subprocess
 import sys
 import time
 from collections.abc import Mapping
+from pathlib import Path
 
 from dwctl.dev.tls import self_signed
 from perf.harness.aims import MINIO
@@ -40,6 +41,15 @@ def enter_namespace() -> None:
         os.execvpe(command[0], command, {**os.environ, IN_NAMESPACE: "1"})
 
 
+def write_certificates(folder: Path, address: str) -> Path:
+    """Fills a folder for `--certs-dir`, and returns the certificate that clients must trust."""
+    (folder / "CAs").mkdir(parents=True)
+    key, certificate = self_signed(address)
+    for name, text in (("CAs/own.crt", certificate), ("public.crt", certificate), ("private.key", key)):
+        (folder / name).write_text(text)
+    return folder / "public.crt"
+
+
 class MinIO(Peer):
     name = MINIO
     note = "MinIO: six processes, 4+2, synced, TLS everywhere"
@@ -51,11 +61,7 @@ class MinIO(Peer):
     def up(self) -> None:
         """Needs `enter_namespace`."""
         certificates = self.folder / "certs"
-        (certificates / "CAs").mkdir(parents=True)
-        key, certificate = self_signed(ADDRESS)
-        for name, text in (("CAs/own.crt", certificate), ("public.crt", certificate), ("private.key", key)):
-            (certificates / name).write_text(text)
-        self.authority = certificates / "public.crt"
+        self.authority = write_certificates(certificates, ADDRESS)
         addresses = [f"{ADDRESS}:{port}" for port in free_ports(NODES)]
         drives = [f"https://{address}{self._place(f'drive-{at}')}" for at, address in enumerate(addresses)]
         for at, address in enumerate(addresses):
@@ -96,14 +102,18 @@ class SingleMinIO(Peer):
     def installed() -> bool:
         return all(map(shutil.which, ("minio", "mc")))
 
-    def up(self) -> None:
+    def up(self, *, tls: bool = False) -> None:
         self.folder.mkdir(parents=True, exist_ok=True)
         address = f"127.0.0.1:{free_ports(1)[0]}"
         key = f"key:{base64.b64encode(os.urandom(32)).decode()}"
         command = ["minio", "server", f"--address={address}", str(self._place("drive"))]
+        if tls:
+            self.authority = write_certificates(self.folder / "certs", "127.0.0.1")
+            command.insert(2, f"--certs-dir={self.authority.parent}")
+        endpoint = f"{'https' if tls else 'http'}://{address}"
         self._spawn("minio", command, environment={**ENVIRONMENT, "MINIO_KMS_SECRET_KEY": key})
-        self._answering(f"http://{address}/minio/health/cluster", until_ok=True)
-        self._serving(f"http://{address}")
+        self._answering(f"{endpoint}/minio/health/cluster", until_ok=True)
+        self._serving(endpoint)
 
     def mc(self, *arguments: str, **aliases: Mapping[str, str]) -> str:
         """Runs `mc` in the folder, and returns its output. `aliases` are the S3 settings of further servers."""
