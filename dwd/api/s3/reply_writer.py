@@ -20,7 +20,7 @@ from dwd.net.http.protocol import CLOSED, transfer_of
 from dwd.net.http.response import ResponseWriter
 from dwd.net.http.send_queue import UNSENT_BYTES_LOW, discard_on_close, room_bytes, unsent_bytes, wait_for_room
 from dwd.objects.download_pace import FAST_BYTES_PER_SECOND, DownloadPace, current_pace
-from dwd.objects.s3protocol.encoded_words import header_text
+from dwd.objects.s3protocol.ascii_headers import ascii_header
 from dwd.runtime.files import Buffer
 
 _SERVER = "dwd"
@@ -204,7 +204,7 @@ def _headers(reply: Reply, id_header: str, request_id: str) -> dict[str, str]:
     headers = {**reply.headers, "Server": _SERVER, id_header: request_id}
     if "".join(headers.values()).isascii():
         return headers
-    return {name: header_text(value) for name, value in headers.items()}
+    return {name: ascii_header(name, value) for name, value in headers.items()}
 
 
 def _reason(error: TimeoutError | ConnectionError | DwError) -> str:

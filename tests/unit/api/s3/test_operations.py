@@ -245,7 +245,7 @@ async def test_batch_delete_tells_of_each_key(running: Gateway) -> None:
 TEXT = "Grüße an 日本語 😀, sehr lang " * 8
 
 
-async def test_headers_are_encoded_words_when_they_are_not_ascii(running: Gateway) -> None:
+async def test_headers_are_encoded_when_they_are_not_ascii(running: Gateway) -> None:
     said = {
         "x-amz-meta-m": TEXT,
         "Content-Type": "text/ü",
@@ -258,13 +258,13 @@ async def test_headers_are_encoded_words_when_they_are_not_ascii(running: Gatewa
         await running.call("GET", "/bkt/k", headers={"Range": "bytes=0-0"}),
     ]
     for answer in answers:
-        for name, value in said.items():
-            assert answer.headers[name.lower()].isascii()
-            assert str(make_header(decode_header(answer.headers[name.lower()]))) == value.strip()
+        assert str(make_header(decode_header(answer.headers["x-amz-meta-m"]))) == TEXT.strip()
+        for name in said.keys() - {"x-amz-meta-m"}:
+            assert answer.headers[name.lower()] == said[name].replace("ü", "%C3%BC")
     same = await running.call("GET", "/bkt/k", headers={"If-None-Match": answers[0].headers["etag"]})
     assert (same.status, same.headers["cache-control"]) == (304, answers[0].headers["cache-control"])
-    asked = await running.call("GET", "/bkt/k?response-content-disposition=%C3%BC")
-    assert asked.headers["content-disposition"] == "=?utf-8?b?w7w=?="
+    asked = await running.call("GET", "/bkt/k?response-content-disposition=attachment%3Bfilename%3D%C3%BC")
+    assert asked.headers["content-disposition"] == "attachment;filename=\"_\"; filename*=UTF-8''%C3%BC"
 
 
 async def test_range_ends_with_the_object_when_its_last_byte_is_the_largest_number(running: Gateway) -> None:
