@@ -10,8 +10,8 @@ from tests.integration.balancer import FILES
 PAGE = manual.markdown(manual.link_of("use-a-load-balancer"))
 
 
-@pytest.mark.parametrize("name", ["cluster", "regions"])
+@pytest.mark.parametrize("name", ["haproxy/cluster.cfg", "nginx/cluster.conf"])
 def test_the_page_shows_every_section_of_the_file(name: str) -> None:
-    sections = (FILES / f"{name}.cfg").read_text().strip().split("\n\n")
+    sections = (FILES.parent / name).read_text().strip().split("\n\n")
     assert len(sections) >= 3
     assert [section for section in sections if f"\n{section}\n" not in PAGE] == []
