@@ -14,6 +14,7 @@ import asyncio
 import ctypes
 import gc
 import os
+import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 
@@ -34,9 +35,13 @@ HOLES_BYTES_MAX = 32 * MIB
 ARENAS_MAX = 4
 LOOK_SECONDS = 2.0
 COLLECT_SECONDS = 600.0
-"""The least time between two full garbage collections by the worker. Each holds the event loop for a moment."""
+"""The least time between two full garbage collections of a busy process. Each holds the event loop for a moment."""
 GROWTH_BYTES = 2 * MIB
 """A process that has grown by less since the last collection needs none."""
+BURST_BYTES = 12 * MIB
+SETTLE_SECONDS = 15.0
+QUIET_CPU_SHARE = 0.05
+"""A process that has grown by BURST_BYTES is collected once it has used less of a core than this for SETTLE_SECONDS."""
 
 
 class _Mallinfo2(ctypes.Structure):
@@ -105,22 +110,37 @@ class TrimWorker:
     def __init__(self, clock: Clock | None = None) -> None:
         self._clock = clock or SystemClock()
         self._collected_at, self._resident_bytes = self._clock.monotonic(), 0
+        self._quiet_since, self._cpu_seconds = self._collected_at, time.process_time()
+        self._settled_bytes = resident_bytes(os.getpid())
         self._info = getattr(ctypes.CDLL(None), "mallinfo2", None)
         if self._info is not None:
             self._info.restype = _Mallinfo2
 
     async def work(self) -> Progress:
         now = self._clock.monotonic()
-        if now - self._collected_at >= COLLECT_SECONDS:
+        if self._is_burst_over(now):
+            await self._collect()
+        elif now - self._collected_at >= COLLECT_SECONDS:
             self._collected_at = now
             if resident_bytes(os.getpid()) > self._resident_bytes + GROWTH_BYTES:
-                gc.collect()
-                await asyncio.to_thread(_trim, 0)
-                self._resident_bytes = resident_bytes(os.getpid())
+                await self._collect()
         elif self._info is not None and holes_bytes(self._info()) > HOLES_BYTES_MAX:
             # ctypes lets go of the GIL: only who allocates from the same heap waits, for a few milliseconds.
             await asyncio.to_thread(_trim, TRIMMED_FROM_BYTES)
         return Progress.IDLE
+
+    def _is_burst_over(self, now: float) -> bool:
+        cpu_seconds = time.process_time()
+        is_busy = cpu_seconds - self._cpu_seconds > QUIET_CPU_SHARE * SETTLE_SECONDS
+        if not is_busy and now - self._quiet_since < SETTLE_SECONDS:
+            return False
+        self._quiet_since, self._cpu_seconds = now, cpu_seconds
+        return not is_busy and resident_bytes(os.getpid()) > self._settled_bytes + BURST_BYTES
+
+    async def _collect(self) -> None:
+        gc.collect()
+        await asyncio.to_thread(_trim, 0)
+        self._resident_bytes = self._settled_bytes = resident_bytes(os.getpid())
 
 
 def holes_bytes(info: ctypes.Structure) -> int:

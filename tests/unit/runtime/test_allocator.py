@@ -63,3 +63,17 @@ async def test_cycles_are_collected_when_the_process_has_grown(monkeypatch):
         sizes.append(mebibytes << 20)
         await worker.work()
     assert collections == [100, 160]
+
+
+async def test_memory_of_a_burst_is_collected_once_when_the_process_is_quiet(monkeypatch):
+    clock, collections, sizes, cpu_seconds = ManualClock(), [], [100 << 20], []
+    monkeypatch.setattr("gc.collect", lambda: collections.append(len(cpu_seconds)))
+    monkeypatch.setattr("time.process_time", lambda: sum(cpu_seconds))
+    monkeypatch.setattr("dwd.runtime.allocator.resident_bytes", lambda _: sizes[-1])
+    worker = TrimWorker(clock)
+    sizes.append(300 << 20)
+    for used in (10, 10, 0, 0):
+        clock.advance(20)
+        cpu_seconds.append(used)
+        await worker.work()
+    assert collections == [3]
