@@ -30,6 +30,9 @@ SPARE_SHARE = 8
 """A download may have an eighth of what is free, however many others there are."""
 WAIT_SECONDS_MAX = 0.1
 """After waiting this long for budget, a download goes on with NARROW_BYTES."""
+TIER_FIRST_BYTES = 512 * KIB
+TIER_SPAN_SECONDS = 4.0
+"""Spans from a remote tier are sized to arrive within this time, because the client hears nothing meanwhile."""
 
 
 class MemoryBudgets:
@@ -51,6 +54,7 @@ class DownloadBudget:
         self.downloads = 0
         self.slow: set[Hashable] = set()
         """The downloads whose clients are slow. They are paced, and need no share."""
+        self._tier_bytes: dict[str, int] = {}
 
     def __enter__(self) -> None:
         """Counts one more download while the context lasts."""
@@ -65,6 +69,15 @@ class DownloadBudget:
         """
         share = max(self.budget.limit // max(1, self.downloads - len(self.slow)), self.budget.free // SPARE_SHARE)
         return 1 << max(NARROW_BYTES, min(share, BLOCK_BYTES)).bit_length() - 1
+
+    def tier_span_bytes(self, tier: str) -> int:
+        return self._tier_bytes.get(tier, TIER_FIRST_BYTES)
+
+    def record_tier_read(self, tier: str, size: int, seconds: float) -> None:
+        """Adapts the tier's spans to its line. A small read shows only the latency, and is ignored."""
+        if size >= NARROW_BYTES:
+            in_time = int(size * TIER_SPAN_SECONDS / max(seconds, 0.001))
+            self._tier_bytes[tier] = 1 << max(NARROW_BYTES, min(in_time, BLOCK_BYTES)).bit_length() - 1
 
     def has_room(self) -> bool:
         """Returns whether a range of the usual size fits without waiting. Downloads read ahead only then."""

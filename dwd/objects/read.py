@@ -272,7 +272,10 @@ class Reader:
         """Lets others use the span's memory while its bytes are late, but not while they wait for the client."""
         if span.lease is not None:
             span.lease.lend_after(LEND_SECONDS)
+        began = self._context.clock.monotonic() if span.tier else 0.0
         pieces = await self._plain(span.placed, span.position, span.length)
+        if span.tier:
+            self._context.budgets.held.record_tier_read(span.tier, span.length, self._context.clock.monotonic() - began)
         if span.lease is not None:
             span.lease.keep()
         return list(pieces)

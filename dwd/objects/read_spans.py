@@ -9,6 +9,7 @@ from contextlib import aclosing
 from dataclasses import dataclass
 from typing import Self
 
+from dwd.base.limits import BLOCK_BYTES
 from dwd.base.units import KIB, MIB
 from dwd.blocks.placement.core.remote_tiers import is_remote_tier
 from dwd.meta.core.shard.rows import PlacedBlock
@@ -36,6 +37,8 @@ class Span:
     position: int
     length: int
     lease: Lease | None
+    tier: str
+    """The remote tier that a client waits for, or an empty string."""
     fetching: asyncio.Task[list[Buffer]] | None = None
 
     def end(self) -> None:
@@ -86,14 +89,17 @@ class SpanQueue:
         if not blocks or blocks[0].offset > self.position:
             return None
         placed = blocks[0]
+        profile = placed.owned.stored.profile
+        tier = profile if self._pace is not None and is_remote_tier(profile) else ""
+        widest = held.tier_span_bytes(tier) if tier else BLOCK_BYTES
         if self._pace is not None and self._pace.span_bytes:
-            lease = held.take_spare(TIERED_BYTES) if is_remote_tier(placed.owned.stored.profile) else None
+            lease = held.take_spare(min(widest, TIERED_BYTES)) if tier else None
             length = self._length_within(placed, lease.size if lease else self._pace.span_bytes)
         else:
-            length = self._length_within(placed, held.span_bytes())
+            length = self._length_within(placed, min(widest, held.span_bytes()))
             if length > NARROW_BYTES and (lease := await held.take(length, line=self)) is None:
                 length = NARROW_BYTES
-        self.spans.append(span := Span(placed, self.position, length, lease))
+        self.spans.append(span := Span(placed, self.position, length, lease, tier))
         self.position += length
         if self.position == placed.end:
             blocks.popleft()
