@@ -13,7 +13,9 @@ from hypothesis import strategies as st
 from dwd.base.errors import Busy, Corrupt, InvalidArgument, NotFound, Unavailable
 from dwd.base.limits import BLOCK_BYTES
 from dwd.objects.core.ranges import RangeRequest
+from dwd.objects.download_pace import PACED_BYTES_MAX, PACED_BYTES_MIN, begin_download
 from dwd.objects.memory_budgets import HELD_BYTES_MAX, NARROW_BYTES
+from dwd.objects.read_spans import SLOW_CROWD
 from dwd.objects.values import ObjectHeaders
 from tests.fakes.meta_nodes import CLOCK, soon
 from tests.fakes.object_node import ObjectNode
@@ -226,3 +228,41 @@ async def test_lone_span_has_no_task_and_lends_its_rooms_when_it_is_late(
         node.shelf.read_gate.set()
         assert b"".join(await taking) == stored[-BLOCK_BYTES:]
     assert [(budget.used, budget.lent) for budget in budgets] == [(0, 0), (0, 0)]
+
+
+async def test_read_ahead_is_dropped_when_the_client_turns_out_slow(node: ObjectNode, stored: bytes) -> None:
+    held, pace = node.context.budgets.held, begin_download()
+    spans = (await node.service.open(ADMIN, "bkt", "k", deadline=soon())).spans()
+    pieces = await anext(spans)
+    assert held.budget.used == 2 * BLOCK_BYTES
+    pace.set_slow(is_slow=True)
+    assert (held.budget.used, len(held.slow)) == (0, 1)
+    pieces += await anext(spans)
+    assert (sum(map(len, pieces)), held.budget.used, held.budget.lent) == (BLOCK_BYTES + PACED_BYTES_MIN, 0, 0)
+    pace.set_slow(is_slow=False)
+    assert b"".join(pieces + [piece async for span in spans for piece in span]) == stored
+    assert not held.slow
+
+
+@pytest.mark.parametrize(("waited_seconds", "widest"), [(0.0, BLOCK_BYTES), (0.5, PACED_BYTES_MAX)])
+async def test_download_must_prove_fast_when_many_are_slow(
+    node: ObjectNode, stored: bytes, waited_seconds: float, widest: int
+) -> None:
+    node.context.budgets.held.slow.update(range(SLOW_CROWD))
+    pace, sizes = begin_download(), []
+    async for span in (await node.service.open(ADMIN, "bkt", "k", deadline=soon())).spans():
+        sizes.append(sum(map(len, span)))
+        if pace.span_bytes:
+            pace.record(sizes[-1], waited_seconds, BLOCK_BYTES)
+    assert (sizes[0], max(sizes), sum(sizes)) == (PACED_BYTES_MIN, widest, len(stored))
+
+
+async def test_spans_widen_when_a_slow_tier_becomes_fast(
+    node: ObjectNode, stored: bytes, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("dwd.objects.read_spans.is_remote_tier", bool)
+    reader = await node.service.open(ADMIN, "bkt", "k", deadline=soon())
+    node.context.budgets.held.record_tier_read(reader.extents[0].owned.stored.profile, BLOCK_BYTES, 600)
+    _ = begin_download()
+    sizes = [sum(map(len, span)) async for span in reader.spans()]
+    assert (sizes[0], max(sizes), sum(sizes)) == (NARROW_BYTES, BLOCK_BYTES, len(stored))

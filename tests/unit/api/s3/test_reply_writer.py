@@ -3,8 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+import gc
 import re
+import socket
 import ssl
+import weakref
+from array import array
 from collections.abc import AsyncGenerator, AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
@@ -19,6 +23,9 @@ from dwd.api.s3.telemetry import AccessRecord
 from dwd.net.http.http import HttpLimits, HttpServer, acknowledged_bytes
 from dwd.net.http.limiter import ConnectionLimiter, ConnectionLimits
 from dwd.net.http.listener import Listener
+from dwd.net.http.protocol import transfer_of
+from dwd.net.http.send_queue import UNSENT_BYTES_LOW, unsent_bytes
+from dwd.objects.download_pace import PACED_BYTES_MAX, begin_download
 from dwd.runtime.clock import SystemClock
 from dwd.runtime.files import Buffer
 from tests.fakes.waiting import until
@@ -142,3 +149,81 @@ async def test_connection_breaks_when_a_body_has_another_length(length: int) -> 
 @pytest.mark.parametrize("value", ["a\r\nSet-Cookie: b", "a\nb", "a\0"])
 async def test_nothing_is_sent_when_a_header_would_break_its_line(value: str) -> None:
     assert await on_the_wire(Reply(headers={"Name": value}), b"GET / HTTP/1.0") == b""
+
+
+class Download:
+    """Serves `size` bytes in spans that follow the pace, as an object's reader does."""
+
+    def __init__(self, size: int, *, is_slow: bool = False, buffer_bytes: int = 0) -> None:
+        self.size, self.is_slow, self.buffer_bytes = size, is_slow, buffer_bytes
+        self.record = AccessRecord(request_id="1", method="GET")
+        self.spans: list[weakref.ref[array[int]]] = []
+
+    def holds_bytes(self) -> bool:
+        return any(span() is not None for span in self.spans)
+
+    def make_span(self, size: int) -> list[Buffer]:
+        self.spans.append(weakref.ref(span := array("B", bytes(size))))
+        return [memoryview(span)]
+
+    async def stream(self) -> AsyncGenerator[list[Buffer], None]:
+        while left := self.size - self.record.bytes_out:
+            yield self.make_span(min(left, self.pace.span_bytes or left))
+
+    async def answer(self, request: web.BaseRequest) -> web.StreamResponse:
+        self.pace, self.transfer, self.socket = begin_download(), transfer_of(request), request.get_extra_info("socket")
+        self.pace.set_slow(is_slow=self.is_slow)
+        if self.buffer_bytes:
+            self.socket.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, self.buffer_bytes)
+        reply = Reply(stream=self.stream(), length=self.size)
+        return await send(request, reply, self.record, close=True, idle_seconds=60)
+
+    @asynccontextmanager
+    async def stalled(self) -> AsyncIterator[socket.socket]:
+        """Yields a client that has read nothing, once the server waits for it."""
+        async with listening(HttpServer(self.answer, web.Response, HttpLimits())) as port:
+            with socket.socket() as client:
+                client.setblocking(False)
+                client.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4_096)
+                await asyncio.get_running_loop().sock_connect(client, ("127.0.0.1", port))
+                client.send(REQUEST)
+                await until(lambda: self.spans and self.transfer.is_waiting)
+                yield client
+
+
+async def read_body(client: socket.socket) -> bytes:
+    pieces = []
+    while piece := await asyncio.get_running_loop().sock_recv(client, 1 << 20):
+        pieces.append(piece)
+    return b"".join(pieces).partition(b"\r\n\r\n")[2]
+
+
+async def test_no_bytes_are_held_when_a_paced_client_waits() -> None:
+    download = Download(1 << 20, is_slow=True, buffer_bytes=200_000)
+    async with download.stalled() as client:
+        assert not download.holds_bytes()
+        assert 0 < unsent_bytes(download.socket) <= UNSENT_BYTES_LOW + PACED_BYTES_MAX
+        assert await read_body(client) == bytes(download.size)
+
+
+async def test_reply_lasts_when_its_tail_is_still_in_the_transport() -> None:
+    async with Download(50_000, buffer_bytes=4_096).stalled() as client:
+        assert await read_body(client) == bytes(50_000)
+
+
+@pytest.mark.parametrize("is_slow", [False, True])
+def test_bytes_are_freed_without_a_collection_when_a_client_aborts(
+    monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest, *, is_slow: bool
+) -> None:
+    async def abort() -> None:
+        download = Download(1 << 20, is_slow=is_slow, buffer_bytes=200_000)
+        async with download.stalled() as client:
+            await until(lambda: download.pace.is_slow)
+            client.close()
+            await until(lambda: download.record.error == "client disconnected" and not download.holds_bytes())
+
+    monkeypatch.setattr("dwd.api.s3.reply_writer.MEASURE_SECONDS", 0.002)
+    gc.disable()
+    request.addfinalizer(gc.enable)
+    with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
+        runner.run(abort())
