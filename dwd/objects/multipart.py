@@ -135,10 +135,12 @@ async def put_part(
     salt = new_stream_salt() if begun.sealing else b""
     said = decode_headers(begun.headers)
     level, target = packing_level(row, said), Target(row, key, said.storage_class)
-    upload = Upload(context, target, lambda: unsealer.packer(level, salt), inline=False, deadline=deadline)
+    upload = Upload(
+        context, target, lambda: unsealer.packer(level, salt), inline=False, short_blocks=True, deadline=deadline
+    )
     body = with_checksum(context, body, parse_wanted(begun.checksum)[0])
     stored = await upload.run(screened_part(context, begun, body))
-    checksum = storable(context, body.checksum())
+    checksum, deadline = storable(context, body.checksum()), upload.deadline
     staged = stored.staged or context.meta.random_id()
 
     def command(now: BucketRow) -> commands.PutPart:

@@ -20,10 +20,12 @@ from dwd.objects.documents import require_known
 from dwd.objects.encryption import Encryption
 from dwd.objects.idempotency import first_receipt, once_for
 from dwd.objects.new_objects import admit
+from dwd.objects.regions_port import Majority
 from dwd.objects.upload import Stored, Target, Upload
 from dwd.objects.upload_port import Body
 from dwd.objects.values import NO_CONDITION, Caller, Checksum, ObjectHeaders, ObjectInfo, Precondition
 
+RENEW_MAJORITY_SECONDS = 5.0
 _UNCONDITIONAL = commands.Precondition()
 
 
@@ -49,8 +51,11 @@ async def put(
     encoded = kept_headers(context, headers)
     protection = protect(context.keys, row, key, encryption, headers)
     target = Target(row, key, headers.storage_class)
-    upload = Upload(context, target, protection.packer, batcher=context.batcher, deadline=deadline)
+    upload = Upload(context, target, protection.packer, batcher=context.batcher, short_blocks=True, deadline=deadline)
     stored = await upload.run(body)
+    if majority is not None and upload.deadline - deadline > RENEW_MAJORITY_SECONDS:
+        majority = await _renew_majority(context, caller, target, upload)
+    deadline = upload.deadline
     checksum, (inline, sealing) = storable(context, body.checksum()), protection.seal(stored.inline)
 
     def command(row: BucketRow) -> commands.PutObject:
@@ -80,6 +85,15 @@ async def put(
     receipt = await first_receipt(upload.commit(lambda: propose(context, row, command, deadline=deadline, once=once)))
     await end_write(majority, receipt.count)
     return _info(protection, stored, headers, checksum, receipt)
+
+
+async def _renew_majority(context: Context, caller: Caller, target: Target, upload: Upload) -> Majority | None:
+    """Asks the other regions again after a slow body, which has used up the deadline of the first round."""
+    try:
+        return await begin_write(context, caller, target.row, target.key, blind=True, deadline=upload.deadline)
+    except BaseException:
+        await upload.discard()
+        raise
 
 
 def _info(

@@ -1,5 +1,8 @@
 """Storing a body: cut into blocks, hashed and written with the next block arriving meanwhile.
 
+Time spent waiting for the body is added to the deadline. A partial block never waits for memory: where there is none,
+it is written as a shorter block. So slow uploads cannot block each other, and need no temporary files.
+
 Invariants: at most WRITES_AHEAD blocks are being written while one is being filled, so a request holds a few blocks
 whatever the object's size; a block is taken from the body only when the one before it is being written, so a request
 that waits for the node's limit on such writes holds one; a body that fails leaves nothing that is not collected
@@ -12,7 +15,7 @@ from __future__ import annotations
 import asyncio
 import hashlib
 from collections import deque
-from collections.abc import Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import aclosing
 from dataclasses import dataclass, field, replace
 from typing import TypeVar, TypeVarTuple
@@ -33,7 +36,9 @@ from dwd.objects.core.chunker import Chunker
 from dwd.objects.core.packing import Packed, Packer
 from dwd.objects.put_batcher import BatchEntry, BatchKey, PutBatcher
 from dwd.objects.regions_port import DRAFTED_FIELD
+from dwd.objects.upload_budgets import PARTIAL_BLOCKS, SMALL_UPLOAD_BYTES, SMALL_WRITES, UNCOUNTED_BYTES
 from dwd.objects.upload_port import Body
+from dwd.runtime.budget import Lease
 from dwd.runtime.concurrency import first_error
 from dwd.runtime.files import Buffer
 from dwd.runtime.observability import metrics
@@ -45,6 +50,10 @@ A = TypeVar("A")
 WRITES_AHEAD = 2
 STAGE_EVERY_BLOCKS = 32
 """Block rows that a command carries at a time; more than that are staged while the upload goes on."""
+STAGE_SECONDS = 15.0
+"""Blocks are also staged at this age. A shard rejects old blocks, and those whose layout has been retired."""
+PARTIAL_BLOCK_SECONDS = 3_600.0
+"""A partial block is written at this age, because a staged list that does not grow is taken to be abandoned."""
 HASH_INLINE_BYTES_MAX = 64 * 1024
 """Up to here a digest costs less than handing it to another thread."""
 _PLAIN = metrics.counter(
@@ -95,10 +104,11 @@ class Upload:
         *,
         inline: bool = True,
         batcher: PutBatcher | None = None,
+        short_blocks: bool = False,
         deadline: float,
     ) -> None:
-        """`packer` is asked once, before the first block. `inline`: a small body needs no blocks. With a `bundler`
-        it may share one, and has to be named through `commit`.
+        """`packer` is asked once, before the first block. `inline`: a small body needs no blocks. With a `batcher`
+        it may share one, and has to be named through `commit`. `short_blocks`: partial blocks may be written early.
         """
         self._context = context
         self._row, self._key, self._storage_class = target.row, target.key, target.storage_class
@@ -106,11 +116,15 @@ class Upload:
         self._packer_for = packer
         self._packer: Packer | None = None
         self._position = 0
-        self._single = False
+        self._single = self._is_small = False
         self._inline_bytes_max = (
             context.meta.disk_shortages.limit_inline_bytes(context.inline_bytes_max) if inline else -1
         )
-        self._deadline = deadline
+        self.deadline = deadline
+        """Moves on by the time spent waiting for the body."""
+        self._short_blocks = short_blocks
+        self._partial_leases: list[Lease] = []
+        self._written_at = self._unstaged_since = context.clock.monotonic()
         self._md5 = hashlib.md5(usedforsecurity=False)
         self._writing: deque[asyncio.Task[StoredBlock]] = deque()
         self._batcher = batcher
@@ -122,36 +136,45 @@ class Upload:
         self._context.meta.disk_shortages.admit_upload(self._row.name, self._key)
         if body.length is not None and body.length <= self._inline_bytes_max:
             return await self._keep_inline(body)
+        self._is_small = body.length is not None and body.length <= SMALL_UPLOAD_BYTES
+        chunker = Chunker()
         try:
             async with asyncio.TaskGroup() as tasks:
-                await self._store(body, tasks)
+                await self._store(body, chunker, tasks)
         except BaseExceptionGroup as group:
             await self.discard()
             raise first_error(group) from group
         except BaseException:
             await self.discard()
             raise
+        finally:
+            chunker.rest()  # the traceback of an error must not keep the bytes
+            self._release_partial()
         return self.stored
 
     async def _keep_inline(self, body: Body) -> Stored:
         """Reads a body that is known to need no blocks, and so no tasks."""
         data = b"".join([chunk async for chunk in body.chunks()])
+        self.deadline += self._context.clock.monotonic() - self._written_at
         await self._hash(data)
         return Stored(size=len(data), etag=self._md5.hexdigest(), inline=data)
 
-    async def _store(self, body: Body, tasks: asyncio.TaskGroup) -> None:
-        cutter = Chunker()
+    async def _store(self, body: Body, chunker: Chunker, tasks: asyncio.TaskGroup) -> None:
         async with aclosing(body.chunks()) as chunks:
-            async for chunk in chunks:
+            while (chunk := await self._receive(chunks)) is not None:
                 self.stored.size += len(chunk)
                 if self.stored.size > OBJECT_BYTES_MAX:
                     raise InvalidArgument("objects.too_large", "an object can be at most 5 TiB", limit=OBJECT_BYTES_MAX)
-                for block in cutter.feed(chunk):
+                for block in chunker.feed(chunk):
                     await self._write(block, tasks)
                     del block
                 del chunk  # no budget counts it while the next one is waited for
-        rest = cutter.rest()
-        self._single = not self._position
+                if self._short_blocks and chunker.held and not self._keep_partial(chunker.held):
+                    await self._write(chunker.rest(), tasks)
+                if self._writing and self._context.clock.monotonic() - self._unstaged_since >= STAGE_SECONDS:
+                    await self._stage_all()
+        rest = chunker.rest()
+        self._single, self._is_small = not self._position, self.stored.size <= SMALL_UPLOAD_BYTES
         if self._single and len(rest) <= self._inline_bytes_max:
             await self._hash(rest)
             self.stored.inline = rest
@@ -161,12 +184,40 @@ class Upload:
             await self._finish_one()
         self.stored.etag = self._md5.hexdigest()
 
+    async def _receive(self, chunks: AsyncIterator[Buffer]) -> Buffer | None:
+        began = self._context.clock.monotonic()
+        try:
+            return await anext(chunks, None)
+        finally:
+            self.deadline += self._context.clock.monotonic() - began
+
+    def _keep_partial(self, size: int) -> bool:
+        """Reserves memory for the partial block. Returns False if the block must be written now."""
+        if self._context.clock.monotonic() - self._written_at >= PARTIAL_BLOCK_SECONDS:
+            return False
+        if size > UNCOUNTED_BYTES and (more := size - sum(lease.size for lease in self._partial_leases)) > 0:
+            if (lease := PARTIAL_BLOCKS.take_now(max(more, UNCOUNTED_BYTES))) is None:
+                return False
+            self._partial_leases.append(lease)
+        return True
+
+    def _release_partial(self) -> None:
+        while self._partial_leases:
+            self._partial_leases.pop().give()
+
     async def _write(self, block: Buffer, tasks: asyncio.TaskGroup) -> None:
         while len(self._writing) >= WRITES_AHEAD:
             await self._finish_one()
         if not self._position:
             self._packer = self._packer_for()
-        lease = await self._context.budgets.writing.take(len(block), deadline=self._deadline, line=self)
+        writing, spare = self._context.budgets.writing, None
+        if self._is_small and writing.free < len(block):
+            spare = SMALL_WRITES.take_now(len(block))
+        lease = spare or await writing.take(len(block), deadline=self.deadline, line=self)
+        self._release_partial()
+        self._written_at = self._context.clock.monotonic()
+        if not self._writing:
+            self._unstaged_since = self._written_at
         task = tasks.create_task(self._pack_and_write(block, self._position))
         self._position += len(block)
         # However it ends: one that is cancelled before its first step runs no `finally`.
@@ -185,7 +236,7 @@ class Upload:
             return await self._write_alone(packed, plain)
         row = self._row
         batch_key = BatchKey(row.name, row.created, self._context.meta.view.group_of(row.name, self._key), self._policy)
-        written = await batcher.write(batch_key, self._key, packed.data, deadline=self._deadline)
+        written = await batcher.write(batch_key, self._key, packed.data, deadline=self.deadline)
         if isinstance(written, StoredBlock):
             return _holding(written, packed, plain)
         self._seated, self.stored.bundle_key = (written, packed), written.key
@@ -209,9 +260,7 @@ class Upload:
 
     async def _write_alone(self, packed: Packed, plain: int) -> StoredBlock:
         owner = Owner(bucket=self._row.name, key=self._key)
-        stored = await self._context.blocks.write(
-            packed.data, policy=self._policy, owner=owner, deadline=self._deadline
-        )
+        stored = await self._context.blocks.write(packed.data, policy=self._policy, owner=owner, deadline=self.deadline)
         return _holding(stored, packed, plain)
 
     async def _beside(self, size: int, work: Callable[[*Ts], A], *arguments: *Ts) -> A:
@@ -230,6 +279,12 @@ class Upload:
         self.stored.blocks.append(stored)
         if len(self.stored.blocks) > STAGE_EVERY_BLOCKS:
             await self._stage(STAGE_EVERY_BLOCKS)
+            self._unstaged_since = self._written_at
+
+    async def _stage_all(self) -> None:
+        while self._writing:
+            await self._finish_one()
+        await self._stage(len(self.stored.blocks))
 
     async def _stage(self, count: int) -> None:
         """Put the first `count` finished blocks into the list, where metadata answers for them: from the moment it is
@@ -251,7 +306,7 @@ class Upload:
                     blocks=batch,
                     storage_class=self._storage_class,
                 ),
-                deadline=self._deadline,
+                deadline=self.deadline,
             )
         except DwError as error:
             if not may_have_happened(error):
@@ -276,7 +331,7 @@ class Upload:
         except Conflict as error:
             if seated is None or member is None or error.code != BUNDLE_CLOSED:
                 raise
-        async with self._context.budgets.writing.holding(member.length, deadline=self._deadline, line=self):
+        async with self._context.budgets.writing.holding(member.length, deadline=self.deadline, line=self):
             self.stored.blocks = [await self._write_alone(seated[1], member.plain)]
         self._seated, self.stored.member, self.stored.bundle_key = None, None, ""
         return await self.named_by(proposing())
@@ -296,7 +351,7 @@ class Upload:
         if self.stored.staged:
             command = DropStaged(bucket=self._row.name, key=self._key, staged=self.stored.staged)
             try:
-                await asyncio.shield(self._context.meta.keyed(command, deadline=self._deadline))
+                await asyncio.shield(self._context.meta.keyed(command, deadline=self.deadline))
             except DwError:
                 return
 

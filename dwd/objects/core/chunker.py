@@ -7,7 +7,7 @@ from dwd.runtime.files import Buffer
 
 
 class Chunker:
-    """Feed buffers, take blocks of exactly `block_bytes`; the rest is the last, shorter block.
+    """Ends a block at every multiple of `block_bytes` in the stream, and wherever `rest` is called.
 
     A buffer that is a whole block passes through untouched; smaller ones are joined once. Holds less than one block.
     """
@@ -16,6 +16,7 @@ class Chunker:
         self._block_bytes = block_bytes
         self._pieces: list[Buffer] = []
         self._held = 0
+        self._missing = block_bytes
 
     @property
     def held(self) -> int:
@@ -24,24 +25,19 @@ class Chunker:
 
     def feed(self, data: Buffer) -> list[Buffer]:
         """Returns the blocks that `data` completes, in order. `data` must not change afterwards."""
-        if self._held + len(data) < self._block_bytes:
-            if len(data):
-                self._pieces.append(data)
-                self._held += len(data)
-            return []
         blocks: list[Buffer] = []
-        view = memoryview(data)
-        while self._held + len(view) >= self._block_bytes:
-            step = self._block_bytes - self._held
-            self._pieces.append(view[:step])
+        while len(data) >= self._missing:
+            view = memoryview(data)
+            self._pieces.append(view[: self._missing])
             blocks.append(self.rest())
-            view = view[step:]
-        if len(view):
-            self._pieces.append(view)
-            self._held = len(view)
+            data, self._missing = view[self._missing :], self._block_bytes
+        if len(data):
+            self._pieces.append(data)
+            self._held += len(data)
+            self._missing -= len(data)
         return blocks
 
     def rest(self) -> Buffer:
-        """Returns the remaining bytes, which are empty if the stream ended on a block boundary."""
+        """Removes and returns the buffered bytes. There are none on a block boundary."""
         pieces, self._pieces, self._held = self._pieces, [], 0
         return pieces[0] if len(pieces) == 1 else b"".join(pieces)

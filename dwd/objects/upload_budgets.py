@@ -1,0 +1,22 @@
+"""Memory that all uploads of a process share. Use only `take_now`: an upload that gets none goes on in another way."""
+
+from __future__ import annotations
+
+from dwd.base.units import KIB, MIB
+from dwd.runtime.budget import ByteBudget
+from dwd.runtime.clock import SystemClock
+from dwd.runtime.resources import memory_bytes
+
+UNCOUNTED_BYTES = 256 * KIB
+"""Every upload may buffer this much, however short memory is."""
+PARTIAL_BYTES_MAX = 256 * MIB
+MEMORY_SHARE = 64
+"""Partial blocks of one process use at most this fraction of the machine's memory."""
+SMALL_UPLOAD_BYTES = MIB
+"""An upload up to this size does not queue behind larger ones."""
+SMALL_WRITES_BYTES_MAX = 4 * MIB
+
+PARTIAL_BLOCKS = ByteBudget(SystemClock(), min(PARTIAL_BYTES_MAX, memory_bytes() // MEMORY_SHARE))
+"""Covers the blocks that are still arriving."""
+SMALL_WRITES = ByteBudget(SystemClock(), SMALL_WRITES_BYTES_MAX)
+"""Covers the writes of small uploads while larger ones use up `MemoryBudgets.writing`."""
