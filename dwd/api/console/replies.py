@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import json
 from collections.abc import Mapping
 
@@ -15,7 +14,6 @@ from dwd.base.errors import DwError, InvalidArgument
 from dwd.base.units import KIB
 
 FORM_BYTES_MAX = 64 * KIB
-FORM_SECONDS = 10.0
 HTML, JSON = "text/html; charset=utf-8", "application/json"
 
 
@@ -37,12 +35,8 @@ def failed(incoming: MountRequest, error: DwError, body: str, media_type: str = 
 async def read_form(incoming: MountRequest) -> Arguments:
     """Raises InvalidArgument."""
     data = bytearray()
-    try:
-        async with asyncio.timeout(FORM_SECONDS):
-            while len(data) <= FORM_BYTES_MAX and (piece := await incoming.body.read()):
-                data += piece
-    except TimeoutError:
-        raise InvalidArgument("rest.request_timeout", "timed out reading the form") from None
+    while len(data) <= FORM_BYTES_MAX and (piece := await incoming.body.read()):
+        data += piece
     if len(data) > FORM_BYTES_MAX:
         raise InvalidArgument("rest.body_too_large", f"a form can be at most {FORM_BYTES_MAX} bytes")
     return Arguments(reversed(parse_query(data.decode(errors="replace"))))

@@ -38,11 +38,11 @@ class RestOptions:
     transfer_bytes_per_second_min: int = 128 * KIB
     filling_bytes_max: int = 64 * MIB
     """Buffers being filled from clients."""
-    step_seconds: float = 15.0
-    """For each further 256 KiB while such a buffer is held."""
+    step_seconds: float = 0.25
+    """A client that takes longer for 256 KiB goes on without such a buffer."""
     idle_seconds: float = 60.0
     """Silence of a client in the middle of a body, in or out, after which the request is given up."""
 
     def transfer_seconds(self, size: int) -> float:
-        """What a client may take for so many bytes."""
+        """Returns how long the cluster may work on so many bytes. Waits for the client do not count."""
         return self.operation_seconds + size / self.transfer_bytes_per_second_min

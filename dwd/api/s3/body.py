@@ -1,16 +1,13 @@
-"""A body on its way from the socket to the store: unframed, verified, in large buffers.
+"""Reads a request body for the store: removes its framing, verifies it, and yields it in buffers.
 
-Bodies up to SMALL_BODY_BYTES are read whole, verified, and handed over as they are: no thread, no copy when they came
-in one piece. Larger ones fill one fresh bytearray of BLOCK_BYTES per block straight from the socket's pieces; while
-the store works on a block its digests are computed on a worker thread (hashlib, zlib and ISA-L let go of the GIL),
-one hop a block.
+A small body is read whole. A fast client fills one buffer per block, which `filling` must grant, and its digests are
+computed on a worker thread. The bytes of a slow client are passed on as they arrive, and `dwd.objects.upload` bounds
+their memory. Each block decides anew. Only the source limits how long a client may be silent.
 
-Invariants: at most one block is being filled and one being hashed per request, and no more than `filling` lets be
-filled or wait for the store in all; a block handed over is never written again; `chunks` returns normally only when
-length, signatures and digests all held; a client that sends too slowly for its bytes is given up, and one whose turn
-to fill a buffer does not come in time is told so (Busy).
-Hazard: a buffer that waits for bytes which do not come keeps others waiting. So it is taken only once HEAD_BYTES of
-its block are there, and given back when the next HEAD_BYTES do not come in `step_seconds`.
+Invariants: a buffer that was yielded is never written again; `chunks` returns normally only if the length, signatures
+and digests were right; a grant of `filling` waits for its client for at most FILL_STEPS steps.
+Hazard: a forwarded source loses bytes when its `read` is cancelled. So a block is filled by a task that finishes its
+read even after the block was taken from it.
 """
 
 from __future__ import annotations
@@ -21,16 +18,18 @@ from concurrent.futures import Executor
 from contextlib import aclosing, asynccontextmanager
 from typing import Protocol
 
-from dwd.api.s3.core.chunked import ChunkData, ChunkedDecoder, ChunkEnd, Event
+from dwd.api.s3.core.chunked import ChunkData, ChunkedDecoder, Event
 from dwd.api.s3.core.payload import PUT_BYTES_MAX, Framing, PayloadPlan, too_large
 from dwd.api.s3.core.pieces import Pieces
 from dwd.api.s3.core.verification import ChunkSigning, Verifier
+from dwd.api.s3.document_buffers import DocumentBuffers
 from dwd.base.errors import InvalidArgument, InvariantViolation
 from dwd.base.limits import BLOCK_BYTES
 from dwd.base.units import KIB
 from dwd.net.middleware.request import SAMPLE_BYTES
+from dwd.objects.upload_budgets import SMALL_UPLOAD_BYTES
 from dwd.objects.values import Checksum
-from dwd.runtime.budget import ByteBudget
+from dwd.runtime.budget import ByteBudget, Lease
 from dwd.runtime.buffers import uninitialized
 from dwd.runtime.files import Buffer
 
@@ -38,7 +37,13 @@ SMALL_BODY_BYTES = 64 * KIB
 OFFLOAD_BYTES = 128 * KIB
 """Below this a thread hop costs more than the digests."""
 HEAD_BYTES = 256 * KIB
-"""Of a block, at hand before a buffer is taken for it."""
+"""A client is fast if it sends this much in each step."""
+FILL_STEPS = 4
+PIECE_BYTES, PIECE_SECONDS = 64 * KIB, 10.0
+"""The bytes of a slow client are passed on when there are so many, or with the first that arrive after so long."""
+
+_DOCUMENTS = DocumentBuffers()
+"""All listeners of a process share it."""
 
 if SMALL_BODY_BYTES > OFFLOAD_BYTES:
     raise InvariantViolation("small bodies must be verified inline")
@@ -72,8 +77,42 @@ async def body_timeout(seconds: float) -> AsyncIterator[None]:
         ) from None
 
 
+class _Block:
+    """A buffer that is being filled. For a signed body, it also collects the chunk boundaries."""
+
+    def __init__(self, size: int, *, signed: bool) -> None:
+        self.missing = size
+        self._view, self._filled, self._signed = memoryview(uninitialized(size)), 0, signed
+        self._events: list[Event] = []
+
+    def fill_from(self, pieces: Pieces) -> None:
+        while self.missing and pieces:
+            event = pieces.pop()
+            if isinstance(event, ChunkData):
+                data, start = event.data, self._filled
+                if len(data) > self.missing:
+                    pieces.put_back(data[self.missing :])
+                    data = data[: self.missing]
+                self._filled, self.missing = start + len(data), self.missing - len(data)
+                self._view[start : self._filled] = data
+                if self._signed:
+                    self._events.append(ChunkData(self._view[start : self._filled]))
+            elif self._signed:
+                self._events.append(event)
+
+    def take(self) -> tuple[memoryview, list[Event]]:
+        """Returns what has arrived, and accepts no more. A partial block is copied, to free the rest of its buffer."""
+        data = memoryview(bytes(self._view[: self._filled])) if self.missing else self._view
+        events = self._events
+        self.close()
+        return data, events
+
+    def close(self) -> None:
+        self._view, self._events, self.missing = memoryview(b""), [], 0
+
+
 class UploadBody:
-    """The Body port over a BodySource."""
+    """Implements `Body` over a BodySource. `seconds_for` limits the wait for a grant of `filling`."""
 
     def __init__(
         self,
@@ -102,7 +141,9 @@ class UploadBody:
         self._step_seconds = step_seconds
         self._waiting = Pieces()
         self._taken = 0
-        self._deadline = 0.0
+        self._has_ended = False
+        self._filler: asyncio.Task[None] | None = None
+        self._hashing: asyncio.Future[None] | None = None
         self.sample = b""
         """The first bytes, once they have come."""
 
@@ -116,57 +157,41 @@ class UploadBody:
     async def chunks(self) -> AsyncGenerator[Buffer, None]:
         """See Body; to be called once."""
         if self.bytes_max <= SMALL_BODY_BYTES:
-            self._allow(self.bytes_max)
             data = await self._read_small()
             if data:
                 self.sample = bytes(data[:SAMPLE_BYTES])
                 yield data
             return
-        hashing: asyncio.Future[None] | None = None
-        while (room := min(BLOCK_BYTES, self.bytes_max - self._taken)) > 0:
-            self._allow(room)
-            await self._gather(min(room, HEAD_BYTES), self._deadline)
-            if self._length is None and self._waiting.size < min(room, HEAD_BYTES):
-                room = self._waiting.size  # the body ended
-                if not room:
+        try:
+            while room := min(BLOCK_BYTES - self._taken % BLOCK_BYTES, self.bytes_max - self._taken):
+                is_fast = await self._await_bytes(room)
+                if not self._waiting.size:
                     break
-            turn_by = self._filling.soon(self._seconds_for(room))
-            async with self._filling.holding(room, deadline=turn_by, line=self):
-                self._allow(room)
-                block, events = await self._fill(room)
-                if hashing is not None:
-                    await hashing
-                if not block:
-                    break
-                hashing = self._verify(block, events)
-                self.sample = self.sample or bytes(block[:SAMPLE_BYTES])
-                yield block
-                del block, events
-        if hashing is not None:
-            await hashing
-        self._allow(0)
-        self._verifier.update(memoryview(b""), await self._rest())
-        self._finish()
+                lease = await self._reserve(room) if is_fast else None
+                try:
+                    yield await self._take(room if lease else min(room, self._waiting.size))
+                finally:
+                    if lease:
+                        lease.give()
+            if self._hashing is not None:
+                await self._hashing
+            self._verifier.update(memoryview(b""), await self._rest())
+            self._finish()
+        finally:
+            self._waiting = Pieces()  # the traceback of an error may keep this object alive
+            if self._filler is not None and self._filler.cancel():
+                _ = await asyncio.wait({self._filler})
 
     async def read_all(self, bytes_max: int) -> bytes:
-        """A whole document. Raises InvalidArgument s3.malformed_xml when it is longer than `bytes_max`."""
-        pieces: list[Buffer] = []
-        size = self._length or 0
-        async with aclosing(self.chunks()) as chunks:
-            while size <= bytes_max:
-                piece = await anext(chunks, None)
-                if piece is None:
-                    return b"".join(pieces)
-                pieces.append(piece)
-                size = max(size, self._taken)
+        """Returns a whole document. Raises InvalidArgument s3.malformed_xml if it is too long, and Busy."""
+        if (self._length or 0) <= bytes_max:
+            async with aclosing(self.chunks()) as chunks:
+                if (document := await _DOCUMENTS.read(chunks, bytes_max)) is not None:
+                    return document
         raise InvalidArgument("s3.malformed_xml", "The XML you provided is too long.", max_size_allowed=bytes_max)
 
-    def _allow(self, size: int) -> None:
-        """Gives the client its time for the next `size` bytes, from now on."""
-        self._deadline = self._filling.soon(self._seconds_for(size))
-
     async def _read_small(self) -> Buffer:
-        while await self._receive(self._deadline):
+        while await self._receive():
             if self._waiting.size > self.bytes_max:
                 raise _too_long()
         pieces: list[Buffer] = []
@@ -182,37 +207,60 @@ class UploadBody:
         self._finish()
         return data
 
-    async def _gather(self, size: int, deadline: float) -> None:
-        """Until so many bytes are at hand, or the body ends."""
-        while self._waiting.size < size:
-            if not await self._receive(deadline):
+    async def _await_bytes(self, room: int) -> bool:
+        """Waits for enough bytes to pass on, or for the end. Returns whether they are the fast start of a block."""
+        began, starts_block = self._filling.soon(0), not self._taken % BLOCK_BYTES
+        if self._filler is not None:
+            await self._filler
+            self._filler = None
+        while True:
+            seconds, size = self._filling.soon(0) - began, self._waiting.size
+            is_fast = starts_block and seconds < self._step_seconds
+            if size >= min(room, HEAD_BYTES if is_fast else PIECE_BYTES):
+                return is_fast
+            if (size and seconds >= PIECE_SECONDS) or not await self._receive():
+                return False
+
+    async def _reserve(self, room: int) -> Lease | None:
+        """Returns a grant for a buffer. A body that may be small goes on without one rather than wait. Raises Busy."""
+        if (self._length or self._taken) <= SMALL_UPLOAD_BYTES:
+            return self._filling.take_now(room, line=self)
+        return await self._filling.take(room, deadline=self._filling.soon(self._seconds_for(room)), line=self)
+
+    async def _take(self, size: int) -> memoryview:
+        """Returns the next `size` bytes and starts to verify them. Returns fewer if the client slows down or ends."""
+        block = _Block(size, signed=self._signed)
+        try:
+            block.fill_from(self._waiting)
+            if block.missing:
+                await self._fill_while_fast(block)
+            data, events = block.take()
+        except BaseException:
+            block.close()  # the traceback must not keep the buffer
+            raise
+        self._taken += len(data)
+        if self._hashing is not None:
+            await self._hashing
+        self._hashing = self._verify(data, events)
+        if len(self.sample) < SAMPLE_BYTES:
+            self.sample += data[: SAMPLE_BYTES - len(self.sample)]
+        return data
+
+    async def _fill_while_fast(self, block: _Block) -> None:
+        self._filler = asyncio.create_task(self._fill(block))  # noqa: TID251 - `chunks` awaits it
+        self._filler.add_done_callback(_retrieve)
+        for _step in range(FILL_STEPS):
+            missing = block.missing
+            _ = await asyncio.wait({self._filler}, timeout=self._step_seconds)
+            if self._filler.done():
+                self._filler.result()
+                return
+            if missing - block.missing < HEAD_BYTES and not self._source.ready:
                 return
 
-    async def _fill(self, room: int) -> tuple[memoryview, list[Event]]:
-        """The next block; short when the body is."""
-        events: list[Event] = []
-        block = memoryview(uninitialized(room))
-        at = 0
-        while at < room:
-            if not self._waiting:
-                step_by = min(self._deadline, self._filling.soon(self._step_seconds))
-                await self._gather(min(room - at, HEAD_BYTES), step_by)
-            event = await self._next()
-            if event is None:
-                break
-            if isinstance(event, ChunkEnd):
-                events.append(event)
-                continue
-            data = event.data
-            if len(data) > room - at:
-                self._waiting.put_back(data[room - at :])
-                data = data[: room - at]
-            block[at : at + len(data)] = data
-            at += len(data)
-            if self._signed:
-                events.append(ChunkData(data))
-        self._taken += at
-        return block[:at], events
+    async def _fill(self, block: _Block) -> None:
+        while block.missing and await self._receive():
+            block.fill_from(self._waiting)
 
     async def _rest(self) -> list[Event]:
         """The framing behind the last byte."""
@@ -226,18 +274,14 @@ class UploadBody:
     async def _next(self) -> Event | None:
         """The next piece of payload or end of a chunk; None at the end of the body."""
         while not self._waiting:
-            if not await self._receive(self._deadline):
+            if not await self._receive():
                 return None
         return self._waiting.pop()
 
-    async def _receive(self, deadline: float) -> bool:
-        """Take in what the source has; False at its end. Only a wait needs a timer."""
-        if self._source.ready:
-            piece = await self._source.read()
-        else:
-            async with body_timeout(deadline - self._filling.soon(0)):
-                piece = await self._source.read()
-        if not piece:
+    async def _receive(self) -> bool:
+        """Queues the next bytes of the source. Returns False at its end."""
+        if self._has_ended or not (piece := await self._source.read()):
+            self._has_ended = True
             return False
         self._waiting.extend([ChunkData(memoryview(piece))] if self._decoder is None else self._decoder.feed(piece))
         return True

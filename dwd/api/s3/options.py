@@ -41,13 +41,13 @@ class GatewayOptions:
     operation_seconds: float = 30.0
     """For the metadata part of an operation, and for any single step of a transfer."""
     transfer_bytes_per_second_min: int = 128 * KIB
-    """A body, and each block of it, gets `operation_seconds` and as long as it takes at this rate."""
+    """The cluster gets `operation_seconds` for a body, and as long as it takes at this rate."""
     filling_bytes_max: int = 128 * MIB
     """Buffers being filled from clients, of a block or what is left of a body; a request waits for one before it reads
     on.
     """
-    step_seconds: float = 15.0
-    """For each further 256 KiB while such a buffer is held: who sends slower than that keeps others waiting."""
+    step_seconds: float = 0.25
+    """A client that takes longer for 256 KiB goes on without such a buffer."""
     idle_seconds: float = 60.0
     """Silence of a client in the middle of a body, in or out, after which the request is given up."""
     keep_alive_seconds: float = 75.0
@@ -68,5 +68,5 @@ class GatewayOptions:
     """A line for every request, at about 0.1 ms of CPU each; answers of 500 and above are always logged."""
 
     def transfer_seconds(self, size: int) -> float:
-        """What a client may take for so many bytes."""
+        """Returns how long the cluster may work on so many bytes. Waits for the client do not count."""
         return self.operation_seconds + size / self.transfer_bytes_per_second_min

@@ -8,12 +8,12 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import replace
 
-from dwd.api.s3.body import BodySource, body_timeout
+from dwd.api.s3.body import BodySource
 from dwd.api.s3.core.access_lists import read_acl_headers
 from dwd.api.s3.core.digest_headers import checksum_headers, read_digests
 from dwd.api.s3.core.documents import etag_element
 from dwd.api.s3.core.encryption import encryption_headers, wanted_encryption
-from dwd.api.s3.core.forms import FIELDS_BYTES_MAX, Form, FormReader, boundary_of
+from dwd.api.s3.core.forms import Form, FormReader, boundary_of
 from dwd.api.s3.core.locations import redirect_url
 from dwd.api.s3.core.object_headers import check_offered
 from dwd.api.s3.core.payload import Framing, PayloadPlan, plan_payload
@@ -59,14 +59,13 @@ class FormFile:
         self.allowed: SizeRange | None = None
         """What `read` holds the file to."""
 
-    async def read_form(self, seconds: float) -> Form:
-        """Everything before the file, which must come in so many seconds. Raises InvalidArgument."""
-        async with body_timeout(seconds):
-            while self._reader.form is None:
-                data = await self._source.read()
-                if not data:
-                    raise self._reader.missing_file()
-                self._first = self._reader.feed(data)
+    async def read_form(self) -> Form:
+        """Returns everything before the file. Raises InvalidArgument."""
+        while self._reader.form is None:
+            data = await self._source.read()
+            if not data:
+                raise self._reader.missing_file()
+            self._first = self._reader.feed(data)
         return self._reader.form
 
     async def read(self) -> bytes:
@@ -105,7 +104,7 @@ async def handle(exchange: Exchange) -> Reply:
     if size is None:
         raise InvalidArgument("s3.missing_content_length", "You must provide the Content-Length HTTP header.")
     file = FormFile(exchange.source, boundary_of(head.headers.get("content-type", "")))
-    form = await file.read_form(exchange.options.transfer_seconds(FIELDS_BYTES_MAX))
+    form = await file.read_form()
     if not form.key:
         raise InvalidArgument("s3.invalid_argument", "Bucket POST must contain a field named 'key'.")
     KEY.check(form.key)

@@ -17,6 +17,7 @@ from hypothesis import strategies as st
 from dwd.api.s3.body import HEAD_BYTES, SMALL_BODY_BYTES, BodySource, UploadBody
 from dwd.api.s3.core.payload import PayloadPlan, plan_payload
 from dwd.api.s3.core.verification import ChunkSigning
+from dwd.api.s3.document_buffers import DocumentBuffers
 from dwd.base.errors import Busy, DwError
 from dwd.base.limits import BLOCK_BYTES
 from dwd.objects.values import Checksum, ChecksumKind
@@ -273,17 +274,104 @@ async def test_client_holds_no_buffer_when_it_sent_next_to_nothing() -> None:
         waiting.cancel()
 
 
-@pytest.mark.parametrize("sent", [10, HEAD_BYTES - 1, HEAD_BYTES, BLOCK_BYTES - 1])
-@pytest.mark.parametrize("limit", [{"seconds": 0.01}, {"step_seconds": 0.01, "seconds": 0.2}])
-async def test_client_is_given_up_and_its_buffer_back_when_it_stalls(sent: int, limit: dict[str, float]) -> None:
-    filling = one_block()
-    for length in (BLOCK_BYTES, SMALL_BODY_BYTES):
-        with pytest.raises(DwError, match="too slowly") as caught:
-            await anext(
-                body_of(Stalled(min(sent, length - 1)), plan_of(length), None, filling=filling, **limit).chunks()
-            )
-        assert caught.value.code == "s3.request_timeout"
-        assert filling.used == 0
+class Fed:
+    """Brings what the test sends."""
+
+    ready = False
+
+    def __init__(self, *pieces: bytes) -> None:
+        self._pieces = asyncio.Queue[bytes]()
+        self.cancelled_reads = 0
+        self.send(*pieces)
+
+    def send(self, *pieces: bytes) -> None:
+        for piece in pieces:
+            self._pieces.put_nowait(piece)
+
+    async def read(self) -> bytes:
+        try:
+            return await self._pieces.get()
+        except asyncio.CancelledError:
+            self.cancelled_reads += 1
+            raise
+
+
+class Paced(Pieces):
+    """Each piece takes `seconds`, on the clock of `filling`."""
+
+    def __init__(self, data: bytes, size: int, seconds: float) -> None:
+        super().__init__(data, size)
+        self._now, self._seconds = 0.0, seconds
+        self.filling = ByteBudget(self, BLOCK_BYTES)
+
+    def monotonic(self) -> float:
+        return self._now
+
+    async def read(self) -> bytes:
+        self._now += self._seconds
+        return await super().read()
+
+
+def signed_plan(length: int) -> PayloadPlan:
+    headers = {"transfer-encoding": "chunked", "x-amz-decoded-content-length": str(length)}
+    return plan_payload(headers, "STREAMING-AWS4-HMAC-SHA256-PAYLOAD")
+
+
+@pytest.mark.parametrize(("seconds", "piece_bytes_max"), [(1, 80_000), (59, 10_000)])
+async def test_slow_client_finishes_without_a_buffer(seconds: int, piece_bytes_max: int) -> None:
+    data = bytes(range(251)) * 4_000
+    source = Paced(chunk_signed(data, 65_536), 10_000, seconds)
+    body = body_of(source, signed_plan(len(data)), None, filling=source.filling, step_seconds=0.25)
+    chunks = [chunk async for chunk in body.chunks()]
+    assert b"".join(chunks) == data
+    assert max(map(len, chunks)) <= piece_bytes_max
+    assert source.filling.peak == 0
+
+
+async def test_client_that_pauses_gives_its_buffer_back_and_finishes(executor: ThreadPoolExecutor) -> None:
+    data = bytes(range(251)) * 20_000
+    raw, filling = chunk_signed(data, 65_536), Paced(b"", 1, 0).filling
+    source = Fed(raw[:400_000])
+    chunks = body_of(source, signed_plan(len(data)), executor, filling=filling, step_seconds=0.001).chunks()
+    async with asyncio.timeout(20):
+        first = await anext(chunks)
+    assert len(first.obj) == len(first) < 400_000
+    source.send(raw[400_000:], b"")
+    second = await anext(chunks)
+    assert (len(first) + len(second), filling.used) == (BLOCK_BYTES, 0)
+    assert b"".join([first, second, *[chunk async for chunk in chunks]]) == data
+    assert source.cancelled_reads == 0
+
+
+async def test_closing_a_paused_body_ends_its_read() -> None:
+    source, filling = Fed(bytes(HEAD_BYTES)), Paced(b"", 1, 0).filling
+    chunks = body_of(source, plan_of(BLOCK_BYTES), None, filling=filling, step_seconds=0.001).chunks()
+    await anext(chunks)
+    await chunks.aclose()
+    assert (source.cancelled_reads, filling.used) == (1, 0)
+
+
+async def test_small_body_does_not_wait_when_all_buffers_are_taken() -> None:
+    filling, data = one_block(), bytes(2 * HEAD_BYTES)
+    async with filling.holding(BLOCK_BYTES, deadline=filling.soon(20)):
+        body = body_of(Pieces(data, 65_536), plan_of(len(data)), None, filling=filling, seconds=0)
+        assert await body.read_all(len(data)) == data
+
+
+async def test_slowest_document_is_dropped_when_documents_fill_their_memory() -> None:
+    buffers, completed = DocumentBuffers(BLOCK_BYTES), []
+
+    async def fast():
+        yield bytes(BLOCK_BYTES)
+        assert buffers.used == BLOCK_BYTES
+
+    async def slow():
+        yield bytes(2 * HEAD_BYTES)
+        completed.append(len(await buffers.read(fast(), BLOCK_BYTES)))
+
+    with pytest.raises(Busy):
+        await buffers.read(slow(), BLOCK_BYTES)
+    assert (completed, buffers.used) == ([BLOCK_BYTES], 0)
 
 
 async def test_block_waits_when_all_buffers_are_taken_and_goes_on_when_one_is_closed() -> None:

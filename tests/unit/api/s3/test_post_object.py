@@ -141,9 +141,7 @@ async def test_field_that_asks_for_what_is_not_offered_is_refused(s3: Gateway) -
 
 
 async def test_form_whose_fields_do_not_come_is_given_up() -> None:
-    async with gateway(
-        GatewayOptions(port=0, operation_seconds=0.1, transfer_bytes_per_second_min=BLOCK_BYTES)
-    ) as running:
+    async with gateway(GatewayOptions(port=0, idle_seconds=0.1)) as running:
         await running.send(HEAD.format(1_000_000_000).encode() + b"--XyZ\r\nContent-Disp")
         answer = await running.receive()
         assert (answer.status, b"<Code>RequestTimeout<" in answer.body) == (400, True)

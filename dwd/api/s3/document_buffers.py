@@ -1,0 +1,62 @@
+"""Bounds the memory of large XML and JSON bodies, which must arrive whole before they can be parsed."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator
+
+from dwd.base.errors import Busy
+from dwd.base.units import KIB, MIB
+from dwd.runtime.files import Buffer
+
+UNCOUNTED_BYTES = 256 * KIB
+"""A document is never dropped before it has this size."""
+BUFFERED_BYTES_MAX = 64 * MIB
+
+
+class _Document:
+    def __init__(self, began: float) -> None:
+        self.began = began
+        self.data = bytearray()
+        self.is_dropped = False
+
+
+class DocumentBuffers:
+    """Drops the documents that arrive most slowly when all together exceed the limit."""
+
+    def __init__(self, limit: int = BUFFERED_BYTES_MAX) -> None:
+        self._limit = limit
+        self._large: set[_Document] = set()
+
+    @property
+    def used(self) -> int:
+        return sum(len(document.data) for document in self._large)
+
+    async def read(self, chunks: AsyncIterator[Buffer], bytes_max: int) -> bytes | None:
+        """Returns the document, or None if it is longer than `bytes_max`. Raises Busy if it was dropped."""
+        loop = asyncio.get_running_loop()
+        document = _Document(loop.time())
+        try:
+            async for chunk in chunks:
+                if document.is_dropped:
+                    break
+                if len(document.data) + len(chunk) > bytes_max:
+                    return None
+                document.data += chunk
+                del chunk
+                if len(document.data) > UNCOUNTED_BYTES:
+                    self._large.add(document)
+                    self._drop_slowest(loop.time())
+            if document.is_dropped:
+                raise Busy("budget.queue_full", "too many large request bodies are arriving", hint="retry later")
+            return bytes(document.data)
+        finally:
+            self._drop(document)
+
+    def _drop_slowest(self, now: float) -> None:
+        while self.used > self._limit:
+            self._drop(min(self._large, key=lambda document: len(document.data) / max(1.0, now - document.began)))
+
+    def _drop(self, document: _Document) -> None:
+        self._large.discard(document)
+        document.data, document.is_dropped = bytearray(), True
