@@ -182,7 +182,7 @@ class RestServer:
         ticket = Ticket(request, record)
         try:
             reply = await self._reply(ticket, headers, body)
-            leaving = self._stopping or self.admission() is not Admission.OPEN
+            leaving = self._stopping or record.error == "rest.busy" or self.admission() is not Admission.OPEN
             close = leaving or body.withheld or body.silent or not can_be_kept(request, headers)
             record.status = reply.status
             return await send(

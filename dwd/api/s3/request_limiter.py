@@ -36,6 +36,9 @@ RANK_SECONDS = 1.0
 """While a limit is reached, the slow clients are measured this often. Otherwise they are not measured."""
 FULL_QUEUE_SECONDS = 1.0
 """The longest wait for a place at the limit of transfers, when many requests would wait only to be refused."""
+CROWDED_SHARE = 0.8
+"""With this share of the connections busy, no download is begun. The rest serve small requests and carry refusals."""
+_DOWNLOAD_LINES = frozenset({"GET", "get_blob"})
 
 
 class Ticket:
@@ -79,6 +82,8 @@ class RequestLimiter:
         self._stalled: dict[Ticket, None] = {}
         """The requests below the minimum rate, the slowest first."""
         self._ranked_at = float("-inf")
+        self._connections = connections
+        self._crowded_from = CROWDED_SHARE * self._limits.connections + 1
         connections.shed_slowest = self.shed_slowest
 
     @property
@@ -87,7 +92,7 @@ class RequestLimiter:
         return self._small.used + self._large.used
 
     async def admit(self, ticket: Ticket, headers: Mapping[str, str], line: str) -> bool:
-        """Waits for a place, and returns whether the request got one. Lines take turns.
+        """Waits for a place, and returns whether the request got one. Lines (S3 methods, REST operations) take turns.
 
         A client that is refused asks again, which costs more than its waiting.
         """
@@ -96,6 +101,8 @@ class RequestLimiter:
             if not self._add_transfers(ticket, 1):
                 return False
             places = self._large
+        elif self._connections.busy > self._crowded_from and line in _DOWNLOAD_LINES and not self.shed_slowest():
+            return False
         ticket.place = places.take_now(1)
         if ticket.place is None:
             is_full = self.transfers >= self._limits.transfers
@@ -150,7 +157,7 @@ class RequestLimiter:
         while self.transfers >= self._limits.transfers:
             if not self.shed_slowest(only_transfers=True):
                 return False
-        ticket.transfers, ticket.transfer.shed_slowest = count, self.shed_slowest
+        ticket.transfers = count
         self.transfers += count
         return True
 

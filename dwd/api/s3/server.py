@@ -193,7 +193,7 @@ class S3Server:
                 reply = await self._reply(request, headers, body, record)
             if "origin" in headers:
                 reply = with_cors(self._objects, reply, bucket=record.bucket, method=request.method, headers=headers)
-            stays = self.keeps_connections and self.admission() is Admission.OPEN
+            stays = self.keeps_connections and not record.is_shed and self.admission() is Admission.OPEN
             close = not stays or body.withheld or body.silent or not can_be_kept(request, headers)
             record.status = reply.status
             return await send(request, reply, record, close=close, idle_seconds=self._options.idle_seconds)

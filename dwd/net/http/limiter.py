@@ -4,7 +4,8 @@ A connection is *waiting* until its first head is complete, and again between re
 limit, a new connection evicts a busy one that moves next to nothing, or else a waiting one: from its own address if
 that is at its limit, else from the address with most connections. The oldest that never finished a head goes first,
 then the one idle longest. So a client with thousands of half-open connections loses only its own. If none can go, the
-new connection is refused.
+new connection is refused. While most connections are busy, one that has only just begun to wait is not evicted, or
+the newcomers of a crowd would evict each other unanswered.
 
 A head must be complete within `head_seconds`, counted from the accept, or from its first byte on a reused connection.
 All unfinished heads together hold at most `head_bytes_total`. Beyond that, the oldest is closed.
@@ -43,6 +44,10 @@ _CUT = counter(
 
 TIMED_OUT, CROWDED_OUT, TOO_MANY_BYTES, TOO_LARGE = "head-deadline", "limit", "head-bytes", "head-size"
 STOPPING, TOO_SLOW = "stopping", "slow"
+GRACE_SECONDS = 2.0
+"""While most connections are busy, one may wait this long before it can be evicted."""
+SEARCH_PAUSE_SECONDS = 10e-6
+"""After a search for room has failed, the next one waits this long for each address that it visited."""
 
 
 @frozen
@@ -131,7 +136,9 @@ class ConnectionLimiter:
         self.name = name
         self.limits = limits
         self.count = 0
+        self.busy = 0
         self.head_bytes = 0
+        self._search_at = float("-inf")
         self.shed_slowest: Callable[[str], bool] = lambda _address: False
         """Closes a connection that moves next to nothing, of any address if that is empty. Returns whether it did."""
         self._clock = clock
@@ -150,11 +157,9 @@ class ConnectionLimiter:
             if not (self.shed_slowest(key) or self._make_room(found)):
                 _REFUSED.add(1, listener=self.name)
                 return None
-        elif self.count >= self.limits.connections and not self.shed_slowest(""):
-            largest = max(self._addresses.values(), key=lambda each: each.count)
-            if not (self._make_room(largest) or any(map(self._make_room, list(self._addresses.values())))):
-                _REFUSED.add(1, listener=self.name)
-                return None
+        elif self.count >= self.limits.connections and not (self.shed_slowest("") or self._make_room_anywhere()):
+            _REFUSED.add(1, listener=self.name)
+            return None
         place = Permit(self, key, cut, self._clock.monotonic())
         mine = self._addresses.setdefault(key, _Address())
         mine.count += 1
@@ -200,10 +205,12 @@ class ConnectionLimiter:
         place.held = 0
 
     def began(self, place: Permit) -> None:
+        self.busy += not place.busy
         place.busy = place.finished = True
         self._set_aside(place)
 
     def ended(self, place: Permit) -> None:
+        self.busy -= place.busy
         place.busy = False
         self._addresses[place.address].resting[id(place)] = place
         place.since = self._clock.monotonic()
@@ -216,6 +223,7 @@ class ConnectionLimiter:
         self._set_aside(place)
         self.forget_bytes(place)
         self.count -= 1
+        self.busy -= place.busy
         mine = self._addresses[place.address]
         mine.count -= 1
         if not mine.count:
@@ -228,12 +236,23 @@ class ConnectionLimiter:
         mine.resting.pop(id(place), None)
         self._heads.pop(id(place), None)
 
-    def _make_room(self, address: _Address) -> bool:
-        waiting = address.fresh or address.resting
-        if not waiting:
+    def _make_room_anywhere(self) -> bool:
+        now = self._clock.monotonic()
+        if self.busy == self.count or now < self._search_at:
             return False
-        self._cut(next(iter(waiting.values())), CROWDED_OUT)
-        return True
+        largest = max(self._addresses.values(), key=lambda address: address.count)
+        if any(map(self._make_room, (largest, *self._addresses.values()))):
+            return True
+        self._search_at = now + SEARCH_PAUSE_SECONDS * len(self._addresses)
+        return False
+
+    def _make_room(self, address: _Address) -> bool:
+        for waiting in filter(None, (address.fresh, address.resting)):
+            oldest = next(iter(waiting.values()))
+            if 2 * self.busy <= self.count or self._clock.monotonic() - oldest.since >= GRACE_SECONDS:
+                self._cut(oldest, CROWDED_OUT)
+                return True
+        return False
 
     def _cut(self, place: Permit, reason: str) -> None:
         _CUT.add(1, listener=self.name, reason=reason)

@@ -20,6 +20,7 @@ from aiohttp import StreamReader, web
 from aiohttp.web_protocol import RequestHandler
 
 from dwd.net.http.limiter import TIMED_OUT, TOO_LARGE, Permit
+from dwd.net.http.send_queue import discard_on_close
 from dwd.net.http.transfer import Transfer
 
 PIPELINED_MAX = 2
@@ -82,6 +83,8 @@ class GuardedProtocol(RequestHandler):
         if transport is None or address not in ("", self._place.address):
             return False
         if request.writer.output_size or transport.is_closing() or transport.get_write_buffer_size():
+            if (connection := transport.get_extra_info("socket")) is not None:
+                discard_on_close(connection)
             transport.abort()
         else:
             transport.write(BUSY_RESPONSE)

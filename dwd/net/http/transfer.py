@@ -19,15 +19,13 @@ class Transfer:
     Waits may nest and overlap. A transfer that is shed sees its connection close.
     """
 
-    __slots__ = ("_since", "_waited", "_waits", "on_wait", "shed_slowest")
+    __slots__ = ("_since", "_waited", "_waits", "on_wait")
 
     def __init__(self) -> None:
         self._waits = 0
         self._since = self._waited = 0.0
         self.on_wait: Callable[[], None] | None = None
         """Is called once, when the request next waits."""
-        self.shed_slowest: Callable[[], bool] = bool
-        """Closes the listener's slowest transfer if it moves next to nothing, and returns whether it did."""
 
     def __enter__(self) -> None:
         if not self._waits:

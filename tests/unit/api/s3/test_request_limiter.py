@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable
-from unittest.mock import patch
+from unittest.mock import Mock, patch
 
 import pytest
 
@@ -11,7 +11,7 @@ from dwd.api.rest.options import RestOptions
 from dwd.api.s3 import overload, request_limiter
 from dwd.api.s3.options import GatewayOptions
 from dwd.net.http import transfer
-from dwd.net.http.limiter import ConnectionLimits
+from dwd.net.http.limiter import ConnectionLimiter, ConnectionLimits
 from dwd.net.http.transfer import RateCredit, Transfer
 from tests.fakes.gateway import Gateway, gateway
 from tests.fakes.rest import rest
@@ -111,6 +111,44 @@ async def test_stalled_upload_makes_room_and_a_moving_one_finishes(
         refusal = await stalled.receive()
         assert (refusal.status, refusal.headers["retry-after"]) == (503, "1")
         assert [await finish_upload(moving, LARGE[-1:]), await finish_upload(newcomer, LARGE)] == [200, 200]
+
+
+async def test_download_that_nobody_reads_makes_room(
+    begin_upload: BeginUpload, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(transfer, "CREDIT_SECONDS", -1)
+    async with gateway(GatewayOptions(port=0, gate=ConnectionLimits(transfers=1))) as running:
+        await running.call("PUT", "/bkt")
+        await running.call("PUT", "/bkt/k", LARGE * 48)
+        await running.send(running.signed("GET", "/bkt/k"))
+        await until(running.server.requests.shed_slowest)
+        with pytest.raises(ConnectionResetError):
+            await running.receive()
+        assert await finish_upload(await begin_upload(running, LARGE), LARGE) == 200
+
+
+async def test_downloads_leave_the_last_connections_to_other_requests(
+    begin_upload: BeginUpload, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(request_limiter, "CROWDED_SHARE", 0)
+    async with gateway() as running:
+        await running.call("PUT", "/bkt")
+        client = await begin_upload(running, b"small")
+        refusal = await running.call("GET", "/bkt/k")
+        assert (refusal.status, refusal.closed, (await running.call("HEAD", "/bkt")).status) == (503, True, 200)
+        assert await finish_upload(client, b"small") == 200
+
+
+def test_newcomers_do_not_evict_each_other_while_most_connections_are_busy() -> None:
+    clock, cut = Mock(monotonic=lambda: 0), Mock()
+    limiter = ConnectionLimiter("test", ConnectionLimits(connections=3, per_address=3), clock)
+    for permit in [limiter.enter(address, cut) for address in "abc"][:2]:
+        assert permit is not None
+        permit.began()
+    assert (limiter.enter("d", cut), cut.called) == (None, False)
+    clock.monotonic = lambda: 2
+    assert limiter.enter("d", cut) is not None
+    cut.assert_called_once()
 
 
 async def test_latency_objective_leaves_out_the_wait_for_the_client() -> None:
