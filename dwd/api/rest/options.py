@@ -9,6 +9,7 @@ from dwd.base.frozen import frozen
 from dwd.base.units import KIB, MIB
 from dwd.base.validation.rates import Rate
 from dwd.net.http.limiter import ConnectionLimits
+from dwd.net.http.proxies import TrustedProxies
 
 
 @frozen
@@ -21,6 +22,8 @@ class RestOptions:
     tls: ssl.SSLContext | None = None
     tls_proxy: bool = False
     """Something in front of this listener does TLS: tokens are taken from anywhere without it."""
+    health_checkers: TrustedProxies | None = None
+    """Load balancers whose connections may begin with a PROXY header."""
     public_bucket_metrics: bool = False
     """/metrics names buckets to other machines too."""
     gate: ConnectionLimits = field(

@@ -130,6 +130,7 @@ class RestServer:
             port=options.port,
             clock=self._clock,
             tls=options.tls,
+            health_checkers=options.health_checkers,
             refusal=BUSY_RESPONSE,
         )
         try:

@@ -18,6 +18,7 @@ from dwd.api.s3.server import S3Server
 from dwd.base.validation.rates import Rate
 from dwd.features.context import FeatureContext
 from dwd.features.upgrade.regions.weight import Weight
+from dwd.net.http.proxies import TrustedProxies
 from dwd.net.http.reloading_tls import ReloadingTls
 from dwd.node.background import Background
 from dwd.node.config.client_limits import choose_connections_per_address, choose_transfers
@@ -68,6 +69,7 @@ def _options(node_context: NodeContext, tls: ReloadingTls | None) -> RestOptions
         port=address.port,
         tls=tls.context if tls else None,
         tls_proxy=settings.rest.tls_proxy,
+        health_checkers=TrustedProxies(settings.s3.trusted_proxies) if settings.s3.proxy_protocol else None,
         public_bucket_metrics=settings.rest.public_bucket_metrics,
         gate=replace(
             defaults.gate,
