@@ -24,10 +24,12 @@ from dwd.objects.s3client.core.refusals import DOCUMENT_BYTES_MAX, Refusal, refu
 from dwd.objects.s3client.core.requests import Keys, Request, Signer
 from dwd.objects.s3client.core.retry_policy import TRIES_MAX, pause_seconds, should_retry
 from dwd.objects.s3client.credentials import Credentials
-from dwd.objects.s3client.server import PROGRESS_BYTES, Server, lower, translated
+from dwd.objects.s3client.request_timer import PROGRESS_BYTES
+from dwd.objects.s3client.server import SILENCE_SECONDS_MAX, Server, lower, translated
 from dwd.runtime.files import Buffer
 from dwd.runtime.observability import metrics
 from dwd.runtime.observability.metrics import Audience
+from dwd.runtime.silence import note_progress
 
 ANSWER_BYTES_MAX = 16 * MIB
 """A page of 1,000 keys of 1,024 bytes takes 3 MiB when every byte is encoded."""
@@ -171,15 +173,21 @@ async def _body(response: aiohttp.ClientResponse, bytes_max: int, seconds: float
     body = bytearray()
     try:
         async with asyncio.timeout(seconds) as timeout:
-            while len(body) <= bytes_max and (piece := await response.content.readany()):
+            while len(body) <= bytes_max and (piece := await _read_piece(response)):
                 if len(body) % PROGRESS_BYTES + len(piece) >= PROGRESS_BYTES:
                     timeout.reschedule(asyncio.get_running_loop().time() + seconds)
+                    note_progress()
                 body += piece
     except (aiohttp.ClientError, TimeoutError, OSError) as error:
         raise translated(error) from error
     finally:
         response.close()  # a connection whose answer was complete is back in the pool already
     return bytes(body)
+
+
+async def _read_piece(response: aiohttp.ClientResponse) -> bytes:
+    async with asyncio.timeout(SILENCE_SECONDS_MAX):
+        return await response.content.readany()
 
 
 def _without_document(answer: Answer) -> Answer:

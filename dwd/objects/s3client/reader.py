@@ -12,10 +12,12 @@ from dwd.base.errors import Corrupt, DwError
 from dwd.objects.core.ranges import ByteRange
 from dwd.objects.s3client.core.retry_policy import TRIES_MAX, should_retry
 from dwd.objects.s3client.ports import RemoteObject
-from dwd.objects.s3client.server import PROGRESS_BYTES, translated
+from dwd.objects.s3client.request_timer import PROGRESS_BYTES
+from dwd.objects.s3client.server import translated
 from dwd.objects.s3protocol.checksums import Hasher, encode_digest, new_hasher
 from dwd.objects.values import Checksum
 from dwd.runtime.files import Buffer
+from dwd.runtime.silence import note_progress
 
 Reopen = Callable[[ByteRange], Awaitable[aiohttp.ClientResponse]]
 """Opens the same state of the object again, for what is left of it."""
@@ -69,6 +71,7 @@ class HttpReader:
                             raise Corrupt("remote.too_long", f"received more data than the size of {self.info.key!r}")
                         if at - progressed >= PROGRESS_BYTES:
                             progressed, failures, self._seconds_left = at, 0, self._phase_seconds
+                            note_progress()
                         if self._hasher is not None:
                             self._hasher.update(piece)
                         yield piece

@@ -24,7 +24,9 @@ from dwd.net.http.egress import PRIVATE, AddressRefused, EgressPolicy
 from dwd.net.http.tls import client_context
 from dwd.objects.s3client.core.requests import SignedRequest
 from dwd.objects.s3client.core.retry_policy import AdaptiveThrottle
+from dwd.objects.s3client.request_timer import RequestTimer, TimedConnector
 from dwd.runtime.files import Buffer
+from dwd.runtime.silence import note_progress
 
 CONNECTIONS_MAX = 64
 CONNECT_SECONDS = 10.0
@@ -32,7 +34,7 @@ SILENCE_SECONDS_MAX = 60.0
 """The time for each phase of a call: the head of the answer, or PROGRESS_BYTES of a body."""
 QUEUE_PHASES = 60
 """A call waits so many phases for a free connection, since long transfers may hold them all."""
-PROGRESS_BYTES = 64 * KIB
+PIECE_BYTES = 64 * KIB
 HEADER_BYTES_MAX = 64 * KIB
 READ_BUFFER_BYTES = 256 * KIB
 REACH = EgressPolicy(networks=PRIVATE)
@@ -53,13 +55,11 @@ class Server:
         queue.on_connection_queued_end.append(_dequeued)
         self._session = aiohttp.ClientSession(
             trace_configs=[queue],
-            connector=aiohttp.TCPConnector(
+            connector=TimedConnector(
                 limit=CONNECTIONS_MAX, ssl=authority or client_context(), socket_factory=_open_socket
             ),
             cookie_jar=aiohttp.DummyCookieJar(),
-            timeout=aiohttp.ClientTimeout(
-                total=None, sock_connect=CONNECT_SECONDS, connect=None, sock_read=SILENCE_SECONDS_MAX
-            ),
+            timeout=aiohttp.ClientTimeout(total=None, sock_connect=CONNECT_SECONDS),
             auto_decompress=False,
             skip_auto_headers=("Accept", "Accept-Encoding", "Content-Type"),
             headers={"User-Agent": f"dwd/{VERSION}", "Accept-Encoding": "identity"},
@@ -89,26 +89,19 @@ class Server:
         self, request: SignedRequest, body: AsyncIterator[Buffer] | None = None
     ) -> aiohttp.ClientResponse:
         """The head of the answer, whatever its status; to be closed, or read to its end. Raises as `translated`."""
-        timeout, waiting = asyncio.timeout(self.phase_seconds), True
-
-        def restart(phases: int | None) -> None:
-            if waiting and not timeout.expired():  # the body may still be sent after an early answer
-                timeout.reschedule(asyncio.get_running_loop().time() + phases * self.phase_seconds if phases else None)
-
+        timer = RequestTimer(self.phase_seconds)
         try:
-            async with timeout:
+            async with timer.run():
                 return await self._session.request(
                     request.method,
                     URL(request.url, encoded=True),
                     headers=request.headers,
-                    data=_timed(body, restart) if body is not None else request.document or None,
+                    data=_timed(body, timer.restart) if body is not None else request.document or None,
                     allow_redirects=False,
-                    trace_request_ctx={"restart": restart},
+                    trace_request_ctx={"restart": timer.restart},
                 )
         except (aiohttp.ClientError, TimeoutError, OSError) as error:
             raise translated(error) from error
-        finally:
-            waiting = False
 
 
 async def _queued(_session: aiohttp.ClientSession, context: SimpleNamespace, _event: object) -> None:
@@ -124,9 +117,10 @@ async def _timed(body: AsyncIterator[Buffer], restart: Callable[[int | None], No
     try:
         restart(None)
         async for chunk in body:
-            for at in range(0, len(chunk), PROGRESS_BYTES):
+            for at in range(0, len(chunk), PIECE_BYTES):
                 restart(1)
-                yield memoryview(chunk)[at : at + PROGRESS_BYTES]
+                yield memoryview(chunk)[at : at + PIECE_BYTES]
+                note_progress()
             restart(None)
     finally:
         restart(1)

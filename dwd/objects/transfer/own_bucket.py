@@ -17,9 +17,7 @@ from dwd.runtime.files import Buffer
 
 CALL_SECONDS = 30.0
 BYTES_PER_SECOND_MIN = 4 * KIB
-"""A body that comes more slowly than this is given up. Some 24 bodies share the line, and the rate that is allowed; a
-server that sends nothing at all is given up by its client.
-"""
+"""For this cluster's own work on a body. The time spent waiting for its bytes does not count."""
 TRANSFER = Caller(user="", access_key="", admin=True)
 """Jobs act on every bucket, for the operator who started them."""
 _CODES = {

@@ -15,10 +15,13 @@ from dwd.objects.s3client.bucket import HttpBucket
 from dwd.objects.s3client.core.address import ServerAddress
 from dwd.objects.s3client.core.requests import Keys
 from dwd.objects.s3client.credentials import FixedCredentials
-from dwd.objects.s3client.server import PROGRESS_BYTES, Server
+from dwd.objects.s3client.request_timer import PROGRESS_BYTES, RequestTimer
+from dwd.objects.s3client.server import Server
 from dwd.runtime.clock import SystemClock
+from dwd.runtime.silence import limit_silence, watch_progress
 from tests.contract.remote_bucket_contract import Given, code_of, content, listed, md5
 from tests.fakes.scripted_server import MODIFIED, NoChance, error, scripted
+from tests.fakes.virtual_time import run_virtually
 from tests.unit.objects.s3client.test_rude_servers import an_object
 
 LONG = 1 << 30
@@ -126,3 +129,24 @@ async def test_call_waits_when_a_long_transfer_holds_the_connection(monkeypatch:
     monkeypatch.setattr("dwd.objects.s3client.server.CONNECTIONS_MAX", 1)
     async with scripted([an_object(b"", etag=md5(b"x"))]) as (bucket, _):
         assert await asyncio.gather(*(bucket.put(key, Slow(b"x")) for key in "ab")) == [md5(b"x")] * 2
+
+
+def test_upload_lasts_while_the_server_acknowledges_buffered_bytes(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def await_answer() -> float:
+        now, timer = asyncio.get_running_loop().time, RequestTimer(60)
+        began, name = now(), "dwd.objects.s3client.request_timer.acknowledged_bytes"
+        monkeypatch.setattr(name, lambda _: 500 * min(now() - began, 1_000))
+        with suppress(TimeoutError):
+            async with limit_silence(600), timer.run():
+                timer.watch(Mock())
+                await asyncio.Event().wait()
+        return now() - began
+
+    assert 1_000 < run_virtually(await_answer()) < 1_100
+
+
+async def test_download_reports_its_progress() -> None:
+    async with scripted([an_object(bytes(PROGRESS_BYTES))]) as (bucket, _):
+        with watch_progress(lambda: 7.0) as watch:
+            await content(await bucket.open("k"))
+    assert watch.moved_at == 7.0

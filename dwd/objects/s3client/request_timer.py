@@ -1,0 +1,83 @@
+"""Times out a request that makes no progress before the head of its answer arrives.
+
+Hazard: on a slow link, the buffers of TLS and TCP hold minutes of an upload. So a write that blocks, or a late answer
+after the last write, proves nothing. Only the bytes that the server has acknowledged show whether it is silent.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from contextvars import ContextVar
+from typing import Any
+
+import aiohttp
+from aiohttp.connector import Connection
+
+from dwd.base.units import KIB
+from dwd.net.http.http import acknowledged_bytes
+from dwd.runtime.silence import note_progress
+
+PROGRESS_BYTES = 4 * KIB
+"""Fewer bytes in one phase count as silence. Hundreds of connections that share 1 Mbit/s each move more."""
+CHECKS_PER_PHASE = 30
+
+
+class RequestTimer:
+    """Times one request, inside `run`."""
+
+    def __init__(self, phase_seconds: float) -> None:
+        self._phase_seconds, self._loop = phase_seconds, asyncio.get_running_loop()
+        self._timeout = asyncio.timeout(phase_seconds)
+        self._next_check: asyncio.TimerHandle | None = None
+        self._has_ended = False
+
+    @asynccontextmanager
+    async def run(self) -> AsyncIterator[None]:
+        """Raises TimeoutError."""
+        token = _CURRENT.set(self)
+        try:
+            async with self._timeout:
+                yield
+        finally:
+            self._has_ended = True
+            self._stop_checks()
+            _CURRENT.reset(token)
+
+    def restart(self, phases: int | None) -> None:
+        """Allows so many phases from now on. None stops the clock."""
+        if not self._has_ended and not self._timeout.expired():  # the body may still be sent after an early answer
+            self._timeout.reschedule(self._loop.time() + phases * self._phase_seconds if phases else None)
+
+    def watch(self, connection: socket.socket) -> None:
+        """Restarts the phase whenever the server has acknowledged more bytes of this connection."""
+        self._stop_checks()
+        self._check(connection, acknowledged_bytes(connection))
+
+    def _check(self, connection: socket.socket, counted: int) -> None:
+        if (acknowledged := acknowledged_bytes(connection)) - counted >= PROGRESS_BYTES:
+            counted = acknowledged
+            note_progress()
+            if self._timeout.when() is not None:
+                self.restart(1)
+        pause = self._phase_seconds / CHECKS_PER_PHASE
+        self._next_check = self._loop.call_later(pause, self._check, connection, counted)
+
+    def _stop_checks(self) -> None:
+        if self._next_check is not None:
+            self._next_check.cancel()
+
+
+_CURRENT: ContextVar[RequestTimer] = ContextVar("request timer")
+
+
+class TimedConnector(aiohttp.TCPConnector):
+    """Shows each request's socket to its timer, which aiohttp's tracing does not."""
+
+    async def connect(self, *arguments: Any, **named: Any) -> Connection:
+        connection = await super().connect(*arguments, **named)
+        if connection.transport is not None and (opened := connection.transport.get_extra_info("socket")) is not None:
+            _CURRENT.get().watch(opened)
+        return connection

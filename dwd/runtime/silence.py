@@ -1,0 +1,64 @@
+"""Timeouts that measure silence, so that a transfer over a slow link finishes.
+
+The code that moves bytes calls `note_progress`. Every watch around it sees that, also across the tasks and
+`asyncio.to_thread` calls that were started inside the watch.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import asynccontextmanager, contextmanager
+from contextvars import ContextVar
+
+
+class ProgressWatch:
+    """Remembers when bytes last moved, in the seconds of `now`."""
+
+    def __init__(self, now: Callable[[], float]) -> None:
+        self.now, self.moved_at = now, -math.inf
+
+    @property
+    def silent_seconds(self) -> float:
+        return self.now() - self.moved_at
+
+
+_WATCHES: ContextVar[tuple[ProgressWatch, ...]] = ContextVar("progress watches", default=())
+
+
+def note_progress() -> None:
+    for watch in _WATCHES.get():
+        watch.moved_at = watch.now()
+
+
+@contextmanager
+def watch_progress(now: Callable[[], float]) -> Iterator[ProgressWatch]:
+    watch = ProgressWatch(now)
+    token = _WATCHES.set((*_WATCHES.get(), watch))
+    try:
+        yield watch
+    finally:
+        _WATCHES.reset(token)
+
+
+@asynccontextmanager
+async def limit_silence(seconds: float, *, first_seconds: float | None = None) -> AsyncIterator[None]:
+    """Raises TimeoutError after `seconds` without progress. `first_seconds` applies until the first progress."""
+    loop = asyncio.get_running_loop()
+    timer: asyncio.TimerHandle
+
+    def check(seen: float) -> None:
+        nonlocal timer
+        if (moved_at := watch.moved_at) > seen:
+            timer = loop.call_at(moved_at + seconds, check, moved_at)
+        else:
+            timeout.reschedule(loop.time())
+
+    with watch_progress(loop.time) as watch:
+        async with asyncio.timeout(None) as timeout:
+            timer = loop.call_later(seconds if first_seconds is None else first_seconds, check, watch.moved_at)
+            try:
+                yield
+            finally:
+                timer.cancel()
