@@ -33,7 +33,10 @@ Answer = TypeVar("Answer")
 
 
 class AdminClient(Services):
-    """Calls on the first node that answers. Only connecting is retried elsewhere: a call that was sent is not."""
+    """Calls on the first node that answers. Only connecting is retried elsewhere: a call that was sent is not.
+
+    Transfers pass `seconds=None`, since the link may be slow. Pings find a lost node, and a node limits its own work.
+    """
 
     def __init__(
         self, channel: grpc.Channel, address: str, cluster: ClusterContext | None = None, version: str = ""
@@ -43,14 +46,14 @@ class AdminClient(Services):
         self.version = version
         self.cluster = cluster
 
-    def ask(self, method: Callable[..., Answer], request: object, *, seconds: float = CALL_SECONDS) -> Answer:
+    def ask(self, method: Callable[..., Answer], request: object, *, seconds: float | None = CALL_SECONDS) -> Answer:
         """One unary call that changes nothing. Raises DwError."""
         try:
             return method(request, timeout=seconds)
         except grpc.RpcError as error:
             raise translate(error, changing=False, version=self.version) from error
 
-    def change(self, method: Callable[..., Answer], request: Any, *, seconds: float = CALL_SECONDS) -> Answer:
+    def change(self, method: Callable[..., Answer], request: Any, *, seconds: float | None = CALL_SECONDS) -> Answer:
         """One call that changes something. Raises DwError; OutcomeUnknown when nobody said what became of it; Withheld
         in a dry run.
         """
@@ -66,7 +69,7 @@ class AdminClient(Services):
             raise
 
     def stream(
-        self, method: Callable[..., Iterator[Answer]], request: object, *, seconds: float = STREAM_SECONDS
+        self, method: Callable[..., Iterator[Answer]], request: object, *, seconds: float | None = STREAM_SECONDS
     ) -> Iterator[Answer]:
         """A call that changes nothing and answers with a stream. Raises DwError while iterating."""
         try:
@@ -149,6 +152,7 @@ def channel_options() -> list[tuple[str, Any]]:
         ("grpc.initial_reconnect_backoff_ms", 200),
         ("grpc.max_reconnect_backoff_ms", 1000),
         ("grpc.enable_http_proxy", 0),
+        *limits.SLOW_LINK_KEEPALIVE,
     ]
 
 

@@ -54,6 +54,7 @@ class Bucket:
             lambda client: client.ask(
                 client.bulk.GetPartSizes,
                 client.bulk_pb.GetPartSizesRequest(bucket=self.name, key=listed.key, etag=listed.etag),
+                seconds=None,
             )
         )
         return tuple(found.sizes) or None
@@ -68,7 +69,9 @@ class Bucket:
     def _list(self, after: str) -> admin_pb2.ListObjectsReply:
         found: admin_pb2.ListObjectsReply = self.nodes.insist(
             lambda client: client.ask(
-                client.stub.ListObjects, client.pb.ListObjectsRequest(bucket=self.name, prefix=self.prefix, after=after)
+                client.stub.ListObjects,
+                client.pb.ListObjectsRequest(bucket=self.name, prefix=self.prefix, after=after),
+                seconds=None,
             )
         )
         return found

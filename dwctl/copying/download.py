@@ -16,7 +16,6 @@ from typing import TYPE_CHECKING, BinaryIO
 
 from dwctl.copying.bucket import Bucket, Listed
 from dwctl.copying.etags import file_etag
-from dwctl.copying.nodes import seconds_for
 from dwctl.copying.progress import CopyProgress, Meter
 from dwctl.copying.run import Item, settle
 from dwctl.copying.tree import Tree, names_of, open_regular, partial_name
@@ -114,7 +113,7 @@ class Download:
         request = client.bulk_pb.GetObjectsRequest(bucket=self.bucket.name)
         for item in due:
             request.objects.add(key=item.key, etag=_listed(item).etag, size=item.size)
-        reply = client.ask(client.bulk.GetObjects, request, seconds=seconds_for(sum(item.size for item in due)))
+        reply = client.ask(client.bulk.GetObjects, request, seconds=None)
         settle(due, reply.results, self.tally, self._write)
 
     def _write(self, item: Item, result: bulk_pb2.BulkResult) -> None:
@@ -134,7 +133,7 @@ class Download:
         request = client.bulk_pb.ReadObjectRequest(
             bucket=self.bucket.name, key=listed.key, etag=listed.etag, start=start, end=end
         )
-        for chunk in client.stream(client.bulk.ReadObject, request, seconds=seconds_for(end - start)):
+        for chunk in client.stream(client.bulk.ReadObject, request, seconds=None):
             file.write(chunk.data)
             meter.reach(file.tell())
             self.bucket.nodes.go_on()

@@ -9,8 +9,7 @@ from contextlib import ExitStack
 from dataclasses import replace
 from typing import TYPE_CHECKING, TypeVar
 
-from dwd.base.errors import DwError
-from dwd.base.units import KIB
+from dwd.base.errors import DwError, Unavailable
 
 if TYPE_CHECKING:
     from dwctl.client import AdminClient
@@ -19,13 +18,6 @@ A = TypeVar("A")
 
 PAUSES = (0.2, 0.5, 1.0, 2.0, 4.0, 8.0, 15.0)
 """Seconds between the tries of one call. Together they outlast an election."""
-CALL_SECONDS = 30.0
-BYTES_PER_SECOND_MIN = 64 * KIB
-
-
-def seconds_for(size: int) -> float:
-    """Returns how long a call may take that moves so many bytes."""
-    return CALL_SECONDS + size / BYTES_PER_SECOND_MIN
 
 
 class Stopped(Exception):
@@ -79,7 +71,10 @@ class Nodes:
             with self._lock:  # connecting may write down which authorities the cluster trusts
                 at, stack = next(self._turn) % len(cluster.nodes), ExitStack()
                 turned = replace(cluster, nodes=cluster.nodes[at:] + cluster.nodes[:at])
-                self._held[thread] = (stack.enter_context(connect(turned)), stack)
+                try:
+                    self._held[thread] = (stack.enter_context(connect(turned)), stack)
+                except Unavailable:  # the other threads may fill the link, so that no handshake ends in time
+                    self._held[thread] = (self._first, stack)
         return self._held[thread][0]
 
     def _drop(self, thread: int) -> None:

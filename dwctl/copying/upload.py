@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, BinaryIO, Protocol, TypeVar
 
 from dwctl.copying.bucket import Bucket
 from dwctl.copying.etags import chunks_of, md5_of, range_etag
-from dwctl.copying.nodes import Stopped, seconds_for
+from dwctl.copying.nodes import Stopped
 from dwctl.copying.progress import CopyProgress, Meter
 from dwctl.copying.run import Item, settle
 from dwctl.copying.tree import Entry, Tree
@@ -100,7 +100,7 @@ class Upload:
         request = client.bulk_pb.PutObjectsRequest(bucket=self.bucket.name)
         for item in due:
             request.objects.add(key=item.key, content_type=_content_type(item), data=read[item])
-        reply = client.change(client.bulk.PutObjects, request, seconds=seconds_for(request.ByteSize()))
+        reply = client.change(client.bulk.PutObjects, request, seconds=None)
         settle(due, reply.results, self.tally, take)
 
     def _put_whole(self, source: Source, meter: Meter) -> None:
@@ -118,6 +118,7 @@ class Upload:
             lambda client: client.change(
                 client.bulk.OpenUpload,
                 client.bulk_pb.OpenUploadRequest(bucket=name, key=item.key, content_type=_content_type(item)),
+                seconds=None,
             )
         )
         there, etags = {part.number: part.etag for part in opened.parts}, dict[int, str]()
@@ -133,7 +134,7 @@ class Upload:
             request = client.bulk_pb.CompleteUploadRequest(bucket=name, key=item.key, upload=opened.upload)
             for number, etag in etags.items():
                 request.parts.add(number=number, etag=etag)
-            client.change(client.bulk.CompleteUpload, request)
+            client.change(client.bulk.CompleteUpload, request, seconds=None)
 
         for number, start in enumerate(range(0, item.size, part_bytes), 1):
             size = min(part_bytes, item.size - start)
@@ -179,7 +180,7 @@ class Sending:
     def send(self, client: AdminClient, method: Callable[..., Stored], head: M, wrap: Callable[[bytes], M]) -> str:
         """Returns the etag. Raises what reading the file raised, before what the node made of that."""
         try:
-            reply = client.change(method, self._messages(head, wrap), seconds=seconds_for(self._size))
+            reply = client.change(method, self._messages(head, wrap), seconds=None)
         except DwError:
             if self._failure is not None:
                 raise self._failure from None

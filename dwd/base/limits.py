@@ -26,6 +26,15 @@ BLOCK_COPY_SECONDS_MAX = 180.0
 """A repair, a new profile or a rewrite writes no fragment later than this after it began to read the block."""
 CALL_SECONDS = 10.0
 """The default deadline of one call to a Raft group or to another node."""
+SLOW_LINK_SECONDS = 6 * 3600.0
+"""The last resort for a block that crosses a slow link, or queues for it. A silent link is noticed much sooner."""
+SLOW_LINK_KEEPALIVE = (
+    ("grpc.keepalive_time_ms", 10_000),
+    ("grpc.keepalive_timeout_ms", 60_000),
+    ("grpc.http2.ping_timeout_ms", 120_000),
+    ("grpc.http2.max_pings_without_data", 0),
+)
+"""gRPC options for links where a ping waits behind megabytes. TCP gives up a lost host after the keepalive timeout."""
 KEY_BYTES_MAX = 1_024
 LIST_PAGE_MAX = 1_000
 MESSAGE_BYTES_MAX = 8 * MIB

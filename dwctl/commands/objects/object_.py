@@ -60,7 +60,7 @@ def put(
                     yield client.pb.PutObjectRequest(chunk=chunk)
                     progress.advance(task, len(chunk))
 
-        made = client.change(client.stub.PutObject, parts(), seconds=3600)
+        made = client.change(client.stub.PutObject, parts(), seconds=None)
     sink.value(
         as_document(made), f"stored {made.bucket}/{visible(made.key)}: {format_bytes(made.size)}, etag {made.etag}"
     )
@@ -75,7 +75,7 @@ def get(
     file: Annotated[str, typer.Argument(help="Output file; - writes to standard output.")] = "-",
 ) -> None:
     """Download an object. An existing file is replaced only after the download is complete and verified."""
-    parts = client.stream(client.stub.GetObject, client.pb.GetObjectRequest(bucket=bucket, key=key))
+    parts = client.stream(client.stub.GetObject, client.pb.GetObjectRequest(bucket=bucket, key=key), seconds=None)
     download(parts, bucket, key, file, sink)
 
 

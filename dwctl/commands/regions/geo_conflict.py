@@ -131,7 +131,7 @@ def get(
 ) -> None:
     """Download one side of a conflict."""
     request = client.conflicts_pb.GetConflictSideRequest(bucket=bucket, key=key, id=id_, current=side is Side.CURRENT)
-    download(client.stream(client.conflicts.GetConflictSide, request), bucket, key, file, sink)
+    download(client.stream(client.conflicts.GetConflictSide, request, seconds=None), bucket, key, file, sink)
 
 
 @app.command(epilog="Example: dwctl geo conflict resolve photos --all --region us --keep both --dry-run")

@@ -60,5 +60,3 @@ class Limits:
     """HTTP/2 streams; more wait at the client."""
     connections_max: int = 2_048
     """TCP connections, in the handshake or after it; more are closed as they come."""
-    wide_area: bool = False
-    """Callers are far away, and get more time to answer a ping."""

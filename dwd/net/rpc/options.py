@@ -3,6 +3,7 @@
 * A peer that stops answering (power loss, SIGSTOP, cut cable) is noticed within PING_MS + PING_TIMEOUT_MS, also on
   idle connections; the server must allow pings that often. Seen with grpcio 1.85: keepalive_timeout_ms alone never
   fires, a lost ping then counts only after ping_timeout_ms, a minute by default.
+* Only the calling node pings that strictly. A server cannot tell a node from dwctl behind a slow link.
 * Messages are bounded by MESSAGE_BYTES_MAX both ways.
 * HTTP/2 frame sizes, windows and write buffers stay gRPC's own: larger ones made no difference that could be measured.
 * The server closes connections past its limit as it accepts them, and those whose handshake takes longer than
@@ -16,7 +17,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from dwd.base.errors import InvariantViolation
-from dwd.base.limits import CHUNK_BYTES, MESSAGE_BYTES_MAX
+from dwd.base.limits import CHUNK_BYTES, MESSAGE_BYTES_MAX, SLOW_LINK_KEEPALIVE
 from dwd.base.units import KIB
 
 PING_MS = 1_000
@@ -52,16 +53,14 @@ _BOTH: tuple[tuple[str, int | str], ...] = (
     ("grpc.http2.max_pings_without_data", 0),
 )
 _WIDE_AREA: tuple[tuple[str, int | str], ...] = (
-    ("grpc.keepalive_time_ms", 10_000),
-    ("grpc.keepalive_timeout_ms", 60_000),
-    ("grpc.http2.ping_timeout_ms", 60_000),
+    *SLOW_LINK_KEEPALIVE,
     ("grpc.min_reconnect_backoff_ms", 5_000),
     ("grpc.max_reconnect_backoff_ms", 1_000),
 )
-"""Between regions. On a slow link a ping waits behind megabytes in the buffers of TCP."""
+"""Between regions."""
 
 
-def server_options(*, streams_per_connection: int, connections_max: int, wide_area: bool = False) -> Options:
+def server_options(*, streams_per_connection: int, connections_max: int) -> Options:
     options = (
         *_BOTH,
         ("grpc.so_reuseport", 0),
@@ -70,8 +69,9 @@ def server_options(*, streams_per_connection: int, connections_max: int, wide_ar
         ("grpc.server_handshake_timeout_ms", HANDSHAKE_MS),
         ("grpc.http2.min_recv_ping_interval_without_data_ms", PING_INTERVAL_ALLOWED_MS),
         ("grpc.http2.max_ping_strikes", 0),
+        *SLOW_LINK_KEEPALIVE,
     )
-    return _widened(options) if wide_area else options
+    return tuple(dict(options).items())
 
 
 def channel_options(server_name: str, *, wide_area: bool = False) -> Options:

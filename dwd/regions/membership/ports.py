@@ -36,6 +36,8 @@ class Ask(Generic[AnswerT_co]):
     audience: ClassVar[Audience] = Audience.MEMBERS
     bulk: ClassVar[bool] = False
     """It is large, and travels on a connection where it holds up no small ones."""
+    carries_objects: ClassVar[bool] = False
+    """It may outlast its deadline while the other node answers pings, since any number of them share the link."""
 
 
 R = TypeVar("R", bound=Ask[Any])

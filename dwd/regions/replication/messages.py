@@ -91,6 +91,7 @@ class Offer(Ask[OfferAnswer]):
     """Asks a region to merge versions into the bucket of that name and identity."""
 
     bulk: ClassVar[bool] = True
+    carries_objects: ClassVar[bool] = True
     bucket: str
     identity: int
     versions: tuple[Offered, ...]
@@ -101,6 +102,7 @@ class OfferPiece(Ask[Acknowledgement]):
     """Asks a region to stage the next block of a large version, as `StageRemote` does."""
 
     bulk: ClassVar[bool] = True
+    carries_objects: ClassVar[bool] = True
     bucket: str
     identity: int
     slot: Slot

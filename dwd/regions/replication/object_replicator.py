@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from bisect import bisect_right
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import AbstractAsyncContextManager, contextmanager
 from dataclasses import replace
 from itertools import accumulate
 
@@ -12,6 +12,7 @@ from dwd.base.errors import Corrupt, DwError, InvariantViolation, Unavailable
 from dwd.base.failovers import Failover
 from dwd.base.frozen import frozen
 from dwd.base.ids import Stamp, stamp_of
+from dwd.base.limits import SLOW_LINK_SECONDS
 from dwd.base.regions import Region
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.replication.queries import GetParcel
@@ -42,9 +43,9 @@ from dwd.runtime.observability.metrics import Audience, counter, histogram
 LOCAL_SECONDS = 20.0
 """The timeout for a step inside this region."""
 ASK_SECONDS = 30.0
-"""The timeout for an answer, on top of the transfer time of the bytes in flight to that region."""
-BYTES_PER_SECOND_MIN = 60_000
-"""The slowest link that is waited for: half a megabit."""
+"""The timeout for an answer without object data."""
+REACH_SECONDS = 300.0
+"""The time to find a node of the region that takes object data. The transfer itself may take longer."""
 OFFERS_AT_ONCE = 4
 SENT_UNCOUNTED = "geo.sent_uncounted"
 """The control group stores under this key the failover whose RPO count a sender has stopped waiting for."""
@@ -88,9 +89,7 @@ class ObjectReplicator:
 
         async def send(first: int) -> None:
             batch = parcels[first : first + OFFERED_MAX]
-            async with self.room.holding(
-                sum(one.weight for one in batch), deadline=self._transfer_deadline(), line=Offer
-            ):
+            async with self.reserve(sum(one.weight for one in batch), Offer):
                 answers[first : first + len(batch)] = await self._ask([self._with_what_opens(one) for one in batch])
 
         await for_each_concurrent(range(0, len(parcels), OFFERED_MAX), send, at_once=OFFERS_AT_ONCE)
@@ -118,6 +117,10 @@ class ObjectReplicator:
         answer = await self._carry_pieces(one, one.content, answer.offset)
         return (await self._ask([one]))[0] if answer == TAKEN else answer
 
+    def reserve(self, size: int, line: type) -> AbstractAsyncContextManager[None, None]:
+        """Waits for the transfers ahead. Giving up would cancel those of the same batch, and waste their bytes."""
+        return self.room.holding(size, deadline=self.room.soon(SLOW_LINK_SECONDS), line=line)
+
     async def _close_record(self, one: Offered, *, forced: bool) -> Acknowledgement:
         one, withheld = await replacements.withhold(
             self.context.meta, self.row.name, one, self.region.number, forced=forced, deadline=self._soon()
@@ -126,7 +129,7 @@ class ObjectReplicator:
         return withheld if answer.reception is Reception.WANTED else answer
 
     async def _carry_whole(self, one: Offered, placed: PlacedBlock) -> Acknowledgement:
-        async with self.room.holding(placed.content.length, deadline=self._transfer_deadline(), line=Offered):
+        async with self.reserve(placed.content.length, Offered):
             piece = await self._read(placed)
             return piece if isinstance(piece, Acknowledgement) else (await self._ask([replace(one, block=piece)]))[0]
 
@@ -136,7 +139,7 @@ class ObjectReplicator:
             return WANTED
         ends = list(accumulate(content.list_sizes))
         for placed in parcel.blocks:
-            async with self.room.holding(placed.content.length, deadline=self._transfer_deadline(), line=OfferPiece):
+            async with self.reserve(placed.content.length, OfferPiece):
                 piece = await self._read(placed)
                 if isinstance(piece, Acknowledgement):
                     return piece
@@ -213,7 +216,7 @@ class ObjectReplicator:
         return self.context.clock.monotonic() + LOCAL_SECONDS
 
     def _transfer_deadline(self) -> float:
-        return self.context.clock.monotonic() + ASK_SECONDS + self.room.limit / BYTES_PER_SECOND_MIN
+        return self.context.clock.monotonic() + REACH_SECONDS
 
 
 def awaited_count(view: ControlView) -> Failover | None:

@@ -18,7 +18,7 @@ from dwd.base.crdt.register import Register, merge
 from dwd.base.errors import Conflict, Corrupt, DwError, InvariantViolation, Unavailable
 from dwd.base.frozen import frozen
 from dwd.base.ids import RegionId, stamp_ms
-from dwd.base.limits import BLOCK_BYTES
+from dwd.base.limits import BLOCK_BYTES, SLOW_LINK_SECONDS
 from dwd.base.regions import Federation, Region
 from dwd.base.replication import Replication
 from dwd.base.versions import CURRENT, LATEST, NULL_VERSION, Versioning
@@ -32,7 +32,7 @@ from dwd.objects.core.ranges import ByteRange
 from dwd.objects.read_through import open_seeding
 from dwd.regions.membership.ports import Links
 from dwd.regions.replication import payload_codec
-from dwd.regions.replication.object_replicator import ASK_SECONDS, BYTES_PER_SECOND_MIN
+from dwd.regions.replication.object_replicator import REACH_SECONDS
 from dwd.regions.replication.quorum import (
     VERSIONS_AT_ONCE,
     AskKeyState,
@@ -92,7 +92,7 @@ class RemoteVersion:
     async def chunks(self, wanted: ByteRange, unsealer: Unsealer) -> AsyncGenerator[Buffer, None]:
         position = wanted.start
         while position < wanted.end:
-            async with self.room.holding(BLOCK_BYTES, deadline=self.context.clock.monotonic() + ASK_SECONDS):
+            async with self.room.holding(BLOCK_BYTES, deadline=self.room.soon(SLOW_LINK_SECONDS)):
                 data = (await self._from(position, unsealer))[: wanted.end - position]
                 position += len(data)
                 yield data
@@ -104,7 +104,7 @@ class RemoteVersion:
 
     async def _from(self, position: int, unsealer: Unsealer) -> memoryview:
         """Returns the bytes from there to the end of their block."""
-        deadline = self.context.clock.monotonic() + ASK_SECONDS + BLOCK_BYTES / BYTES_PER_SECOND_MIN
+        deadline = self.context.clock.monotonic() + REACH_SECONDS
         lent = await self.links.ask(self.lender, LendBlock(version=self.version, offset=position), deadline=deadline)
         opening = partial(payload_codec.opened, lent.piece, unsealer, within=lent.within, salt=lent.salt)
         data = await asyncio.get_running_loop().run_in_executor(self.context.hashing, opening)

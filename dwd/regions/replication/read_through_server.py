@@ -49,6 +49,7 @@ class LendBlock(Ask[LentBlock]):
     """Asks a region for the block that holds byte `offset` of a version."""
 
     bulk: ClassVar[bool] = True
+    carries_objects: ClassVar[bool] = True
     version: LendVersion
     offset: int
 
@@ -80,7 +81,7 @@ class ReadThroughServer:
         if not blocks:
             raise InvalidArgument("geo.malformed", f"the version has no block at byte {ask.offset}")
         placed = blocks[0]
-        async with replicator.room.holding(placed.content.length, deadline=self._soon(), line=LendBlock):
+        async with replicator.reserve(placed.content.length, LendBlock):
             piece = await payload_codec.read_piece(self._context, placed, deadline=self._soon())
             await replicator.throttle.admit(asking.number, len(piece.data))
         return LentBlock(piece=piece, offset=placed.offset, within=placed.within, salt=placed.salt)

@@ -17,6 +17,7 @@ import structlog
 
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError, PermissionDenied, Unavailable
+from dwd.base.limits import SLOW_LINK_SECONDS
 from dwd.base.numbers import parse_number
 from dwd.base.regions import Federation, Region
 from dwd.meta.codec import answer_of, decode_value, encode_value
@@ -43,7 +44,7 @@ SHUNNED_SECONDS = 5.0
 LEAVE_SECONDS = 60.0
 """How long calls may go on over channels that were replaced."""
 KNOCK_SECONDS = 10.0
-LIMITS = Limits(calls_max=512, calls_per_peer_max=256, connections_max=256, wide_area=True)
+LIMITS = Limits(calls_max=512, calls_per_peer_max=256, connections_max=256)
 
 _log = structlog.get_logger("dwd.federation")
 
@@ -174,6 +175,8 @@ class GrpcLinks:
             if not why:
                 method: Any = self._channel(way).unary_unary(f"/{SERVICE}/{type(request).__name__}")
                 seconds = deadline - self._clock.monotonic()
+                if request.carries_objects and seconds > 0:
+                    seconds = SLOW_LINK_SECONDS
                 try:
                     answer = await call(method, encoded, seconds=seconds, mutation=False, metadata=metadata)
                 except DwError as error:

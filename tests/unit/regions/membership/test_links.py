@@ -6,6 +6,7 @@ import socket
 from collections.abc import AsyncIterator
 from dataclasses import replace
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -14,6 +15,7 @@ from dwd.base.ids import ClusterId, NodeId, RegionId
 from dwd.base.regions import Federation, FederationConfig, Region, RegionState
 from dwd.net.pki.authority import Authority, create_authority
 from dwd.net.pki.credentials import Credential, request_certificate
+from dwd.net.rpc.calls import call
 from dwd.regions.membership.messages import CharterNews, Greeting
 from dwd.regions.membership.ports import A, Ask
 from dwd.regions.membership.rpc.links import GrpcLinks
@@ -162,3 +164,11 @@ async def test_an_endpoint_passes_only_when_it_leads_to_the_own_cluster(
     assert not await eu.links.knock(eu.address)
     assert await us.knock(eu.address)
     assert await eu.links.knock("127.0.0.1:1")
+
+
+async def test_only_object_data_may_outlast_its_deadline(eu: Listening, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("dwd.regions.membership.rpc.links.call", calls := AsyncMock(wraps=call))
+    await eu.asked(node_of(US), HELLO)
+    with pytest.raises(NotFound):
+        await eu.asked(node_of(US), OFFER)
+    assert [made.kwargs["seconds"] > 3_600 for made in calls.call_args_list] == [False, True]
