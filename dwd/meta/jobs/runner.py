@@ -29,6 +29,7 @@ from dwd.meta.jobs.leased import JobOptions, LeasedJob
 from dwd.meta.jobs.ports import JobMeta
 from dwd.runtime.observability import metrics
 from dwd.runtime.observability.metrics import Audience
+from dwd.runtime.silence import ProgressWatch, watch_progress
 from dwd.runtime.tasks import Tasks
 from dwd.runtime.worker import Progress
 
@@ -209,9 +210,10 @@ class JobRunner:
 
     async def _run(self, job: LeasedJob, *, taken_over: bool) -> None:
         """To the job's end, or the lease's."""
-        body = self._tasks.spawn(self._body(job, taken_over=taken_over), name=f"{job_name(job.id)} steps")
+        with watch_progress(self._clock.monotonic) as transfers:
+            body = self._tasks.spawn(self._body(job, taken_over=taken_over), name=f"{job_name(job.id)} steps")
         try:
-            await self._keep(job, body)
+            await self._keep(job, body, transfers)
         finally:
             body.cancel()
             with contextlib.suppress(asyncio.CancelledError):
@@ -220,7 +222,7 @@ class JobRunner:
                 await self._give_back(job)
             del self._running[job.id]
 
-    async def _keep(self, job: LeasedJob, body: asyncio.Task[None]) -> None:
+    async def _keep(self, job: LeasedJob, body: asyncio.Task[None], transfers: ProgressWatch) -> None:
         """Keep the lease until the body ends, which is ended when the lease is lost or the step stands still."""
         while not body.done():
             _ = await asyncio.wait({body}, timeout=self._options.keep)
@@ -238,7 +240,7 @@ class JobRunner:
                 return
             if job.admitted and await self._missing_right(job):
                 return  # whoever takes it next waits for that right
-            if job.silent_seconds > self._options.stall:
+            if min(job.silent_seconds, transfers.silent_seconds) > self._options.stall:
                 _log.warning("job step is stalled", job=job_name(job.id), kind=job.kind, step=job.step_name)
                 return
 

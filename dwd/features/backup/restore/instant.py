@@ -40,6 +40,7 @@ from dwd.objects.regions_port import RemoteSource
 from dwd.regions.replication import payload_codec
 from dwd.runtime.budget import ByteBudget
 from dwd.runtime.files import Buffer
+from dwd.runtime.silence import limit_silence
 
 
 class InstantRestores:
@@ -158,7 +159,9 @@ class _SavedLoan:
             await writer.fill([self._item])
 
     async def _propose(self, group: GroupId, command: ShardCommand) -> Receipt:
-        return await self._source.dr.meta.shard(group, command, deadline=self._deadline)
+        return await self._source.dr.meta.shard(
+            group, command, deadline=max(self._deadline, self._source.dr.deadline())
+        )
 
 
 async def _awaited(source: Source, row: BucketRow, key: str, version: int, *, settled: bool) -> Item | None:
@@ -183,7 +186,7 @@ async def _awaited(source: Source, row: BucketRow, key: str, version: int, *, se
 async def _in_time(dr: DrContext, deadline: float, unreadable: Unavailable | None = None) -> AsyncIterator[None]:
     """Tells a client to try again, whatever went wrong: a file that the repository lacks is no missing key."""
     try:
-        async with asyncio.timeout(deadline - dr.clock.monotonic()):
+        async with limit_silence(STEP_SECONDS, first_seconds=deadline - dr.clock.monotonic()):
             yield
     except InvariantViolation:
         raise

@@ -14,6 +14,7 @@ import structlog
 from dwd.base.checksum import crc32c
 from dwd.base.errors import Corrupt, DwError, NotFound, Unavailable
 from dwd.base.ids import CONTROL_GROUP
+from dwd.base.limits import SLOW_LINK_SECONDS
 from dwd.blocks.reader import KNOWN_DOWN
 from dwd.features.backup.core.saved import SavedBlock, SavedVersion
 from dwd.features.backup.repository.core.content_root import content_root
@@ -23,7 +24,6 @@ from dwd.features.backup.restore.source import Source
 from dwd.features.backup.restore.version_writer import (
     BLOCK_SECONDS,
     BLOCKS_AT_ONCE,
-    ROOM_SECONDS,
     VERSIONS_AT_ONCE,
     VersionWriter,
 )
@@ -167,7 +167,7 @@ class RestoreVerifier:
 
     async def _block(self, placed: PlacedBlock) -> SavedBlock:
         dr = self._dr
-        async with self._budget.holding(placed.content.length, deadline=dr.deadline(ROOM_SECONDS), line=self):
+        async with self._budget.holding(placed.content.length, deadline=dr.deadline(SLOW_LINK_SECONDS), line=self):
             piece = await payload_codec.read_extent(dr.objects, placed, deadline=dr.deadline(BLOCK_SECONDS))
             return SavedBlock(
                 blob=b"",

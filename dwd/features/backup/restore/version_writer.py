@@ -15,6 +15,7 @@ from itertools import islice
 from dwd.base.blocks import StoredBlock
 from dwd.base.errors import Conflict, DwError, Unavailable
 from dwd.base.ids import GroupId, Stamp
+from dwd.base.limits import SLOW_LINK_SECONDS
 from dwd.base.versions import CURRENT, LATEST
 from dwd.features.backup.core.saved import SavedBlock, SavedVersion
 from dwd.features.backup.restore.core.items import Chooser, Item, laid_out
@@ -41,7 +42,6 @@ VERSIONS_AT_ONCE = 8
 BLOCKS_AT_ONCE = 4
 """The number of blocks of one version that are stored concurrently."""
 BLOCK_SECONDS = 120.0
-ROOM_SECONDS = 600.0
 _PASSING = frozenset({"meta.bucket_stale", "meta.layout_fenced", "meta.block_too_old", KEY_ELSEWHERE})
 
 Propose = Callable[[GroupId, ShardCommand], Awaitable[Receipt]]
@@ -137,7 +137,7 @@ class VersionWriter:
 
     async def _store(self, target: Target, block: SavedBlock) -> StoredBlock:
         dr = self._dr
-        async with self._budget.holding(block.length, deadline=dr.deadline(ROOM_SECONDS), line=self):
+        async with self._budget.holding(block.length, deadline=dr.deadline(SLOW_LINK_SECONDS), line=self):
             piece = await fetch(self._source, block)
             stored = await payload_codec.store_piece(dr.objects, target, piece, deadline=dr.deadline(BLOCK_SECONDS))
             self._unnamed.add(stored)

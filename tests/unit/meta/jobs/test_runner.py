@@ -22,6 +22,7 @@ from dwd.meta.jobs.kinds import JobPlan, RunningJob
 from dwd.meta.jobs.leased import JobOptions
 from dwd.meta.jobs.store import JobStore
 from dwd.runtime.observability.metrics import Gauge, Key, instruments
+from dwd.runtime.silence import note_progress
 from tests.fakes.job_cluster import OPTIONS, JobCluster, JobNode
 from tests.fakes.virtual_time import run_mortally
 from tests.unit.meta.jobs.counting import STEPS, Counting, Meet, all_pieces, pieces
@@ -257,6 +258,19 @@ def test_step_that_stands_still_is_given_to_another_node() -> None:
         assert (row.state, row.attempts) == (JobState.DONE, 2)
 
     tell(story, meets=meets, options=replace(OPTIONS, stall=60.0))
+
+
+def test_step_is_not_stalled_while_its_transfer_moves() -> None:
+    async def meets(job: RunningJob) -> None:
+        while pauses:
+            await asyncio.sleep(pauses.pop())
+            note_progress()
+
+    async def story(cluster: JobCluster, job: JobId) -> None:
+        assert (await cluster.over(job)).attempts == 1
+
+    pauses = [5] * 8
+    tell(story, meets=meets, options=replace(OPTIONS, stall=10.0))
 
 
 @pytest.mark.parametrize("code", ["meta.control_stale", "node.cannot_load"])

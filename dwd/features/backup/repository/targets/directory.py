@@ -16,15 +16,21 @@ import secrets
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import TypeVar
+from typing import BinaryIO, TypeVar
 
 from dwd.base.errors import InvalidArgument, OutcomeUnknown, Unavailable
+from dwd.base.units import MIB
 from dwd.features.backup.repository.core.damage import missing
 from dwd.features.backup.repository.targets.port import FILE_BYTES_MAX, StoredFile
 from dwd.runtime import portable
+from dwd.runtime.clock import SystemClock
+from dwd.runtime.silence import limit_silence, note_progress
 from dwd.runtime.system_errors import translated
 
 CALL_SECONDS = 120.0
+"""The time for a call, or for each STEP_BYTES of it."""
+STEP_BYTES = 1 * MIB
+FAST_STEP_SECONDS = 0.5
 NAMES_AT_ONCE = 50_000
 FILES_AT_ONCE = 500
 
@@ -46,7 +52,7 @@ class DirectoryTarget:
             try:
                 with file.open("rb") as stream:
                     left = os.fstat(stream.fileno()).st_size - stream.seek(offset)
-                    return stream.read(max(0, min(length, left)))
+                    return _read_in_steps(stream, min(length, left))
             except FileNotFoundError:
                 raise missing(path) from None
 
@@ -122,7 +128,7 @@ class DirectoryTarget:
             raise InvalidArgument("repository.bad_path", f"{path[:200]!r} is outside the repository")
         file = self.root / path
         try:
-            async with asyncio.timeout(CALL_SECONDS):
+            async with limit_silence(CALL_SECONDS):
                 return await asyncio.to_thread(self._while_mounted, work, file)
         except TimeoutError:
             raise OutcomeUnknown("repository.timeout", f"timed out {doing} {file}", hint="check the mount") from None
@@ -158,7 +164,7 @@ def _create(file: Path, pieces: Sequence[bytes], partial: Path) -> bool:
     draft, created = partial / secrets.token_hex(16), False
     try:
         with draft.open("xb") as stream:
-            stream.writelines(pieces)
+            _write_in_steps(stream, pieces)
             stream.flush()
             os.fsync(stream.fileno())
         with suppress(FileExistsError):
@@ -168,6 +174,29 @@ def _create(file: Path, pieces: Sequence[bytes], partial: Path) -> bool:
         draft.unlink(missing_ok=True)
     _sync(file.parent)  # also if the file existed: its writer may have died before this step
     return created
+
+
+def _read_in_steps(stream: BinaryIO, length: int) -> bytes:
+    pieces = []
+    while length > 0 and (piece := stream.read(min(length, STEP_BYTES))):
+        pieces.append(piece)
+        length -= len(piece)
+        note_progress()
+    return b"".join(pieces)
+
+
+def _write_in_steps(stream: BinaryIO, pieces: Sequence[bytes]) -> None:
+    """Syncs each step until one is fast. A mount behind a slow link shows no progress during one large sync."""
+    now = SystemClock().monotonic
+    unsynced, is_fast, began = 0, False, now()
+    for piece in pieces:
+        for at in range(0, len(piece), STEP_BYTES):
+            if unsynced >= STEP_BYTES and not is_fast:
+                stream.flush()
+                os.fsync(stream.fileno())
+                unsynced, is_fast, began = 0, now() - began < FAST_STEP_SECONDS, now()
+            unsynced += stream.write(memoryview(piece)[at : at + STEP_BYTES])
+            note_progress()
 
 
 def _make(directory: Path) -> None:

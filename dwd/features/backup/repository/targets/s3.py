@@ -32,12 +32,13 @@ from dwd.objects.s3client.ports import RemoteObject
 from dwd.objects.upload_port import Body
 from dwd.objects.values import Precondition
 from dwd.runtime.files import Buffer
+from dwd.runtime.silence import limit_silence
 
 STALE_SECONDS = 900
 """An older lock file was probably left by a writer that has given up. Ages are measured by the server's clock."""
 CLEANUP_SECONDS = 5.0
 CALL_SECONDS = STALE_SECONDS - 300.0
-"""A writer gives up well before others ignore its lock file."""
+"""A writer that moves no bytes gives up well before others ignore its lock file."""
 CHUNK_BYTES = 256 * KIB
 _NOT_UNDERSTOOD = frozenset({"remote.malformed_answer", "remote.cut_off", "remote.too_long"})
 _NUMBERED = ("config/", "manifests/")
@@ -127,9 +128,9 @@ class S3Target:
 
     @asynccontextmanager
     async def _asking(self, path: str) -> AsyncIterator[str]:
-        """Yields the key of a path. It bounds the time, and makes errors name the file."""
+        """Yields the key of a path. It limits silence, and makes errors name the file."""
         try:
-            async with asyncio.timeout(CALL_SECONDS):
+            async with limit_silence(CALL_SECONDS):
                 yield self._prefix + path
         except TimeoutError:
             raise OutcomeUnknown(
@@ -170,8 +171,8 @@ class LockedWrite:
     other. Of two writers, the one that lists later sees the other's file, so they never both go on.
     A prune leaves lock files alone, since it cannot know which are held.
 
-    Hazard: a listing must show every finished write. A paused writer can outlast any expiry, and then replaces the
-    file. So a lock may expire only where all writers of a name store the same data.
+    Hazard: a listing must show every finished write. A paused or slow writer can outlast any expiry, and then replaces
+    the file. So a lock may expire only where all writers of a name store the same data.
 
     Creates one file under the lock whose files begin with `prefix`. `expires` says whether a stale lock is taken.
     """
