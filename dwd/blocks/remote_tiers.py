@@ -16,7 +16,10 @@ LOST = "blocks.depot_lost"
 
 
 class TierStore(Protocol):
-    """Stores blocks in remote tiers, encrypted with their own key. The server learns only their length."""
+    """Stores blocks in remote tiers, encrypted with their own key. The server learns only their length.
+
+    A `deadline` is for the first bytes. A transfer that keeps moving may end long after it.
+    """
 
     async def write(self, data: Buffer, stored: StoredBlock, *, owner: Owner, deadline: float) -> None:
         """Stores the block in the tier that its scheme names. Returns once the server is verified to have these bytes.

@@ -99,14 +99,13 @@ class ClassWorker:
 
     async def _reencode(self, group: GroupId, owned: OwnedBlock, scheme: Profile, wanted: str) -> bool:
         """Whether it was. Raises what may pass by itself."""
-        deadline = self._soon(BLOCK_SECONDS)
         try:
             done = await self._anew.reencode(
                 owned,
                 scheme,
-                lambda old, new: self._catalogue.replace_block(group, old, new, deadline=deadline),
+                lambda old, new: self._catalogue.replace_block(group, old, new, deadline=self._soon(BLOCK_SECONDS)),
                 wanted=wanted,
-                deadline=deadline,
+                deadline=self._soon(BLOCK_SECONDS),
             )
         except Corrupt:
             return False  # reads have reported it; repair comes first

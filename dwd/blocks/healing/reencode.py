@@ -19,15 +19,17 @@ from enum import Enum
 from dwd.base.blocks import Owner, StoredBlock
 from dwd.base.errors import Conflict, Corrupt, DwError, InvariantViolation, NotFound, OutcomeUnknown
 from dwd.base.ids import GroupId
-from dwd.base.limits import BLOCK_COPY_SECONDS_MAX
+from dwd.base.limits import BLOCK_COPY_SECONDS_MAX, CALL_SECONDS
 from dwd.base.policy import Policy
 from dwd.blocks.placement.core.profiles import Profile, parse_scheme
+from dwd.blocks.placement.core.remote_tiers import is_remote_tier
 from dwd.blocks.placement.policies import class_policy, class_remote_tier
 from dwd.blocks.store import ErasureBlockStore, memory_of
 from dwd.meta.catalogue import BlockCatalogue
 from dwd.meta.core.control.queries import Topology as ClusterTopology
 from dwd.meta.core.shard.rows import OwnedBlock
 from dwd.meta.jobs.kinds import LeaseLost
+from dwd.runtime.budget import LEND_SECONDS
 from dwd.runtime.observability import metrics
 from dwd.runtime.observability.metrics import Audience
 
@@ -72,9 +74,16 @@ class Reencoder:
         block raise, LeaseLost, and what `commit` raises but for a block that is not there or not the same any more.
         """
         old, owner = owned.stored, Owner(bucket=owned.bucket, key=owned.key)
-        deadline = min(deadline, self._store.background.soon(BLOCK_COPY_SECONDS_MAX))
-        async with self._store.background.holding(memory_of(scheme, old.length), deadline=deadline, line=Reencoder):
+        budget, is_recall = self._store.background, is_remote_tier(old.profile)
+        deadline = min(deadline, budget.soon(BLOCK_COPY_SECONDS_MAX))
+        lend_after = LEND_SECONDS if is_recall or is_remote_tier(scheme.scheme) else None  # repairs must not wait
+        size = memory_of(scheme, old.length)
+        async with budget.holding(size, deadline=deadline, line=Reencoder, lend_after=lend_after):
             views = await self._store.read(old, owner=owner, offset=0, length=old.length, deadline=deadline)
+            if is_recall and deadline < budget.soon(CALL_SECONDS):
+                # A slow link used up the time. It may start again only if the block has not been collected meanwhile.
+                deadline = budget.soon(BLOCK_COPY_SECONDS_MAX)
+                _ = await self._store.read(old, owner=owner, offset=0, length=1, deadline=deadline)
             stored = await self._store.store_as(b"".join(views), scheme, owner=owner, deadline=deadline)
             del views
         return await self.swap(old, stored, commit, wanted=wanted)

@@ -36,9 +36,12 @@ from dwd.objects.tiering.recent_keys import RecentKeys
 from dwd.objects.transfer.lookup import first_page
 from dwd.objects.transfer.remotes import Remotes
 from dwd.runtime.files import Buffer
+from dwd.runtime.silence import limit_silence
 
 CALL_SECONDS_MAX = 20.0
 """Clients learn that the remote is down before they time out, and work behind a write or deletion goes on."""
+SILENCE_SECONDS_MAX = 60.0
+"""Once bytes move, only this much silence ends a call."""
 LIST_SECONDS_MAX = 60.0
 REST_SECONDS_MIN = 15.0
 REST_SECONDS_MAX = 600.0
@@ -212,9 +215,9 @@ class RemoteTiers:
 
     @asynccontextmanager
     async def _asking(self, depot: RemoteTier, deadline: float) -> AsyncIterator[None]:
-        """Makes every error of the remote retryable, except for a lost block."""
+        """Makes every error of the remote retryable, except for a lost block. Bytes must move by `deadline`."""
         try:
-            async with asyncio.timeout(deadline - self._clock.monotonic()):
+            async with limit_silence(SILENCE_SECONDS_MAX, first_seconds=deadline - self._clock.monotonic()):
                 yield
         except (DwError, TimeoutError) as error:
             if isinstance(error, DwError) and error.code == LOST:

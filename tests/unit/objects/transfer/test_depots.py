@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
 from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -17,7 +19,9 @@ from dwd.blocks.healing.heal_queue import HealQueue
 from dwd.blocks.healing.presence import Presence
 from dwd.blocks.healing.profile_job import STORE, ProfileKind
 from dwd.blocks.healing.recount import Recount
+from dwd.blocks.healing.reencode import Reencoder, ReencodeResult
 from dwd.blocks.healing.walker import Walker
+from dwd.blocks.placement.core.profiles import parse_scheme
 from dwd.blocks.remote_tiers import LOST
 from dwd.meta.catalogue import ClientCatalogue
 from dwd.meta.core.control.commands import CreateUser, SetSetting
@@ -34,6 +38,7 @@ from dwd.objects.s3client.ports import RemoteObject
 from dwd.objects.s3protocol.dates import parse_http_date
 from dwd.objects.values import CopySource, ObjectHeaders
 from dwd.runtime.clock import SystemClock
+from dwd.runtime.silence import note_progress
 from tests.fakes.gateway import gateway
 from tests.fakes.memory_blocks import NodeTopology
 from tests.fakes.meta_nodes import CLOCK, SHARD, soon
@@ -358,3 +363,28 @@ async def test_block_of_a_deleted_bucket_is_read_with_its_kept_key(tiered: TierN
     assert await read() == before
     await tiered.service.create_bucket(ADMIN, "bkt", deadline=soon())
     assert await read() == before
+
+
+async def test_block_moves_both_ways_when_the_link_outlasts_every_deadline(tiered: TierNode, monkeypatch) -> None:
+    def outlast_deadline(call):
+        async def called(*arguments, **named):
+            note_progress()
+            for _ in range(5):  # due timers run
+                await asyncio.sleep(0)
+            return await call(*arguments, **named)
+
+        return called
+
+    await put(tiered, "k")
+    monkeypatch.setattr("dwd.objects.tiering.remote_tiers.CALL_SECONDS_MAX", 0)
+    for name in ("put", "open"):
+        monkeypatch.setattr(tiered.far, name, outlast_deadline(getattr(tiered.far, name)))
+    await tiered.settle()
+    assert len(await tiered.keys_there()) == 1
+    assert await get(tiered, "k") == DATA
+
+    (owned,) = (
+        await tiered.node.meta.read_group(SHARD, BlockPage(first=0, last=0xFFFF, limit=9), deadline=soon())
+    ).blocks
+    recall = Reencoder(tiered.store).reencode(owned, parse_scheme("rs-2-1"), AsyncMock(), deadline=CLOCK.monotonic())
+    assert await recall is ReencodeResult.STORED
