@@ -5,6 +5,7 @@ Everything here runs inside a namespace of the test's own (`tests.partitions.run
 
 from __future__ import annotations
 
+import os
 import shutil
 import subprocess
 import sys
@@ -78,6 +79,30 @@ class Host(Node):
         chain = "".join(f"{rule} drop\n" for rule in rules)
         text = f"flush ruleset\ntable ip faults {{ chain input {{ type filter hook input priority 0;\n{chain}}}\n}}\n"
         subprocess.run(self._inside("nft", "-f", "-"), input=text, text=True, check=True)
+
+    @contextmanager
+    def slow_link(self, peer: Host | None = None) -> Iterator[None]:
+        """Limits the traffic with that peer, or all traffic, to 1 Mbit/s each way. Packets queue for up to 0.4 s."""
+        ends = ((self._inside("tc"), "eth0", "dst"), (["tc"], f"v-{self.name}", "src"))
+        for tc, device, side in ends:
+            match = f"match ip {side} {peer.address if peer else '0.0.0.0/0'}"
+            for line in (
+                f"qdisc add dev {device} root handle 1: htb",
+                f"class add dev {device} parent 1: classid 1:1 htb rate 1mbit",
+                f"qdisc add dev {device} parent 1:1 tbf rate 1mbit burst 4k latency 400ms",
+                f"filter add dev {device} parent 1: protocol ip u32 {match} flowid 1:1",
+            ):
+                subprocess.run([*tc, *line.split()], check=True)
+        yield
+        for tc, device, _ in ends:
+            subprocess.run([*tc, "qdisc", "del", "dev", device, "root"], check=True)
+
+    def await_dwctl(self, *arguments: str, from_outside: bool = False) -> None:
+        """Runs a command that may take minutes, on this host or across its link. It must succeed."""
+        command = [sys.executable, "-m", "dwctl.main", *arguments]
+        command = command if from_outside else self._inside(*command)
+        done = subprocess.run(command, env=os.environ | self.env, capture_output=True, check=False, timeout=600)
+        assert done.returncode == 0, (arguments, done.stderr)
 
     def passes(self, probe: str) -> bool:
         try:

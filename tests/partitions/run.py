@@ -13,25 +13,24 @@ import tempfile
 from itertools import chain
 from pathlib import Path
 
-from tests.partitions import one_region, three_regions
+from tests.partitions import one_region, slow_links, small_packets, three_regions
 from tests.partitions.hosts import make_bridge
 from tests.partitions.results import HEADER
 
 INSIDE = "TESTS_IN_NAMESPACE"
+NAMES = (*one_region.FAULTS, "regions", small_packets.NAME, *slow_links.TRANSFERS)
 
 
 def main() -> int:
     parser = argparse.ArgumentParser(description="Faults of the network, measured at the clients")
     parser.add_argument("--seconds", type=float, default=25.0, help="how long each fault inside a region is held")
-    parser.add_argument(
-        "--only", default="", help=f"divided by commas: {', '.join(one_region.FAULTS)}, regions".replace("%", "%%")
-    )
+    parser.add_argument("--only", default="", help=f"divided by commas: {', '.join(NAMES)}".replace("%", "%%"))
     asked = parser.parse_args()
     only = [name.strip() for name in asked.only.split(",") if name.strip()]
-    if unknown := set(only) - {*one_region.FAULTS, "regions"}:
+    if unknown := set(only) - set(NAMES):
         parser.error(f"there is no fault {min(unknown)!r}")
     os.environ["PATH"] += ":/usr/sbin:/sbin"
-    if missing := [name for name in ("ip", "nft", "haproxy", "unshare", "nsenter") if not shutil.which(name)]:
+    if missing := [name for name in ("ip", "tc", "nft", "haproxy", "unshare", "nsenter") if not shutil.which(name)]:
         parser.error(f"not installed: {', '.join(missing)} (on Debian: apt-get install iproute2 nftables haproxy)")
     if not os.environ.get(INSIDE):
         unshare = ["unshare", "--net", *(["--map-root-user"] if os.geteuid() else [])]
@@ -41,7 +40,8 @@ def main() -> int:
     root, good = Path(tempfile.mkdtemp(prefix="dwd-partitions-")), True
     print(f"logs are in {root}\n\n{HEADER}", flush=True)
     regions = three_regions.play(root) if not only or "regions" in only else ()
-    for result in chain(one_region.play(root, only, asked.seconds), regions):
+    mtu = small_packets.play(root) if not only or small_packets.NAME in only else ()
+    for result in chain(one_region.play(root, only, asked.seconds), regions, mtu, slow_links.play(root, only)):
         print(result, flush=True)
         good = good and not result.wrong
     if good:
