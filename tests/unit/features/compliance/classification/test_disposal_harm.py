@@ -15,6 +15,7 @@ from dwd.base.formats.classification import UNCLASSIFIED
 from dwd.base.ids import CONTROL_GROUP, BlockId, GroupId, LayoutEpoch, stamp_of
 from dwd.base.json_form import from_json
 from dwd.blocks.healing.bundle_worker import BundleRewriter
+from dwd.blocks.pins.registry import PinRegistry
 from dwd.features.compliance.classification.disposal.arguments import KIND
 from dwd.features.compliance.classification.disposal.certificates import Certificate, Statement
 from dwd.features.compliance.classification.disposal.job import DisposalKind
@@ -93,7 +94,7 @@ class Blocks:
         meta, blocks, trail = cast("Any", Meta(node, self)), cast("Any", self), MemoryAuditLog()
         kind = DisposalKind(
             cluster=CLUSTER,
-            objects=cast("Any", SimpleNamespace(meta=meta, clock=node.clock)),
+            objects=cast("Any", SimpleNamespace(pins=PinRegistry(), meta=meta, clock=node.clock)),
             rewriter=BundleRewriter(meta=meta, store=blocks, clock=node.clock),
             recount=blocks,
             purging=blocks,
