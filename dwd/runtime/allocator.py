@@ -14,6 +14,7 @@ import asyncio
 import ctypes
 import gc
 import os
+import threading
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
@@ -97,6 +98,18 @@ def _trim(keep_bytes: int) -> None:
         call("malloc_trim", keep_bytes)
 
 
+def _trim_all_heaps() -> None:
+    """Also trims the tops of the threads' heaps, which only a large `free` in each of them does.
+
+    New threads are given the arenas in turn.
+    """
+    with keeping_no_spare_memory(), suppress(RuntimeError):  # no thread can be started
+        for _ in range(ARENAS_MAX):
+            thread = threading.Thread(target=bytearray, args=(MIB,), name="dwd-trim")
+            thread.start()
+            thread.join()
+
+
 class TrimWorker:
     """Returns the holes in the heaps. When a process has grown, it also collects reference cycles now and then.
 
@@ -139,7 +152,7 @@ class TrimWorker:
 
     async def _collect(self) -> None:
         gc.collect()
-        await asyncio.to_thread(_trim, 0)
+        await asyncio.to_thread(_trim_all_heaps)
         self._resident_bytes = self._settled_bytes = resident_bytes(os.getpid())
 
 

@@ -37,20 +37,23 @@ def test_holes_in_the_heap_are_given_back_when_they_are_large() -> None:
 
 STARTING = """
 import contextlib, threading
-from dwd.runtime.allocator import give_memory_back, keeping_no_spare_memory
+from dwd.runtime.allocator import _trim_all_heaps, give_memory_back, keeping_no_spare_memory
 give_memory_back()
 for manager in (keeping_no_spare_memory, contextlib.nullcontext):
     with manager():
         thread = threading.Thread(target=lambda: [b"x" * size for size in [4_000_000] * 3])
         thread.start(), thread.join()
     print(int(open("/proc/self/statm").read().split()[1]) * 4096)
+_trim_all_heaps()
+print(int(open("/proc/self/statm").read().split()[1]) * 4096)
 """
 
 
 @pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="malloc of glibc only")
 def test_buffers_of_a_thread_are_given_back_during_a_start_and_kept_for_reuse_after_it() -> None:
-    during, after = map(int, subprocess.check_output([sys.executable, "-c", STARTING], timeout=60).split())
+    during, after, trimmed = map(int, subprocess.check_output([sys.executable, "-c", STARTING], timeout=60).split())
     assert after - during > 8_000_000
+    assert after - trimmed > 8_000_000
 
 
 async def test_cycles_are_collected_when_the_process_has_grown(monkeypatch):
