@@ -12,6 +12,7 @@ from dwd.base.clock import Clock
 from dwd.base.errors import Busy
 from dwd.base.limits import BLOCK_BYTES
 from dwd.base.units import KIB, MIB
+from dwd.meta.core.shard.rows import PlacedBlock
 from dwd.runtime.budget import ByteBudget, Lease
 
 WRITING_BYTES_MAX = 32 * MIB
@@ -30,6 +31,7 @@ SPARE_SHARE = 8
 """A download may have an eighth of what is free, however many others there are."""
 WAIT_SECONDS_MAX = 0.1
 """After waiting this long for budget, a download goes on with NARROW_BYTES."""
+SHARED_LISTS_MAX = 32
 TIER_FIRST_BYTES = 512 * KIB
 TIER_SPAN_SECONDS = 4.0
 """Spans from a remote tier are sized to arrive within this time, because the client hears nothing meanwhile."""
@@ -55,6 +57,7 @@ class DownloadBudget:
         self.slow: set[Hashable] = set()
         """The downloads whose clients are slow. They are paced, and need no share."""
         self._tier_bytes: dict[str, int] = {}
+        self._block_lists: dict[tuple[bytes, int], tuple[PlacedBlock, ...]] = {}
 
     def __enter__(self) -> None:
         """Counts one more download while the context lasts."""
@@ -62,6 +65,16 @@ class DownloadBudget:
 
     def __exit__(self, *_raised: object) -> None:
         self.downloads -= 1
+        if not self.slow:
+            self._block_lists.clear()
+
+    def share_blocks(self, blocks: tuple[PlacedBlock, ...]) -> tuple[PlacedBlock, ...]:
+        """Returns an equal list that another download holds, or `blocks`. A crowd mostly reads the same few objects."""
+        key = (blocks[0].owned.stored.block, len(blocks))
+        shared = self._block_lists.pop(key, blocks)
+        if len(self._block_lists) >= SHARED_LISTS_MAX:
+            del self._block_lists[next(iter(self._block_lists))]
+        return self._block_lists.setdefault(key, shared if shared == blocks else blocks)
 
     def span_bytes(self) -> int:
         """Returns how much a download should fetch next: a power of two, from NARROW_BYTES to a block, so that spans

@@ -232,8 +232,11 @@ class Reader:
 
     async def _from_blocks(self) -> AsyncGenerator[list[Buffer], None]:
         """Fetches a span while the one before it is being sent, if memory allows. A lone one needs no task."""
+        held = self._context.budgets.held
+        if held.slow and len(self._answer.blocks) > 1:
+            self._answer = replace(self._answer, blocks=held.share_blocks(self._answer.blocks))
         end, pin = self._range.end, Pin(self._context.pins, self._row.bucket, self._answer.blocks)
-        with pin, SpanQueue(self._context.budgets.held, self._range, self._answer.blocks) as queue:
+        with pin, SpanQueue(held, self._range, self._answer.blocks) as queue:
             spans, pin.rest = queue.spans, self._open_rest() if self._answer.more else None
             while spans or queue.position < end:
                 while queue.position < end and (not spans or (len(spans) < SPANS_MAX and queue.may_read_ahead())):

@@ -71,10 +71,10 @@ class SpanQueue:
         return self
 
     def __exit__(self, *_raised: object) -> None:
-        self._held.__exit__()
         if self._pace is not None:
             self._pace.on_change = bool
             self._held.slow.discard(self)
+        self._held.__exit__()
         for span in self.spans:
             span.end()
 

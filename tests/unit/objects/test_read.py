@@ -266,3 +266,15 @@ async def test_spans_widen_when_a_slow_tier_becomes_fast(
     _ = begin_download()
     sizes = [sum(map(len, span)) async for span in reader.spans()]
     assert (sizes[0], max(sizes), sum(sizes)) == (NARROW_BYTES, BLOCK_BYTES, len(stored))
+
+
+async def test_block_list_is_shared_when_a_slow_crowd_reads_one_object(node: ObjectNode, stored: bytes) -> None:
+    held = node.context.budgets.held
+    held.slow.add("another download")
+    first, second = [await node.service.open(ADMIN, "bkt", "k", deadline=soon()) for _ in range(2)]
+    for reader in (first, second):
+        async with contextlib.aclosing(reader.chunks()) as chunks:
+            assert stored.startswith(await anext(chunks))
+    assert first.extents is second.extents
+    different = (first.extents[0],) * BLOCKS
+    assert held.share_blocks(different) is different
