@@ -41,6 +41,7 @@ from dwd.node.gateway_workers.worker.forwarder import Forwarder
 from dwd.node.gateway_workers.worker.metadata import ConsensusProxy, DaemonPeer
 from dwd.node.gateway_workers.worker.triage import Triage
 from dwd.node.processes.calls import Handlers, IpcCall, IpcClient, Verb, answer_calls, log_defect
+from dwd.objects.download_pace import DownloadPace, begin_download
 from dwd.runtime.clock import SystemClock
 from dwd.runtime.observability import metrics
 from dwd.runtime.observability.increments import IncrementMerger, Increments, IncrementTracker
@@ -86,6 +87,20 @@ async def test_object_comes_back_whole_when_its_requests_are_passed_on(size: int
         assert (await worker.call("GET", "/bkt/k")).body == data
         assert (await worker.call("HEAD", "/bkt/k")).headers["content-length"] == str(size)
         await worker.send(worker.signed("GET", "/bkt/k"))  # and nobody takes the answer
+
+
+async def test_daemon_follows_the_pace_when_a_download_is_passed_on(monkeypatch: pytest.MonkeyPatch) -> None:
+    data, paces = hashlib.shake_128().digest(3_000_000), list[DownloadPace]()
+
+    def begin_slowly() -> None:
+        paces.append(begin_download())
+        paces[0].set_slow(is_slow=True)
+
+    monkeypatch.setattr("dwd.api.s3.object_read.begin_download", begin_slowly)
+    async with passing_all() as worker:
+        assert (await worker.call("PUT", "/bkt/k", data)).status == 200
+        assert (await worker.call("GET", "/bkt/k")).body == data
+    assert (paces[0].is_slow, paces[0].span_bytes) == (False, 0)
 
 
 async def test_body_is_asked_for_only_when_the_daemon_has_let_the_caller_in() -> None:
