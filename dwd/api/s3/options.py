@@ -63,7 +63,7 @@ class GatewayOptions:
     """Whether presigned URLs and upload forms may be signed with the old version 2."""
     bucket_log_seconds: float = 60.0
     """How long lines of a bucket's access log are gathered for one object."""
-    backlog: int = 1_024
+    backlog: int = 4_096
     access_log: bool = False
     """A line for every request, at about 0.1 ms of CPU each; answers of 500 and above are always logged."""
 

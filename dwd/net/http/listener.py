@@ -23,7 +23,7 @@ import structlog
 from dwd.base.clock import Clock
 from dwd.net.http.limiter import ConnectionLimiter, Permit
 from dwd.net.http.proxies import SIGNATURE_BYTES, SIGNATURES, TrustedProxies, read_proxy_header
-from dwd.net.http.sockets import listening_sockets
+from dwd.net.http.sockets import listening_sockets, measure_backlog
 from dwd.runtime import tls_transport
 from dwd.runtime.descriptors import RESERVED
 from dwd.runtime.observability.metrics import Audience, counter, gauge
@@ -36,6 +36,12 @@ TLS_HANDSHAKE = b"\x16"
 SHUTDOWN_SECONDS = 5.0
 SWEEP_SECONDS = 1.0
 BATCH_MAX = 32
+FLOOD_SHARE, FLOOD_KEPT_SHARE = 0.75, 0.05
+"""A backlog this full is a flood. The backlog is then kept at the second share, so that every answer is quick."""
+FLOOD_SECONDS = 1.0
+"""A flood is over when nobody was refused for this long."""
+FLOOD_OPEN_MIN = 256
+"""With fewer open connections, a full backlog is a burst that the listener soon catches up with."""
 PAUSE_SECONDS = 0.2
 """How long accepting pauses when even the reserve descriptor did not help."""
 SAY_SECONDS = 10.0
@@ -94,7 +100,7 @@ class Listener:
         self._tasks = Tasks(f"{gate.name} connections", self._failed)
         self._sweep: asyncio.TimerHandle | None = None
         self._unwatch: list[Callable[[], None]] = []
-        self._said_at = float("-inf")
+        self._said_at = self._flooded_at = float("-inf")
         self._unsaid = 0
 
     async def start(self) -> int:
@@ -160,9 +166,27 @@ class Listener:
 
         With many open connections the turns are long, so it accepts more, or the backlog would wait for seconds.
         """
-        for _ in range(min(BATCH_MAX, 1 + self._gate.count // BATCH_MAX)):
+        is_flooded = self._gate.count >= FLOOD_OPEN_MIN and self._refuse_flood(listening)
+        for _ in range(1 if is_flooded else min(BATCH_MAX, 1 + self._gate.count // BATCH_MAX)):
             if not self._accept(listening):
                 break
+
+    def _refuse_flood(self, listening: socket.socket) -> bool:
+        """Refuses connections that arrive faster than the CPU serves them, and returns whether they do.
+
+        The kernel would drop them without an answer once the backlog is full.
+        """
+        (waiting, limit), now = measure_backlog(listening), self._clock.monotonic()
+        if waiting <= FLOOD_SHARE * limit and now - self._flooded_at >= FLOOD_SECONDS:
+            return False
+        with contextlib.suppress(OSError):  # `_accept` meets the same error next
+            for _ in range(waiting - int(FLOOD_KEPT_SHARE * limit)):
+                accepted, address = listening.accept()
+                accepted.setblocking(False)
+                self._close_in_order(accepted)
+                self._flooded_at = now
+                self._say("rejecting connections: they arrive too fast", address=str(address[0]))
+        return True
 
     def _accept(self, listening: socket.socket) -> bool:
         """Accepts one connection, and returns whether there was one."""

@@ -5,7 +5,11 @@ from __future__ import annotations
 import asyncio
 import ipaddress
 import socket
+import struct
 from contextlib import ExitStack
+
+_BACKLOG = struct.Struct("=24xII")
+"""`tcpi_unacked` and `tcpi_sacked` of `struct tcp_info`, in which a listening socket reports its backlog."""
 
 
 async def listening_sockets(host: str, port: int, backlog: int, *, copies: int = 1) -> list[socket.socket]:
@@ -30,6 +34,15 @@ async def listening_sockets(host: str, port: int, backlog: int, *, copies: int =
                 sockets.append(made)
         _ = failed.pop_all()
     return sockets
+
+
+def measure_backlog(listening: socket.socket) -> tuple[int, int]:
+    """Returns how many connections wait to be accepted, and how many may. Both are 0 if the kernel does not tell."""
+    try:
+        waiting, limit = _BACKLOG.unpack(listening.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _BACKLOG.size))
+    except (OSError, struct.error):
+        return 0, 0
+    return waiting, limit
 
 
 def is_loopback(address: str) -> bool:
