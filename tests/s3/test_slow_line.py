@@ -1,0 +1,31 @@
+"""The AWS CLI and rclone over 1 Mbit/s, in a network namespace."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from tests.s3.clients import program
+
+pytestmark = [pytest.mark.integration, pytest.mark.campaign]
+
+SIZES_MIB = ("9", *["1"] * 8)
+"""Two parts and eight files use all ten connections of the AWS CLI."""
+
+
+@pytest.mark.parametrize("client", ["aws", "rclone"])
+def test_client_at_its_defaults_copies_up_and_down(client, tmp_path, monkeypatch):
+    monkeypatch.setenv("PATH", f"{os.environ['PATH']}:/usr/sbin:/sbin")
+    for name in (client, "tc", "nsenter"):
+        program(name)
+    unshare = [program("unshare"), "--net", *(["--map-root-user"] if os.geteuid() else [])]
+    subprocess.run(
+        [*unshare, sys.executable, "-m", "tests.s3.slow_line", client, tmp_path, *SIZES_MIB],
+        cwd=Path(__file__).parents[2],
+        env={name: value for name, value in os.environ.items() if not name.lower().endswith("_proxy")},
+        check=True,
+    )
