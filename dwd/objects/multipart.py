@@ -6,6 +6,7 @@ Etags as AWS makes them: MD5 of a part; of the whole, MD5 of the parts' raw MD5s
 from __future__ import annotations
 
 from dataclasses import replace
+from functools import partial
 
 from dwd.base import upload_ids
 from dwd.base.errors import InvalidArgument, NotFound
@@ -134,10 +135,8 @@ async def put_part(
     await context.quotas.admit_part(row, body.length or 0, deadline=deadline)
     salt = new_stream_salt() if begun.sealing else b""
     said = decode_headers(begun.headers)
-    level, target = packing_level(row, said), Target(row, key, said.storage_class)
-    upload = Upload(
-        context, target, lambda: unsealer.packer(level, salt), inline=False, short_blocks=True, deadline=deadline
-    )
+    packer, target = partial(unsealer.packer, packing_level(row, said), salt), Target(row, key, said.storage_class)
+    upload = Upload(context, target, packer, inline=False, short_blocks=True, deadline=deadline)
     body = with_checksum(context, body, parse_wanted(begun.checksum)[0])
     stored = await upload.run(screened_part(context, begun, body))
     checksum, deadline = storable(context, body.checksum()), upload.deadline
