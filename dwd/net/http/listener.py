@@ -1,8 +1,8 @@
 """A listening TCP socket whose connections go through a limiter before anything is allocated for them.
 
 asyncio accepts whatever comes and knows a connection only after its TLS handshake; here each is counted from the
-moment it is accepted, so that silent ones take no descriptor that the store needs. Who is turned away is told so where
-there is no TLS, and the connection is closed in order.
+moment it is accepted, so that silent ones take no descriptor that the store needs. A refused client is told so. With
+TLS that takes a handshake, so only a few are answered at a time, and the others are closed.
 
 When there is no descriptor left for a new connection the reserve is spent on turning it away: it would stay in the
 backlog, and the loop would be woken for it again and again.
@@ -22,7 +22,8 @@ import structlog
 
 from dwd.base.clock import Clock
 from dwd.net.http.limiter import ConnectionLimiter, Permit
-from dwd.net.http.proxies import SIGNATURE_BYTES, SIGNATURES, TrustedProxies, read_proxy_header
+from dwd.net.http.proxies import SIGNATURE_BYTES, SIGNATURES, Sender, TrustedProxies, read_proxy_header
+from dwd.net.http.refusal import RefusalProtocol
 from dwd.net.http.sockets import listening_sockets, measure_backlog
 from dwd.runtime import tls_transport
 from dwd.runtime.descriptors import RESERVED
@@ -36,6 +37,11 @@ TLS_HANDSHAKE = b"\x16"
 SHUTDOWN_SECONDS = 5.0
 SWEEP_SECONDS = 1.0
 BATCH_MAX = 32
+BATCH_SHARE = 256
+"""A batch is about this fraction of the connection limit at most, so that a burst fits beside the transfers."""
+REFUSING_MAX, REFUSING_SHARE = 64, 8
+"""TLS connections that are being refused: at most this many, and this fraction of the connection limit."""
+REFUSAL_SECONDS = 3.0
 FLOOD_SHARE, FLOOD_KEPT_SHARE = 0.75, 0.05
 """A backlog this full is a flood. The backlog is then kept at the second share, so that every answer is quick."""
 FLOOD_SECONDS = 1.0
@@ -101,7 +107,9 @@ class Listener:
         self._sweep: asyncio.TimerHandle | None = None
         self._unwatch: list[Callable[[], None]] = []
         self._said_at = self._flooded_at = float("-inf")
-        self._unsaid = 0
+        self._unsaid = self._refusing = 0
+        self._refusing_max = min(REFUSING_MAX, 1 + gate.limits.connections // REFUSING_SHARE)
+        self._batch_max = min(BATCH_MAX, max(1, gate.limits.connections // BATCH_SHARE))
 
     async def start(self) -> int:
         """Listens, and returns the bound port. Raises OSError."""
@@ -167,7 +175,7 @@ class Listener:
         With many open connections the turns are long, so it accepts more, or the backlog would wait for seconds.
         """
         is_flooded = self._gate.count >= FLOOD_OPEN_MIN and self._refuse_flood(listening)
-        for _ in range(1 if is_flooded else min(BATCH_MAX, 1 + self._gate.count // BATCH_MAX)):
+        for _ in range(1 if is_flooded else min(self._batch_max, 1 + self._gate.count // BATCH_MAX)):
             if not self._accept(listening):
                 break
 
@@ -206,40 +214,62 @@ class Listener:
         connecting = _Connecting(accepted)
         proxies = self._proxies if self._proxies is not None and self._proxies.trusts(address) else None
         place = self._gate.enter(address, connecting.cut, is_proxy=proxies is not None)
-        if place is None:
-            self._say("rejecting connections: the limit is reached", address=address, open=self._gate.count)
+        has_header = proxies is not None and proxies.proxy_protocol
+        if place is not None:
+            connecting.task = self._tasks.spawn(self._connect(accepted, place, has_header=has_header), name="connect")
+            connecting.task.add_done_callback(connecting.close_if_unstarted)
+            return
+        self._say("rejecting connections: the limit is reached", address=address, open=self._gate.count)
+        if self._tls is None or not self._refusal or self._refusing >= self._refusing_max:
             self._close_in_order(accepted)
             return
-        has_header = proxies is not None and proxies.proxy_protocol
-        connecting.task = self._tasks.spawn(self._connect(accepted, place, has_header=has_header), name="connect")
+        self._refusing += 1
+        refusing = self._tasks.spawn(self._refuse(accepted, has_header=has_header), name="refuse")
+        refusing.add_done_callback(connecting.close_if_unstarted)
 
     async def _connect(self, accepted: socket.socket, place: Permit, *, has_header: bool) -> None:
-        tls = self._tls
         try:
-            if has_header:
-                async with asyncio.timeout(HANDSHAKE_SECONDS):
-                    place.proxied = await read_proxy_header(accepted)
-            elif self._health_checkers is not None and self._health_checkers.trusts(accepted.getpeername()[0]):
-                await _skip_proxy_header(accepted)
-            if tls is not None and self._plain_too and await _peek(accepted, 1) != TLS_HANDSHAKE:
-                tls = None
-            make = partial(self._make, place)
-            if tls is None:
-                _ = await asyncio.get_running_loop().connect_accepted_socket(make, accepted)
-            else:
-                await tls_transport.accept(
-                    make(),
-                    accepted,
-                    tls,
-                    ssl_handshake_timeout=HANDSHAKE_SECONDS,
-                    ssl_shutdown_timeout=SHUTDOWN_SECONDS,
-                )
+            place.proxied = await self._read_sender(accepted, has_header=has_header)
+            await self._attach(accepted, partial(self._make, place))
         except (OSError, asyncio.CancelledError) as error:  # the handshake failed, or its time was over
             if has_header and isinstance(error, OSError) and error.errno == errno.EPROTO:
                 self._say("rejecting a trusted proxy that sends no PROXY header", address=place.address)
             place.leave()
             accepted.close()
-            return
+
+    async def _refuse(self, accepted: socket.socket, *, has_header: bool) -> None:
+        protocol, is_attached = RefusalProtocol(self._refusal), False
+        try:
+            async with asyncio.timeout(REFUSAL_SECONDS):
+                _ = await self._read_sender(accepted, has_header=has_header)
+                await self._attach(accepted, lambda: protocol)
+                is_attached = True
+                await protocol.closed.wait()
+        except (OSError, asyncio.CancelledError):
+            protocol.abort()
+            if not is_attached:
+                accepted.close()
+        finally:
+            self._refusing -= 1
+
+    async def _read_sender(self, accepted: socket.socket, *, has_header: bool) -> Sender | None:
+        """Consumes the PROXY header, if there is one. Returns its client if that can be trusted. Raises OSError."""
+        if has_header:
+            async with asyncio.timeout(HANDSHAKE_SECONDS):
+                return await read_proxy_header(accepted)
+        if self._health_checkers is not None and self._health_checkers.trusts(accepted.getpeername()[0]):
+            await _skip_proxy_header(accepted)
+        return None
+
+    async def _attach(self, accepted: socket.socket, make: Callable[[], asyncio.BaseProtocol]) -> None:
+        """Gives the socket to a new protocol, after the TLS handshake if there is one. Raises OSError."""
+        tls = self._tls
+        if tls is None or (self._plain_too and await _peek(accepted, 1) != TLS_HANDSHAKE):
+            _ = await asyncio.get_running_loop().connect_accepted_socket(make, accepted)
+        else:
+            await tls_transport.accept(
+                make(), accepted, tls, ssl_handshake_timeout=HANDSHAKE_SECONDS, ssl_shutdown_timeout=SHUTDOWN_SECONDS
+            )
 
     def _turn_away(self, listening: socket.socket) -> bool:
         """Uses the reserve descriptor to accept one connection and close it."""
@@ -314,6 +344,11 @@ class _Connecting:
     def __init__(self, accepted: socket.socket) -> None:
         self._accepted = accepted
         self.task: asyncio.Task[None] | None = None
+
+    def close_if_unstarted(self, task: asyncio.Task[None]) -> None:
+        """Closes the socket of a task that was cancelled before its first step. Later, the task closes it itself."""
+        if task.cancelled():
+            self._accepted.close()
 
     def cut(self, _reason: str) -> None:
         if self.task is not None:
