@@ -5,7 +5,7 @@ limit, a new connection evicts a busy one that moves next to nothing, or else a 
 that is at its limit, else from the address with most connections. The oldest that never finished a head goes first,
 then the one idle longest. So a client with thousands of half-open connections loses only its own. If none can go, the
 new connection is refused. While most connections are busy, one that has only just begun to wait is not evicted, or
-the newcomers of a crowd would evict each other unanswered.
+the newcomers of a crowd would evict each other unanswered. One that has had its last response has no such grace.
 
 A head must be complete within `head_seconds`, counted from the accept, or from its first byte on a reused connection.
 All unfinished heads together hold at most `head_bytes_total`. Beyond that, the oldest is closed.
@@ -74,7 +74,7 @@ class ConnectionLimits:
 class Permit:
     """One connection's permit. Eviction releases it at once, and every method may still be called afterwards."""
 
-    __slots__ = ("_gate", "address", "busy", "cut", "finished", "held", "left", "proxied", "since")
+    __slots__ = ("_gate", "address", "busy", "cut", "finished", "held", "is_closing", "left", "proxied", "since")
 
     def __init__(self, gate: ConnectionLimiter, address: str, cut: Callable[[str], None], since: float) -> None:
         self._gate = gate
@@ -87,6 +87,8 @@ class Permit:
         """Whether it has ever completed a head."""
         self.held = 0
         """Bytes received that no request has taken yet."""
+        self.is_closing = False
+        """Whether it has had its last response, and only discards the rest of a refused body."""
         self.left = False
         self.proxied: Sender | None = None
         """The client that the connection's PROXY header names."""
@@ -127,6 +129,8 @@ class _Address:
     """The connections that never completed a head, oldest first."""
     resting: OrderedDict[int, Permit] = field(default_factory=OrderedDict)
     """The connections between two requests, longest idle first."""
+    closing: OrderedDict[int, Permit] = field(default_factory=OrderedDict)
+    """The resting connections that have had their last response, oldest first."""
 
 
 class ConnectionLimiter:
@@ -213,6 +217,8 @@ class ConnectionLimiter:
         self.busy -= place.busy
         place.busy = False
         self._addresses[place.address].resting[id(place)] = place
+        if place.is_closing:
+            self._addresses[place.address].closing[id(place)] = place
         place.since = self._clock.monotonic()
         if place.held:
             self._heads[id(place)] = place
@@ -234,6 +240,7 @@ class ConnectionLimiter:
         mine = self._addresses[place.address]
         mine.fresh.pop(id(place), None)
         mine.resting.pop(id(place), None)
+        mine.closing.pop(id(place), None)
         self._heads.pop(id(place), None)
 
     def _make_room_anywhere(self) -> bool:
@@ -247,9 +254,10 @@ class ConnectionLimiter:
         return False
 
     def _make_room(self, address: _Address) -> bool:
-        for waiting in filter(None, (address.fresh, address.resting)):
+        for waiting in filter(None, (address.fresh, address.closing, address.resting)):
             oldest = next(iter(waiting.values()))
-            if 2 * self.busy <= self.count or self._clock.monotonic() - oldest.since >= GRACE_SECONDS:
+            has_grace = not oldest.is_closing and 2 * self.busy > self.count
+            if not has_grace or self._clock.monotonic() - oldest.since >= GRACE_SECONDS:
                 self._cut(oldest, CROWDED_OUT)
                 return True
         return False

@@ -124,6 +124,7 @@ class GuardedProtocol(RequestHandler):
         self._place.began()
         try:
             answer, lost = await super()._handle_request(request, *rest)
+            self._place.is_closing = not answer.keep_alive
             return KEPT if answer.keep_alive else CLOSED, lost
         finally:
             self.transfer.reset()
