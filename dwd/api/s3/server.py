@@ -200,10 +200,10 @@ class S3Server:
         finally:
             try:
                 record.bytes_in = body.received
-                seconds = self._clock.monotonic() - started
-                telemetry.finished(record, seconds, self._clock, log=self._options.access_log)
+                seconds, waited = self._clock.monotonic() - started, ticket.transfer.waited_seconds
+                telemetry.finished(record, seconds, self._clock, log=self._options.access_log, waited_seconds=waited)
                 if record.bucket or request.raw_path != "/" or "authorization" in headers:  # else it is a probe
-                    count_request(self.meter, record, seconds - ticket.transfer.waited_seconds, S3_CLASSES)
+                    count_request(self.meter, record, seconds - waited, S3_CLASSES)
                 if reply.touched or self.logs.is_wanted(record.bucket):
                     access = access_of(request, record, reply, seconds, self._clock.unix_ms())
                     await in_turns(self.logs.note(access, reply.touched))

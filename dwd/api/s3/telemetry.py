@@ -34,6 +34,13 @@ _SECONDS = metrics.histogram(
     labels=("operation",),
     needed_by=Audience.ON_CALL,
 )
+_WORK_SECONDS = metrics.histogram(
+    "dwd.gateway.work.duration",
+    "Duration of S3 requests, without waits for the client",
+    "s",
+    labels=("operation",),
+    needed_by=Audience.ON_CALL,
+)
 _BYTES_IN = metrics.counter("dwd.gateway.received", "Body bytes received", "By", needed_by=Audience.PLANNERS)
 _BYTES_OUT = metrics.counter("dwd.gateway.sent", "Body bytes sent", "By", needed_by=Audience.PLANNERS)
 _SHED = metrics.counter("dwd.gateway.shed", "Requests rejected with SlowDown", "{request}", needed_by=Audience.ON_CALL)
@@ -161,9 +168,10 @@ def exemplar_of(record: AccessRecord, interface: str, seconds: float, clock: Clo
     return Exemplar(seconds, clock.unix_ms(), record.request_id, trace_id) if trace_id else None
 
 
-def finished(record: AccessRecord, seconds: float, clock: Clock, *, log: bool) -> None:
+def finished(record: AccessRecord, seconds: float, clock: Clock, *, log: bool, waited_seconds: float = 0.0) -> None:
     _REQUESTS.add(1, operation=record.operation, status=record.status)
     _SECONDS.record(seconds, exemplar_of(record, "gateway", seconds, clock), operation=record.operation)
+    _WORK_SECONDS.record(max(0.0, seconds - waited_seconds), operation=record.operation)
     if record.bucket:
         BUCKETS.review(clock.monotonic())
         _count_for_bucket(record, seconds)

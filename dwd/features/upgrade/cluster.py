@@ -22,6 +22,8 @@ from dwd.runtime.observability.query import NODE, NOW, Match, Matcher, MetricHis
 
 METRICS_SECONDS = 5.0
 _REQUESTS, _DURATION, _OPERATION = "dwd.gateway.requests", "dwd.gateway.request.duration", "operation"
+_WORK = "dwd.gateway.work.duration"
+"""Leaves out waits for clients. Nodes before 1.3 lack it, so it has its own call, and they are judged by _DURATION."""
 _OUR_FAULT = "50[0234]"
 """Status 501 is a client's wish for what does not exist."""
 
@@ -58,9 +60,13 @@ class LiveCluster:
             query(metric=_DURATION, read=Read.QUANTILE, quantile=QUANTILE),
         )
         answer = await self._history.ask(queries, NOW, self._clock.monotonic() + METRICS_SECONDS)
-        requests, errors, latency = (
-            {(one.labels[NODE], one.labels.get(_OPERATION, "")): one.last for one in found} for found in answer.results
+        work_query = query(metric=_WORK, read=Read.QUANTILE, quantile=QUANTILE)
+        work_answer = await self._history.ask((work_query,), NOW, self._clock.monotonic() + METRICS_SECONDS)
+        requests, errors, latency, work = (
+            {(one.labels[NODE], one.labels.get(_OPERATION, "")): one.last for one in found}
+            for found in (*answer.results, *work_answer.results)
         )
+        latency |= {key: duration for key, duration in work.items() if duration is not None}
         return tuple(
             Served(node=key[0], operation=key[1], requests=count, errors=errors.get(key) or 0, seconds=latency.get(key))
             for key, count in requests.items()

@@ -8,7 +8,7 @@ from unittest.mock import Mock, patch
 import pytest
 
 from dwd.api.rest.options import RestOptions
-from dwd.api.s3 import overload, request_limiter
+from dwd.api.s3 import overload, request_limiter, telemetry
 from dwd.api.s3.options import GatewayOptions
 from dwd.net.http import transfer
 from dwd.net.http.limiter import ConnectionLimiter, ConnectionLimits
@@ -156,6 +156,24 @@ async def test_latency_objective_leaves_out_the_wait_for_the_client() -> None:
         with patch.object(running.server, "meter") as meter, patch.object(Transfer, "waited_seconds", 600):
             await running.call("GET", "/")
         assert meter.served.call_args.args[-1] < 0
+
+
+async def test_work_duration_leaves_out_the_wait_for_the_client() -> None:
+    async with gateway() as running:
+        with patch.object(telemetry, "_WORK_SECONDS") as histogram, patch.object(Transfer, "waited_seconds", 600):
+            await running.call("GET", "/")
+        assert histogram.record.call_args.args == (0,)
+
+
+async def test_refused_upload_gives_its_connection_to_a_newcomer(begin_upload: BeginUpload) -> None:
+    async with gateway(GatewayOptions(port=0, gate=ConnectionLimits(per_address=3, transfers=2))) as running:
+        await running.call("PUT", "/bkt")
+        clients = [await begin_upload(running, LARGE) for _ in range(2)]
+        await running.send(running.signed("PUT", "/bkt/k", LARGE))
+        await until(lambda: running.server._served == 5 and running.server._limiter.busy == 2)
+        assert await finish_upload(await begin_upload(running, b"small"), b"small") == 200
+        assert (await running.receive()).status == 503
+        assert [await finish_upload(client, LARGE) for client in clients] == [200, 200]
 
 
 async def test_rest_refuses_only_large_blobs_at_the_limit_of_transfers() -> None:
