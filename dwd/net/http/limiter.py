@@ -159,10 +159,10 @@ class ConnectionLimiter:
         found = self._addresses.get(key)
         if found is not None and not is_proxy and found.count >= self.limits.per_address:
             if not (self.shed_slowest(key) or self._make_room(found)):
-                _REFUSED.add(1, listener=self.name)
+                self.count_refusal()
                 return None
         elif self.count >= self.limits.connections and not (self.shed_slowest("") or self._make_room_anywhere()):
-            _REFUSED.add(1, listener=self.name)
+            self.count_refusal()
             return None
         place = Permit(self, key, cut, self._clock.monotonic())
         mine = self._addresses.setdefault(key, _Address())
@@ -170,6 +170,9 @@ class ConnectionLimiter:
         mine.fresh[id(place)] = self._heads[id(place)] = place
         self.count += 1
         return place
+
+    def count_refusal(self) -> None:
+        _REFUSED.add(1, listener=self.name)
 
     def sweep(self) -> None:
         """Closes the connections whose heads are overdue. Call it about once a second."""

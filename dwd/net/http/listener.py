@@ -193,6 +193,7 @@ class Listener:
                 accepted.setblocking(False)
                 self._close_in_order(accepted)
                 self._flooded_at = now
+                self._gate.count_refusal()
                 self._say("rejecting connections: they arrive too fast", address=str(address[0]))
         return True
 
