@@ -21,9 +21,11 @@ from dwd.base.units import KIB
 
 UNSENT_BYTES_LOW = 64 * KIB
 """A paced download refills its socket below this. Left alone, the kernel would queue megabytes for each."""
-WAKE_SECONDS = 0.002
+WAKES_MAX = 32
+WAKE_SECONDS = 0.005
 """Each turn of the event loop wakes one connection, and one more for each such interval that the last turn took.
-So small requests run between the refills, and a busy loop does not starve them.
+So small requests run between the refills, and a busy loop does not starve them. A refill must cost far less than
+the interval, or each turn would make the next one longer.
 """
 _SIOCOUTQNSD = 0x894B
 
@@ -107,7 +109,7 @@ class _Watcher:
 
     def _wake(self) -> None:
         before, self._woke_at = self._woke_at, self._loop.time()
-        count = min(len(self._waiting), int((self._woke_at - before) / WAKE_SECONDS))
+        count = min(WAKES_MAX - 1, int((self._woke_at - before) / WAKE_SECONDS))
         for descriptor, _ in self._epoll.poll(0, 1 + count):
             if (wake := self._waiting.get(descriptor)) is not None:
                 self.remove(descriptor, wake)
