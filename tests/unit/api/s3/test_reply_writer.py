@@ -164,7 +164,7 @@ class Download:
 
     def make_span(self, size: int) -> list[Buffer]:
         self.spans.append(weakref.ref(span := array("B", bytes(size))))
-        return [memoryview(span)]
+        return [memoryview(span)[:-1], memoryview(span)[-1:]]
 
     async def stream(self) -> AsyncGenerator[list[Buffer], None]:
         while left := self.size - self.record.bytes_out:
@@ -172,6 +172,7 @@ class Download:
 
     async def answer(self, request: web.BaseRequest) -> web.StreamResponse:
         self.pace, self.transfer, self.socket = begin_download(), transfer_of(request), request.get_extra_info("socket")
+        self.transport = request.transport
         self.pace.set_slow(is_slow=self.is_slow)
         if self.buffer_bytes:
             self.socket.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, self.buffer_bytes)
@@ -202,6 +203,7 @@ async def test_no_bytes_are_held_when_a_paced_client_waits() -> None:
     download = Download(1 << 20, is_slow=True, buffer_bytes=200_000)
     async with download.stalled() as client:
         assert not download.holds_bytes()
+        assert download.transport.get_write_buffer_size() == 0
         assert 0 < unsent_bytes(download.socket) <= UNSENT_BYTES_LOW + PACED_BYTES_MAX
         assert await read_body(client) == bytes(download.size)
 
@@ -216,7 +218,7 @@ def test_bytes_are_freed_without_a_collection_when_a_client_aborts(
     monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest, *, is_slow: bool
 ) -> None:
     async def abort() -> None:
-        download = Download(1 << 20, is_slow=is_slow, buffer_bytes=200_000)
+        download = Download(2 << 20, is_slow=is_slow, buffer_bytes=200_000)
         async with download.stalled() as client:
             await until(lambda: download.pace.is_slow)
             client.close()
