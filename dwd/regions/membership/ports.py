@@ -38,6 +38,8 @@ class Ask(Generic[AnswerT_co]):
     """It is large, and travels on a connection where it holds up no small ones."""
     carries_objects: ClassVar[bool] = False
     """It may outlast its deadline while the other node answers pings, since any number of them share the link."""
+    node_errors: ClassVar[tuple[str, ...]] = ()
+    """The codes of errors that another node of the region may not have, so that the next one is asked."""
 
 
 R = TypeVar("R", bound=Ask[Any])

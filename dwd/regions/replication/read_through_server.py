@@ -10,16 +10,21 @@ from dwd.base.frozen import frozen
 from dwd.base.ids import Stamp
 from dwd.base.regions import Region
 from dwd.meta.core.control.rows import BucketRow
+from dwd.meta.core.shard.queries import GetObject
 from dwd.meta.core.shard.replication.entries import not_shared
 from dwd.meta.core.shard.replication.queries import GetDelivery, GetParcel
 from dwd.meta.core.shard.replication.rows import Debt, Parcel, Slot
+from dwd.meta.core.shard.rows import PlacedBlock
 from dwd.meta.view import ControlView
 from dwd.objects.context import Context
+from dwd.objects.read import BLOCKS_PER_LOOK
+from dwd.objects.read_spans import REMOTE_KEPT_BYTES
 from dwd.regions.membership.ports import Ask, Links
 from dwd.regions.replication import payload_codec
 from dwd.regions.replication.messages import Offered, Piece
 from dwd.regions.replication.object_replicator import LOCAL_SECONDS, ObjectReplicator
 from dwd.regions.replication.quorum import require_exchange
+from dwd.regions.replication.read_through_pins import ReadThroughPins
 from dwd.regions.replication.shard_config import require_holders
 from dwd.regions.replication.tree import owe
 
@@ -50,6 +55,7 @@ class LendBlock(Ask[LentBlock]):
 
     bulk: ClassVar[bool] = True
     carries_objects: ClassVar[bool] = True
+    node_errors: ClassVar[tuple[str, ...]] = ("objects.changed_meanwhile",)
     version: LendVersion
     offset: int
 
@@ -59,7 +65,7 @@ class ReadThroughServer:
 
     def __init__(self, context: Context, replicator: Callable[[Region, BucketRow], ObjectReplicator]) -> None:
         self._context, self._meta = context, context.meta
-        self._replicator = replicator
+        self._replicator, self._pins = replicator, ReadThroughPins(context)
 
     def serve(self, links: Links) -> None:
         """Begins to answer other regions."""
@@ -77,14 +83,32 @@ class ReadThroughServer:
 
     async def _block(self, asking: Region, ask: LendBlock) -> LentBlock:
         row = bucket_asked_for(self._meta.view, asking, ask.version.bucket, ask.version.identity)
-        replicator, blocks = self._replicator(asking, row), (await self._parcel(ask.version, max(ask.offset, 0))).blocks
-        if not blocks:
-            raise InvalidArgument("geo.malformed", f"the version has no block at byte {ask.offset}")
-        placed = blocks[0]
+        replicator, placed = self._replicator(asking, row), await self._find_block(ask.version, max(ask.offset, 0))
         async with replicator.reserve(placed.content.length, LendBlock):
             piece = await payload_codec.read_piece(self._context, placed, deadline=self._soon())
             await replicator.throttle.admit(asking.number, len(piece.data))
         return LentBlock(piece=piece, offset=placed.offset, within=placed.within, salt=placed.salt)
+
+    async def _find_block(self, version: LendVersion, offset: int) -> PlacedBlock:
+        """Also pins the version, unless the download needs no further call."""
+        try:
+            blocks = (await self._parcel(version, offset)).blocks
+            if not blocks:
+                raise InvalidArgument("geo.malformed", f"the version has no block at byte {offset}")
+            if not self._pins.renew(version) and (len(blocks) > 1 or blocks[0].end - offset > REMOTE_KEPT_BYTES):
+                await self._pin(version)
+        except Unavailable:
+            if (pinned := await self._pins.find_block(version, offset, self._soon())) is None:
+                raise
+            return pinned
+        return blocks[0]
+
+    async def _pin(self, version: LendVersion) -> None:
+        query = GetObject(bucket=version.bucket, key=version.slot.key, version=version.slot.name, limit=BLOCKS_PER_LOOK)
+        answer = await self._meta.read(query, deadline=self._soon())
+        _ = await self._parcel(version, 0)  # shows that the answer is of the same write
+        if answer.object is not None:
+            self._pins.add(version, answer.object, answer)
 
     async def _parcel(self, ask: LendVersion, offset: int) -> Parcel:
         meta, query = self._meta, GetParcel(bucket=ask.bucket, slot=ask.slot, offset=offset)

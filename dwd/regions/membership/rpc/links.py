@@ -168,7 +168,7 @@ class GrpcLinks:
 
     async def ask(self, region: Region, request: Ask[A], *, deadline: float) -> A:
         encoded, metadata = encode_value(request), self._metadata()
-        trouble, too_old = "", None
+        trouble, refusal = "", None
         for address in self._in_turn(self._addresses(region)):
             way, had_seconds = _Way(region.authorities, address, request.bulk), deadline - self._clock.monotonic()
             why = "" if way in self._channels else await _hindrance(address, had_seconds)
@@ -180,8 +180,8 @@ class GrpcLinks:
                 try:
                     answer = await call(method, encoded, seconds=seconds, mutation=False, metadata=metadata)
                 except DwError as error:
-                    if error.code == UNKNOWN_METHOD:  # the region is being upgraded, and another node may know it
-                        too_old = error
+                    if error.code in {UNKNOWN_METHOD, *request.node_errors}:  # in an upgrade, only some know a method
+                        refusal = error
                         continue
                     if not (error.retryable and error.code.startswith("rpc.")):
                         raise
@@ -192,8 +192,8 @@ class GrpcLinks:
             if had_seconds > 0:
                 self._shunned[address] = self._clock.monotonic() + SHUNNED_SECONDS
             trouble = trouble or f"{address}: {why}"
-        if too_old is not None and not trouble:
-            raise too_old
+        if refusal is not None and not trouble:
+            raise refusal
         raise _unreachable(region, trouble)
 
     async def knock(self, address: str) -> str:

@@ -172,3 +172,13 @@ async def test_only_object_data_may_outlast_its_deadline(eu: Listening, monkeypa
     with pytest.raises(NotFound):
         await eu.asked(node_of(US), OFFER)
     assert [made.kwargs["seconds"] > 3_600 for made in calls.call_args_list] == [False, True]
+
+
+async def test_next_endpoint_is_asked_after_an_error_of_one_node(
+    eu: Listening, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("dwd.regions.membership.rpc.links.call", calls := AsyncMock(wraps=call))
+    monkeypatch.setattr(Offer, "node_errors", ("test.heard",))
+    with pytest.raises(NotFound):
+        await eu.asked(node_of(US), OFFER, also=(eu.address,))
+    assert calls.await_count == 2

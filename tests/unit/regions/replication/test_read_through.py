@@ -15,9 +15,10 @@ from dwd.base.errors import Corrupt, PermissionDenied, Unavailable
 from dwd.base.limits import BLOCK_BYTES
 from dwd.base.replication import Rule
 from dwd.base.versions import Versioning
+from dwd.blocks.pins.registry import Pin
 from dwd.objects.encryption import Encryption, EncryptionMode
 from dwd.objects.values import Caller, ObjectHeaders
-from dwd.regions.replication import payload_codec, send_queues
+from dwd.regions.replication import payload_codec, read_through_pins, send_queues
 from dwd.regions.replication.seeded import SeedWatch
 from tests.fakes.gateway import Gateway
 from tests.fakes.meta_nodes import CLOCK, soon
@@ -174,3 +175,31 @@ async def test_extents_are_lent_and_copied_and_only_to_those_who_may_read(tmp_pa
                 await us.objects.open(stranger, BUCKET, key, deadline=soon())
             with pytest.raises(PermissionDenied):
                 await us.objects.describe(stranger, BUCKET, key, lambda same: same, deadline=soon())
+
+
+@pytest.mark.slow
+async def test_download_from_another_region_outlasts_an_overwrite(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    pins: list[Pin] = []
+
+    def record_pin(*arguments: Any) -> Pin:
+        pins.append(Pin(*arguments))
+        return pins[-1]
+
+    monkeypatch.setattr(read_through_pins, "Pin", record_pin)
+    data = os.urandom(BLOCK_BYTES + 99_000)
+    async with federation(tmp_path, "eu", "us") as world:
+        eu, us = world.sites
+        await eu.objects.set_destinations(USER, BUCKET, (Rule(region="us", prefix="a"),), deadline=soon())
+        await configure(eu, read_through=True)
+        await world.converge()
+        await eu.put("k", data)
+        chunks = (await us.objects.open(USER, BUCKET, "k", deadline=soon())).chunks()
+        first = await anext(chunks)
+        await eu.put("k", data[::-1])
+        (pin,) = pins
+        assert pin in pin._registry.active
+        monkeypatch.setattr(read_through_pins, "IDLE_SECONDS", 0.0)
+        assert b"".join([first, *[piece async for piece in chunks]]) == data
+        await until(lambda: not pin._registry.active)

@@ -1,0 +1,96 @@
+"""Pins the versions that other regions are reading, so that their downloads outlast an overwrite or a delete.
+
+Those regions ask block by block, and do not say when a download ends. So a pin ends when it has not been used for long.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Hashable
+from contextlib import ExitStack
+
+import structlog
+
+from dwd.blocks.pins.registry import SHARE_SECONDS, Pin
+from dwd.meta.core.shard.queries import GetBlocks, ObjectAnswer
+from dwd.meta.core.shard.rows import ObjectRow, PlacedBlock
+from dwd.objects.context import Context
+from dwd.objects.moved_blocks import find_moved
+
+IDLE_SECONDS = 1_800.0
+"""Enough for a client that reads a block at 20 kbit/s."""
+VERSIONS_MAX = 1_024
+BLOCKS_MAX = 50_000
+
+_log = structlog.get_logger("dwd.federation")
+
+
+class _PinnedVersion:
+    def __init__(self, context: Context, row: ObjectRow, answer: ObjectAnswer) -> None:
+        self.row, self.blocks, self.created = row, answer.blocks, context.clock.monotonic()
+        self.is_replaced = False
+        self.pin = Pin(context.pins, row.bucket, answer.blocks)
+        if answer.more:
+            offset = answer.blocks[-1].end
+            query = GetBlocks(
+                bucket=row.bucket,
+                key=row.key,
+                manifest=row.manifest,
+                offset=offset,
+                length=row.size - offset,
+                limit=len(answer.blocks),
+                even_deleted=True,
+            )
+            self.pin.rest = context.pins.open_list(query, context.meta, context.clock, context.tasks)
+        self.stack = ExitStack()
+        self.stack.enter_context(self.pin)
+
+
+class ReadThroughPins:
+    """The pins of one node. At its limits, the least recently used ones end."""
+
+    def __init__(self, context: Context) -> None:
+        self._context = context
+        self._versions: dict[Hashable, _PinnedVersion] = {}
+        self._timers: dict[Hashable, asyncio.TimerHandle] = {}
+        """In the order of their last use."""
+
+    def renew(self, name: Hashable) -> bool:
+        """Extends the version's pin. Returns whether it has one, and that is recent enough to name current blocks."""
+        if (version := self._versions.get(name)) is None:
+            return False
+        if timer := self._timers.pop(name, None):
+            timer.cancel()
+        self._timers[name] = asyncio.get_running_loop().call_later(IDLE_SECONDS, self._release, name)
+        return self._context.clock.monotonic() - version.created < SHARE_SECONDS
+
+    def add(self, name: Hashable, row: ObjectRow, answer: ObjectAnswer) -> None:
+        """`answer` has the version's first blocks. Raises Busy."""
+        version = _PinnedVersion(self._context, row, answer)
+        if name in self._versions:
+            self._release(name)
+        self._versions[name] = version
+        _ = self.renew(name)
+        while len(self._versions) > VERSIONS_MAX or self._count_blocks() > BLOCKS_MAX:
+            oldest = next(iter(self._timers))
+            if self._versions[oldest].is_replaced:
+                _log.warning("too many downloads by other regions: one of a deleted object may be cut")
+            self._release(oldest)
+
+    async def find_block(self, name: Hashable, offset: int, deadline: float) -> PlacedBlock | None:
+        """Returns the block with this byte of a version that was replaced, or None if that is not pinned here."""
+        if (version := self._versions.get(name)) is None or offset >= version.row.size:
+            return None
+        _ = self.renew(name)
+        version.is_replaced, blocks = True, version.blocks
+        if version.pin.rest and offset >= version.pin.rest.start:
+            blocks = (await version.pin.rest.read_page(offset)).blocks
+        placed = next((placed for placed in blocks if offset < placed.end), None)
+        return placed and (await find_moved(self._context.meta, version.row, placed, deadline) or placed)
+
+    def _count_blocks(self) -> int:
+        return sum(len(version.blocks) for version in self._versions.values())
+
+    def _release(self, name: Hashable) -> None:
+        self._timers.pop(name).cancel()
+        self._versions.pop(name).stack.close()
