@@ -151,6 +151,7 @@ class Background:
             stack.push_async_callback(tasks.close)  # workers end before the links that they use
             jobs = JobStore(meta=metadata.client, kinds=(), clock=node_context.clock)
             failover = failover_context(node_context, network, metadata, topology)
+            failover.assessor.survey.ask_pins = context.pins.ask_cluster
             yield cls(
                 node_context=node_context,
                 network=network,

@@ -25,6 +25,7 @@ from dwd.blocks.placement.settings import AUTOMATIC_LAYOUT
 from dwd.blocks.placement.topology import DeviceHealth, DeviceView, layout_devices
 from dwd.cluster.decommission.core.goals import goals_lost
 from dwd.cluster.decommission.device_facts import decode_device, device_of, encode_device, named
+from dwd.cluster.decommission.downloads import wait_for_downloads
 from dwd.cluster.decommission.gather import ASK_SECONDS, Survey
 from dwd.cluster.decommission.mover import POLL_SECONDS, POLL_SHARE, READ_SECONDS, STALL_SECONDS, repair_blocker
 from dwd.meta.core.control.commands import ApplyLayout, SetDeviceDraining
@@ -159,6 +160,7 @@ class DeviceDrainKind:
                 least, moved_at = left.bytes, now
             placed = self._is_placed(device)
             if not left.blocks and not placed:
+                await wait_for_downloads(job, self._survey, (device,))
                 await job.report(done=total, total=total, flush=True)
                 return
             blocker = f"a layout without {name}" if placed else ""

@@ -12,6 +12,7 @@ from dwd.base.errors import Unavailable
 from dwd.base.ids import DeviceId, NodeId
 from dwd.base.policy import Goal, Policy
 from dwd.blocks.healing.drain_progress import Remaining, remaining_on
+from dwd.blocks.pins.messages import AskPins
 from dwd.blocks.placement.core.layout import Layout
 from dwd.blocks.placement.core.movement import Load
 from dwd.blocks.placement.goals import policy_of
@@ -47,6 +48,9 @@ class Fleet(Protocol):
 
 class Survey:
     """Looks, and changes nothing."""
+
+    ask_pins: AskPins | None = None
+    """Asks all nodes which blocks their downloads need, once the daemon has set it."""
 
     def __init__(self, *, meta: MetaClient, topology: Topology, fleet: Fleet, clock: Clock) -> None:
         self.meta = meta

@@ -19,6 +19,7 @@ from dwd.blocks.placement.topology import DeviceHealth
 from dwd.cluster.decommission.arguments import Details, check_departure
 from dwd.cluster.decommission.core.departure import layout_without
 from dwd.cluster.decommission.core.facts import GroupFacts
+from dwd.cluster.decommission.downloads import wait_for_downloads
 from dwd.cluster.decommission.gather import Survey
 from dwd.meta.core.control.commands import ApplyLayout, SetNodeStanding
 from dwd.meta.core.control.queries import GetTopology
@@ -140,6 +141,8 @@ class Mover:
             if least is None or left.bytes < least:
                 least, moved_at = left.bytes, now
             if not left.blocks and not self._placed(node):
+                if not forced:
+                    await wait_for_downloads(job, self._survey, self._survey.devices(node))
                 await job.report(done=total, total=total, flush=True)
                 return 0
             if forced and now - moved_at >= ABANDON_SECONDS:
