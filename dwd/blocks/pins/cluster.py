@@ -29,6 +29,8 @@ class _Contact:
     last_pinned: float = -math.inf
     first_failed: float = -math.inf
     last_failed: float = -math.inf
+    is_skipped: bool = False
+    """It is down, and that was logged."""
 
     @property
     def is_given_up(self) -> bool:
@@ -52,6 +54,10 @@ class ClusterPins:
         nodes, recently = self._nodes(), self._clock.monotonic() - SILENCE_SECONDS
         contacts = self._contacts = {node: self._contacts.get(node) or _Contact() for node in nodes}
         asked = [node for node, is_up in nodes.items() if is_up or contacts[node].last_pinned > recently]
+        for node in nodes.keys() - asked:
+            if not contacts[node].is_skipped:
+                contacts[node].is_skipped = True
+                _log.warning("collecting garbage despite a silent node's downloads", node=hex_id(node), error="down")
         answers = await map_concurrent(asked, lambda node: self._try_node(node, contacts[node], query))
         if None in answers:
             raise Unavailable("blocks.pins_unknown", "a node did not report which blocks its downloads need")
@@ -68,6 +74,7 @@ class ClusterPins:
         except DwError as error:
             return PinAnswer() if query.checks_space or self._note_failure(node, contact, error) else None
         contact.first_failed = contact.last_failed = -math.inf
+        contact.is_skipped = False
         if answer.pinned:
             contact.last_pinned = now
         return answer

@@ -5,6 +5,7 @@ from __future__ import annotations
 from unittest.mock import AsyncMock
 
 import pytest
+from structlog.testing import capture_logs
 
 from dwd.base.errors import Unavailable, VersionRefused
 from dwd.base.ids import BlockId, GroupId, NodeId
@@ -45,7 +46,9 @@ async def test_down_node_counts_only_while_its_pins_are_recent() -> None:
     with pytest.raises(Unavailable):
         await cluster.ask(QUERY)
     clock.advance(SILENCE_SECONDS)
-    assert await cluster.ask(QUERY) == PinAnswer()
+    with capture_logs() as lines:
+        assert await cluster.ask(QUERY) == await cluster.ask(QUERY) == PinAnswer()
+    assert [line["error"] for line in lines] == ["down"]
 
 
 async def test_drain_waits_for_block_lists_for_a_limited_time() -> None:
