@@ -10,6 +10,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, TypeVar
 
 from dwd.base.errors import DwError, Unavailable
+from dwd.base.units import KIB
 
 if TYPE_CHECKING:
     from dwctl.client import AdminClient
@@ -18,6 +19,13 @@ A = TypeVar("A")
 
 PAUSES = (0.2, 0.5, 1.0, 2.0, 4.0, 8.0, 15.0)
 """Seconds between the tries of one call. Together they outlast an election."""
+CALL_SECONDS = 30.0
+BYTES_PER_SECOND_MIN = 64 * KIB
+
+
+def seconds_for(size: int) -> float:
+    """Returns a timeout for a call that moves so many bytes. Only programs written for 1.2 use it."""
+    return CALL_SECONDS + size / BYTES_PER_SECOND_MIN
 
 
 class Stopped(Exception):

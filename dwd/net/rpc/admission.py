@@ -60,3 +60,5 @@ class Limits:
     """HTTP/2 streams; more wait at the client."""
     connections_max: int = 2_048
     """TCP connections, in the handshake or after it; more are closed as they come."""
+    wide_area: bool = False
+    """Ignored, and kept for programs written for 1.2. Every server allows for slow links."""

@@ -60,7 +60,8 @@ _WIDE_AREA: tuple[tuple[str, int | str], ...] = (
 """Between regions."""
 
 
-def server_options(*, streams_per_connection: int, connections_max: int) -> Options:
+def server_options(*, streams_per_connection: int, connections_max: int, wide_area: bool = False) -> Options:
+    del wide_area  # programs written for 1.2 pass it
     options = (
         *_BOTH,
         ("grpc.so_reuseport", 0),
