@@ -27,13 +27,15 @@ jobs:
         run: |
           sudo apt-get update
           sudo apt-get install --yes --no-install-recommends \
-            ceph-mgr ceph-mon ceph-osd haproxy libpostgresql-jdbc-java postgresql-client prometheus radosgw \
-            rclone rsyslog rsyslog-gnutls rsyslog-openssl
-          sudo systemctl stop haproxy prometheus
+            ceph-mgr ceph-mon ceph-osd haproxy libpostgresql-jdbc-java nginx-light postgresql-client prometheus \
+            radosgw rclone rsyslog rsyslog-gnutls rsyslog-openssl
+          sudo systemctl stop haproxy nginx prometheus
       - uses: mamba-org/setup-micromamba@v2
         with:
           environment-name: servers
-          create-args: --channel conda-forge etcd garage kubernetes-helm kubernetes-server minio-server seaweedfs
+          create-args: >-
+            --channel conda-forge etcd garage kubernetes-helm kubernetes-server minio-client minio-server seaweedfs
+            vault
       - run: make campaign PART=${{ matrix.part }}/${{ strategy.job-total }}
         shell: bash -el {0}
 
