@@ -17,6 +17,7 @@ from dwd.api.admin.rpc.objects import neighbours
 from dwd.base.errors import Busy, Conflict, Corrupt, DwError, OutcomeUnknown
 from dwd.base.versions import NULL_VERSION, Versioning
 from dwd.blocks.healing.bundle_worker import BundleWorker
+from dwd.blocks.pins.messages import PinQuery
 from dwd.meta.core.shard.commands import DueBlocks, Moved, MoveVersions
 from dwd.meta.core.shard.queries import GetObject
 from dwd.meta.core.shard.state import Shard
@@ -276,3 +277,15 @@ async def test_daily_pass_rewrites_a_bundle_when_an_eighth_is_dead(node: ObjectN
             pass
         assert node.shelf.writes == writes + 1
     assert await read(node, "c") == body("c")
+
+
+async def test_download_pins_the_bundle_that_a_rewrite_replaces(node: ObjectNode) -> None:
+    await together(node, *"abcd")
+    reader = await node.service.open(ADMIN, "bkt", "d", deadline=soon())
+    chunks, query = reader.chunks(), PinQuery(blocks=(reader.extents[0].owned.stored.block,))
+    first, writes = await anext(chunks), node.shelf.writes
+    await delete(node, *"abc")
+    await rewrite(node)
+    assert node.shelf.writes == writes + 1
+    assert (await node.context.pins.answer(query)).pinned == query.blocks
+    assert b"".join([first, *[chunk async for chunk in chunks]]) == body("d")

@@ -16,7 +16,10 @@ from dwd.base.ids import Stamp
 from dwd.blocks.pins import registry
 from dwd.blocks.pins.guard import PinGuard
 from dwd.blocks.pins.messages import PinAnswer, PinQuery
+from dwd.cluster.decommission.downloads import wait_for_downloads
 from dwd.features.compliance.classification.disposal.erasure import wait_for_collector
+from dwd.meta.core.control.commands import CreateUser
+from dwd.meta.core.shard.commands import Expired, ExpireVersions
 from dwd.meta.workers.upkeep import UpkeepWorker
 from dwd.objects import read
 from dwd.objects.memory_budgets import NARROW_BYTES, DownloadBudget
@@ -24,6 +27,7 @@ from dwd.objects.values import CompletedPart, ObjectHeaders
 from dwd.runtime.files import Buffer
 from tests.fakes.manual_clock import ManualClock
 from tests.fakes.meta_nodes import CLOCK, soon
+from tests.fakes.rest import rest
 from tests.fakes.tier_node import ADMIN, TierNode, finish, tier_node
 from tests.unit.objects.bodies import BytesBody, Pieces, pattern
 
@@ -99,13 +103,15 @@ async def test_downloads_end_whole_when_the_object_is_tiered_and_its_bucket_dele
 
 
 @pytest.mark.slow
-async def test_downloads_share_a_paged_list_that_outlasts_the_object(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_downloads_share_a_paged_list_that_outlasts_the_object(
+    site: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(read, "BLOCKS_PER_LOOK", 1)
     monkeypatch.setattr(registry, "LOAD_WAIT_SECONDS", 60.0)
     service, body = site.service, Pieces(3)
     upload = (await service.create_upload(*KEY, headers=ObjectHeaders(), checksum_kind=None, deadline=soon())).upload_id
     part = await service.put_part(*KEY, upload, 1, body, deadline=soon())
-    await service.complete_upload(*KEY, upload, [CompletedPart(number=1, etag=part.etag)], deadline=soon())
+    await service.complete_upload(*KEY, upload, (CompletedPart(number=1, etag=part.etag),), deadline=soon())
     (_, abandoned), download = await site.begin(), await site.begin()
     assert len({pin.rest for pin in site.pins.active}) == 1
     await abandoned.aclose()
@@ -150,3 +156,49 @@ async def test_disposal_cuts_only_the_downloads_of_its_bucket(site: Site) -> Non
     assert await site.collect() == 0
     assert "disposal" in [line.get("reason") for line in lines]
     await chunks.aclose()
+
+
+@pytest.mark.slow
+async def test_drain_waits_only_for_garbage_that_is_being_read(site: Site) -> None:
+    await site.put()
+    download = await site.begin()
+    await site.put()
+
+    async def end_download(_seconds: float) -> None:
+        assert await complete(*download) == DATA
+
+    job, topology = AsyncMock(wait=AsyncMock(side_effect=end_download)), site.tiered.gc._topology
+    survey = Mock(meta=site.meta, topology=topology, clock=CLOCK, ask_pins=site.pins.answer)
+    await wait_for_downloads(job, survey, tuple(topology.devices()))
+    assert job.wait.await_count == 1
+
+
+@pytest.mark.slow
+async def test_download_ends_whole_when_its_object_expires(site: Site) -> None:
+    await site.put()
+    download, opened = await site.begin(), await site.service.open(*KEY, deadline=soon())
+    bucket, expired = site.meta.view.bucket("bkt"), Expired(key="k", version=opened.version, seen=opened.seen, newer=0)
+    assert bucket is not None
+    command = ExpireVersions(bucket="bkt", bucket_epoch=bucket.epoch, versioning=bucket.versioning, versions=(expired,))
+    await site.meta.shard(site.meta.shards()[0], command, deadline=soon())
+    assert await site.collect() == 1
+    assert await complete(*download) == DATA
+
+
+@pytest.mark.slow
+async def test_rest_download_ends_whole_after_a_delete(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    fetch, kept = read.Reader._fetch, list[int]()
+
+    async def delete_and_fetch(reader: read.Reader, span: Any) -> list[Buffer]:
+        if span.position + span.length == len(DATA):
+            await site.service.delete(ADMIN, "photos", "k", deadline=soon())
+            kept.append(await site.collect())
+        return await fetch(reader, span)
+
+    monkeypatch.setattr(read.Reader, "_fetch", delete_and_fetch)
+    await site.meta.control(CreateUser(name="ann"), deadline=soon())
+    async with rest(objects=site.service) as api:
+        assert (await api.call("PUT", "/api/v1/blobs/photos")).status == 201
+        await api.call("PUT", "/api/v1/blobs/photos/k", DATA)
+        assert (await api.call("GET", "/api/v1/blobs/photos/k")).body == DATA
+    assert (kept, await site.collect()) == ([1], 0)
