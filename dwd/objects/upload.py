@@ -137,19 +137,22 @@ class Upload:
         if body.length is not None and body.length <= self._inline_bytes_max:
             return await self._keep_inline(body)
         self._is_small = body.length is not None and body.length <= SMALL_UPLOAD_BYTES
-        chunker = Chunker()
+        chunker, errors = Chunker(), list[BaseException]()
         try:
             async with asyncio.TaskGroup() as tasks:
                 await self._store(body, chunker, tasks)
         except BaseExceptionGroup as group:
             await self.discard()
-            raise first_error(group) from group
+            errors.append(first_error(group))
+            group.__traceback__ = None
         except BaseException:
             await self.discard()
             raise
         finally:
             chunker.rest()  # the traceback of an error must not keep the bytes
             self._release_partial()
+        if errors:
+            raise errors.pop()  # chained to its group, or in a variable, it would keep the request in a reference cycle
         return self.stored
 
     async def _keep_inline(self, body: Body) -> Stored:

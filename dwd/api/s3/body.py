@@ -181,6 +181,7 @@ class UploadBody:
             self._waiting = Pieces()  # the traceback of an error may keep this object alive
             if self._filler is not None and self._filler.cancel():
                 _ = await asyncio.wait({self._filler})
+            self._filler = None
 
     async def read_all(self, bytes_max: int) -> bytes:
         """Returns a whole document. Raises InvalidArgument s3.malformed_xml if it is too long, and Busy."""

@@ -50,7 +50,8 @@ class SocketBody:
                 self._request.transport.write(_CONTINUE)
         try:
             data = await (self._piece() if self.ready else self._wait())
-        except (ClientError, RequestPayloadError, ConnectionError):
+        except (ClientError, RequestPayloadError, ConnectionError) as error:
+            error.__traceback__ = None  # the payload keeps the error, which would make a reference cycle
             raise InvalidArgument(
                 "s3.incomplete_body", "The connection was closed before the body was complete."
             ) from None

@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import gc
+import weakref
+from contextlib import suppress
 from dataclasses import replace
 from itertools import pairwise
 
@@ -134,3 +137,16 @@ async def test_small_upload_does_not_wait_for_the_writes_of_large_ones(node):
     async with writing.holding(writing.limit, deadline=soon()):
         await put(node.service, BytesBody(pattern(200 * KIB)))
     assert await read(node) == pattern(200 * KIB)
+
+
+async def test_abandoned_upload_is_freed_without_a_garbage_collection(node):
+    body = SlowBody(100_000, 50_000, breaks=True)
+    reference = weakref.ref(body)
+    gc.disable()
+    try:
+        with suppress(InvalidArgument):
+            await put(node.service, body)
+        del body
+        assert reference() is None
+    finally:
+        gc.enable()
