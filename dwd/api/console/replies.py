@@ -35,8 +35,13 @@ def failed(incoming: MountRequest, error: DwError, body: str, media_type: str = 
 async def read_form(incoming: MountRequest) -> Arguments:
     """Raises InvalidArgument."""
     data = bytearray()
-    while len(data) <= FORM_BYTES_MAX and (piece := await incoming.body.read()):
-        data += piece
+    try:
+        while len(data) <= FORM_BYTES_MAX and (piece := await incoming.body.read()):
+            data += piece
+    except InvalidArgument as error:
+        if error.code != "s3.request_timeout":
+            raise
+        raise InvalidArgument("rest.request_timeout", "timed out reading the form") from None
     if len(data) > FORM_BYTES_MAX:
         raise InvalidArgument("rest.body_too_large", f"a form can be at most {FORM_BYTES_MAX} bytes")
     return Arguments(reversed(parse_query(data.decode(errors="replace"))))
