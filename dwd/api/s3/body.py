@@ -27,7 +27,7 @@ from dwd.base.errors import InvalidArgument, InvariantViolation
 from dwd.base.limits import BLOCK_BYTES
 from dwd.base.units import KIB
 from dwd.net.middleware.request import SAMPLE_BYTES
-from dwd.objects.upload_budgets import SMALL_UPLOAD_BYTES
+from dwd.objects.upload_budgets import PARTIAL_BLOCKS, SMALL_UPLOAD_BYTES
 from dwd.objects.values import Checksum
 from dwd.runtime.budget import ByteBudget, Lease
 from dwd.runtime.buffers import uninitialized
@@ -214,13 +214,20 @@ class UploadBody:
         if self._filler is not None:
             await self._filler
             self._filler = None
-        while True:
-            seconds, size = self._filling.soon(0) - began, self._waiting.size
-            is_fast = starts_block and seconds < self._step_seconds
-            if size >= min(room, HEAD_BYTES if is_fast else PIECE_BYTES):
-                return is_fast
-            if (size and seconds >= PIECE_SECONDS) or not await self._receive():
-                return False
+        is_small = starts_block and HEAD_BYTES < room <= SMALL_UPLOAD_BYTES
+        lease = PARTIAL_BLOCKS.take_now(room) if is_small else None  # gathering a small block whole saves a task
+        head_bytes = room if lease else HEAD_BYTES
+        try:
+            while True:
+                seconds, size = self._filling.soon(0) - began, self._waiting.size
+                is_fast = starts_block and seconds < self._step_seconds
+                if size >= min(room, head_bytes if is_fast else PIECE_BYTES):
+                    return is_fast
+                if (size and seconds >= PIECE_SECONDS) or not await self._receive():
+                    return False
+        finally:
+            if lease:
+                lease.give()
 
     async def _reserve(self, room: int) -> Lease | None:
         """Returns a grant for a buffer. A body that may be small goes on without one rather than wait. Raises Busy."""
