@@ -8,6 +8,7 @@ from dwd.meta.client import MetaClient
 from dwd.meta.core.control.rows import BucketRow
 from dwd.objects.access.decide import BucketRules
 from dwd.objects.access.stored_format import KINDS, bucket_rules
+from dwd.objects.settings import MINIO_COMPATIBLE
 from dwd.runtime.turns import in_turns
 
 REMEMBERED_MAX = 1_000
@@ -26,6 +27,10 @@ class Rules:
 
     def documents(self, bucket: str) -> Mapping[str, bytes]:
         return self._meta.view.documents(bucket)
+
+    def is_minio_compatible(self, bucket: str) -> bool:
+        """Raises Unavailable if this node has no control state."""
+        return MINIO_COMPATIBLE.of(self._meta.view.topology(), bucket=bucket)
 
     async def of(self, row: BucketRow) -> BucketRules:
         """Raises Unavailable meta.control_stale, Corrupt."""

@@ -136,6 +136,10 @@ class Objects(Uploads, Protocol):
         """A document that clients keep with the bucket (policy, CORS rules ...); empty where there is none."""
         ...
 
+    def is_minio_compatible(self, bucket: str) -> bool:
+        """Returns whether the bucket follows MinIO where that differs from AWS. The answer may be a moment old."""
+        ...
+
     def known_document(self, bucket: str, kind: str) -> bytes:
         """What this node knows of a document, whoever asks: it may be a moment old."""
         ...

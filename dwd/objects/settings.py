@@ -1,6 +1,6 @@
-"""The settings of the cluster that say what new buckets are like."""
+"""The settings of the cluster that say what buckets are like."""
 
-from dwd.base.settings.declaration import Setting
+from dwd.base.settings.declaration import Level, Setting
 from dwd.base.settings.kinds import SWITCH, OneOf, Size, Whole
 from dwd.base.units import GIB, KIB
 from dwd.objects.core.frames import LEVEL_MAX
@@ -24,6 +24,17 @@ CLASSIC_BUCKETS = Setting(
     affects=(
         "Access defaults for new buckets. private: the bucket owner owns all objects, and public access is "
         "blocked. classic: as in S3 before April 2023, the writer owns an object, and nothing is blocked."
+    ),
+)
+MINIO_COMPATIBLE = Setting(
+    name="objects.minio_compatible",
+    kind=SWITCH,
+    default=False,
+    per=Level.BUCKET,
+    affects=(
+        "With on, S3 follows MinIO where it differs from AWS. Buckets without CORS rules allow every origin, and "
+        "PutBucketPolicy can make a bucket public. The key /a means a, so first rename existing objects whose keys "
+        "start with a slash. If on for the cluster, AssumeRole also accepts a placeholder role."
     ),
 )
 OUTBOX_BYTES_MAX = Setting(

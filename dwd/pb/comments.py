@@ -1689,6 +1689,7 @@ COMMENTS = {
     'dwd.admin.v1.UsableCapacity.devices_excluded': 'The number of devices that have failed or did not report their space.',
     'dwd.admin.v1.UsableCapacity.profile': 'The profile of new buckets, to which the sizes apply.',
     'dwd.admin.v1.Usage.buckets': 'The number of buckets. Like the other fields, it is absent if unknown.',
+    'dwd.admin.v1.User.minio_compatible': 'If true, the user may call AssumeRole with a placeholder role, as in MinIO.',
     'dwd.admin.v1.User.no_new_buckets': 'If true, the user creates buckets only where a policy allows s3:CreateBucket.',
     'dwd.admin.v1.User.policies': 'The policies that are attached to the user directly.',
     'dwd.admin.v1.User.roles': 'The roles that the user may assume.',

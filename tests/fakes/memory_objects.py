@@ -197,6 +197,9 @@ class MemoryObjects:
     async def document(self, caller: Caller, bucket: str, kind: str, *, deadline: float) -> bytes:
         return self._bucket(caller, bucket).documents.get(kind, b"")
 
+    def is_minio_compatible(self, bucket: str) -> bool:
+        return False
+
     def known_document(self, bucket: str, kind: str) -> bytes:
         return self._buckets[bucket].documents.get(kind, b"") if bucket in self._buckets else b""
 

@@ -73,6 +73,7 @@ def show(client: Client, sink: Output, name: NameArgument) -> None:
     linked = {"policies": user.policies, "groups": user.groups, "roles": user.roles}
     lines += [f"{kind:<10}{', '.join(names)}" for kind, names in linked.items() if names]
     lines += ["creates buckets only where a policy allows it"] * user.no_new_buckets
+    lines += ["may assume a placeholder role, as in MinIO"] * user.minio_compatible
     lines.append(f"buckets   {', '.join(owned) or 'none'}")
     sink.value({**as_document(user), "buckets": owned}, "\n".join(lines))
 
@@ -82,12 +83,23 @@ def set_(
     client: Client,
     sink: Output,
     name: NameArgument,
-    create_buckets: Annotated[bool, typer.Option("--create-buckets/--no-create-buckets", help=_CREATE_BUCKETS)],
+    create_buckets: Annotated[
+        bool | None, typer.Option("--create-buckets/--no-create-buckets", help=_CREATE_BUCKETS)
+    ] = None,
+    minio_compatible: Annotated[
+        bool | None,
+        typer.Option("--minio-compatible/--no-minio-compatible", help="Whether AssumeRole accepts a placeholder role."),
+    ] = None,
 ) -> None:
-    """Set whether a user may create buckets."""
-    user = client.change(client.stub.SetUser, client.pb.SetUserRequest(name=name, no_new_buckets=not create_buckets))
+    """Set whether a user may create buckets, or assume a placeholder role."""
+    if create_buckets is None and minio_compatible is None:
+        raise typer.BadParameter("pass --create-buckets, --minio-compatible, or one of their --no- forms")
+    no_new_buckets = None if create_buckets is None else not create_buckets
+    request = client.pb.SetUserRequest(name=name, no_new_buckets=no_new_buckets, minio_compatible=minio_compatible)
+    user = client.change(client.stub.SetUser, request)
+    role = ", and may assume a placeholder role" * user.minio_compatible
     where = "only where a policy allows it" if user.no_new_buckets else "unless a policy denies it"
-    sink.value(as_document(user), f"user {name} may create buckets {where}")
+    sink.value(as_document(user), f"user {name} may create buckets {where}{role}")
 
 
 def _set(client: Client, sink: Output, name: str, *, enabled: bool) -> None:

@@ -9,10 +9,12 @@ from dwd.api.admin import iam
 from dwd.api.admin.context import AdminContext
 from dwd.base.errors import AlreadyExists, InvalidArgument, NotFound
 from dwd.base.frozen import frozen
+from dwd.base.ids import CONTROL_GROUP
 from dwd.base.units import format_time
 from dwd.base.validation.fields import Refusal, TextField, declare
 from dwd.base.validation.names import NAME_CHARACTERS_MAX
 from dwd.base.validation.rules import form, length
+from dwd.meta.core.command_versions import too_early
 from dwd.meta.core.control.commands import (
     CreateAccessKey,
     CreateUser,
@@ -25,6 +27,8 @@ from dwd.meta.core.control.iam.entities import (
     DOCUMENT,
     EXPIRES,
     GENERATION,
+    MINIO_USER,
+    MINIO_USER_VERSION,
     NO_NEW_BUCKETS,
     STS_USER,
     YES,
@@ -83,12 +87,21 @@ async def create_user(context: AdminContext, name: str, *, admin: bool, no_new_b
 
 
 async def set_user(
-    context: AdminContext, name: str, *, enabled: bool | None, no_new_buckets: bool | None = None
+    context: AdminContext,
+    name: str,
+    *,
+    enabled: bool | None,
+    no_new_buckets: bool | None = None,
+    minio_compatible: bool | None = None,
 ) -> UserView:
     """Raises NotFound, InvalidArgument."""
+    if minio_compatible is not None and context.meta.version(CONTROL_GROUP) < MINIO_USER_VERSION:
+        raise too_early("MinIO compatibility", MINIO_USER_VERSION)
     if no_new_buckets is not None:
         _require_limitable(context, admin=no_new_buckets and (await user_view(context, name)).user.admin)
         await iam.change(context, edit_of(Entity.USER, name, {NO_NEW_BUCKETS: YES if no_new_buckets else ""}))
+    if minio_compatible is not None:
+        await iam.change(context, edit_of(Entity.USER, name, {MINIO_USER: YES if minio_compatible else ""}))
     if enabled is not None:
         status = Standing.ENABLED if enabled else Standing.DISABLED
         await context.meta.control(SetUserState(name=name, standing=status), deadline=context.deadline())

@@ -17,7 +17,7 @@ from dwd.base.ids import NodeId, hex_id, parse_hex_id, stamp_ms
 from dwd.base.limits import LIST_PAGE_MAX
 from dwd.base.policy import Goal, tier_name
 from dwd.base.work import collect
-from dwd.meta.core.control.iam.entities import DOCUMENT, EXPIRES, NO_NEW_BUCKETS, Entity
+from dwd.meta.core.control.iam.entities import DOCUMENT, EXPIRES, MINIO_USER, NO_NEW_BUCKETS, Entity
 from dwd.meta.core.control.lookup import node_named
 from dwd.meta.core.control.queries import ListBuckets
 from dwd.meta.core.control.rows import AccessKeyRow, Domain, NodeAddresses, Standing
@@ -154,7 +154,14 @@ class AdminServicer(status.StatusServicer, admin_pb2_grpc.AdminServicer):
     async def SetUser(self, request: pb.SetUserRequest, context: Context) -> pb.User:
         enabled = request.enabled if request.HasField("enabled") else None
         no_new_buckets = request.no_new_buckets if request.HasField("no_new_buckets") else None
-        found = await users.set_user(self._context, request.name, enabled=enabled, no_new_buckets=no_new_buckets)
+        minio_compatible = request.minio_compatible if request.HasField("minio_compatible") else None
+        found = await users.set_user(
+            self._context,
+            request.name,
+            enabled=enabled,
+            no_new_buckets=no_new_buckets,
+            minio_compatible=minio_compatible,
+        )
         return _user(self._context.meta.view, found, await self._key_uses())
 
     async def DeleteUser(self, request: pb.DeleteUserRequest, context: Context) -> pb.DeleteUserReply:
@@ -243,6 +250,7 @@ def _user(control: ControlView, view: users.UserView, uses: Mapping[str, int]) -
         groups=Entity.GROUP.among(own),
         roles=Entity.ROLE.among(own),
         no_new_buckets=NO_NEW_BUCKETS in own,
+        minio_compatible=MINIO_USER in own,
     )
 
 

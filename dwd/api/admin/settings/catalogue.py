@@ -11,7 +11,13 @@ from dwd.cluster.sharding.core.rules import SETTINGS as SHARD_SETTINGS
 from dwd.cluster.survival.core.dead import AUTOPILOT, GRACE
 from dwd.meta.settings import VERSION_MAX
 from dwd.objects.lifecycle.core.days import DAY
-from dwd.objects.settings import CLASSIC_BUCKETS, DEFAULT_COMPRESSION, DEFAULT_ENCRYPTION, OUTBOX_BYTES_MAX
+from dwd.objects.settings import (
+    CLASSIC_BUCKETS,
+    DEFAULT_COMPRESSION,
+    DEFAULT_ENCRYPTION,
+    MINIO_COMPATIBLE,
+    OUTBOX_BYTES_MAX,
+)
 from dwd.regions.replication.schedule import BANDWIDTH
 from dwd.regions.settings import DELETED_KEYS_MAX, WHEN_CUT_OFF
 
@@ -29,6 +35,7 @@ BUILT_IN_SETTINGS: tuple[AnySetting, ...] = (
     EXPOSURE_MINUTES,
     GOAL,
     GRACE,
+    MINIO_COMPATIBLE,
     OUTBOX_BYTES_MAX,
     PACE,
     PERIOD_DAYS,

@@ -2010,12 +2010,15 @@ class User(_message.Message):
     GROUPS_FIELD_NUMBER: _builtins.int
     ROLES_FIELD_NUMBER: _builtins.int
     NO_NEW_BUCKETS_FIELD_NUMBER: _builtins.int
+    MINIO_COMPATIBLE_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     admin: _builtins.bool
     enabled: _builtins.bool
     created_unix_ms: _builtins.int
     no_new_buckets: _builtins.bool
     """If true, the user creates buckets only where a policy allows s3:CreateBucket."""
+    minio_compatible: _builtins.bool
+    """If true, the user may call AssumeRole with a placeholder role, as in MinIO."""
     @_builtins.property
     def keys(self) -> _containers.RepeatedCompositeFieldContainer[Global___AccessKey]: ...
     @_builtins.property
@@ -2040,10 +2043,11 @@ class User(_message.Message):
         groups: _abc.Iterable[_builtins.str] | None = ...,
         roles: _abc.Iterable[_builtins.str] | None = ...,
         no_new_buckets: _builtins.bool = ...,
+        minio_compatible: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["admin", b"admin", "created_unix_ms", b"created_unix_ms", "enabled", b"enabled", "groups", b"groups", "keys", b"keys", "name", b"name", "no_new_buckets", b"no_new_buckets", "policies", b"policies", "roles", b"roles"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["admin", b"admin", "created_unix_ms", b"created_unix_ms", "enabled", b"enabled", "groups", b"groups", "keys", b"keys", "minio_compatible", b"minio_compatible", "name", b"name", "no_new_buckets", b"no_new_buckets", "policies", b"policies", "roles", b"roles"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2129,26 +2133,33 @@ class SetUserRequest(_message.Message):
     NAME_FIELD_NUMBER: _builtins.int
     ENABLED_FIELD_NUMBER: _builtins.int
     NO_NEW_BUCKETS_FIELD_NUMBER: _builtins.int
+    MINIO_COMPATIBLE_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     enabled: _builtins.bool
     no_new_buckets: _builtins.bool
+    minio_compatible: _builtins.bool
     def __init__(
         self,
         *,
         name: _builtins.str = ...,
         enabled: _builtins.bool | None = ...,
         no_new_buckets: _builtins.bool | None = ...,
+        minio_compatible: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_enabled", b"_enabled", "_no_new_buckets", b"_no_new_buckets", "enabled", b"enabled", "no_new_buckets", b"no_new_buckets"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_enabled", b"_enabled", "_minio_compatible", b"_minio_compatible", "_no_new_buckets", b"_no_new_buckets", "enabled", b"enabled", "minio_compatible", b"minio_compatible", "no_new_buckets", b"no_new_buckets"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_enabled", b"_enabled", "_no_new_buckets", b"_no_new_buckets", "enabled", b"enabled", "name", b"name", "no_new_buckets", b"no_new_buckets"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_enabled", b"_enabled", "_minio_compatible", b"_minio_compatible", "_no_new_buckets", b"_no_new_buckets", "enabled", b"enabled", "minio_compatible", b"minio_compatible", "name", b"name", "no_new_buckets", b"no_new_buckets"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__enabled: _TypeAlias = _typing.Literal["enabled"]  # noqa: Y015
     _WhichOneofArgType__enabled: _TypeAlias = _typing.Literal["_enabled", b"_enabled"]  # noqa: Y015
+    _WhichOneofReturnType__minio_compatible: _TypeAlias = _typing.Literal["minio_compatible"]  # noqa: Y015
+    _WhichOneofArgType__minio_compatible: _TypeAlias = _typing.Literal["_minio_compatible", b"_minio_compatible"]  # noqa: Y015
     _WhichOneofReturnType__no_new_buckets: _TypeAlias = _typing.Literal["no_new_buckets"]  # noqa: Y015
     _WhichOneofArgType__no_new_buckets: _TypeAlias = _typing.Literal["_no_new_buckets", b"_no_new_buckets"]  # noqa: Y015
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__enabled) -> _WhichOneofReturnType__enabled | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__minio_compatible) -> _WhichOneofReturnType__minio_compatible | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__no_new_buckets) -> _WhichOneofReturnType__no_new_buckets | None: ...
 

@@ -6,7 +6,7 @@ An entity is a set of attributes with text values. One named KIND:NAME refers to
     provider   created, issuer, audiences, authority, keys
     group      created, policy:NAME
     role       created, policy:NAME, provider:NAME, claims, seconds-max, disabled, generation
-    user       policy:NAME, group:NAME, role:NAME (the user may assume it), no-new-buckets
+    user       policy:NAME, group:NAME, role:NAME (the user may assume it), no-new-buckets, minio-compatible
     key        expires, document, generation (the key was imported)
 """
 
@@ -21,6 +21,7 @@ VERSION = 19
 CREATED, DOCUMENT, EXPIRES, NO_NEW_BUCKETS = "created", "document", "expires", "no-new-buckets"
 ISSUER, AUDIENCES, AUTHORITY, KEYS = "issuer", "audiences", "authority", "keys"
 CLAIMS, SECONDS_MAX, DISABLED, GENERATION = "claims", "seconds-max", "disabled", "generation"
+MINIO_USER, MINIO_USER_VERSION = "minio-compatible", 20
 YES = "yes"
 STS_USER = "_sts"
 """Its keys seal session tokens, and it owns the buckets that sessions of roles create."""

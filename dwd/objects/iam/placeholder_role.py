@@ -1,0 +1,20 @@
+"""Recognizes the RoleArn that MinIO's clients send only because their SDK requires one."""
+
+from __future__ import annotations
+
+from dwd.meta.core.control.iam.entities import MINIO_USER, Entity
+from dwd.meta.view import ControlView
+from dwd.objects.access.principals import role_named
+from dwd.objects.settings import MINIO_COMPATIBLE
+
+
+def is_placeholder_role(view: ControlView, user: str, role_arn: str) -> bool:
+    """Returns whether AssumeRole ignores the ARN, and issues a session with the user's own rights.
+
+    A user who has been given a role means a real one, and a typo must not give the session wider rights.
+    """
+    attributes = view.iam(Entity.USER, user)
+    if Entity.ROLE.among(attributes) or not (MINIO_USER in attributes or MINIO_COMPATIBLE.of(view.topology())):
+        return False
+    name = role_named(role_arn)
+    return not (name and view.iam(Entity.ROLE, name[:255]))
