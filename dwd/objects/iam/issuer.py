@@ -32,11 +32,11 @@ from dwd.meta.core.control.rows import Standing
 from dwd.net.keys.access_keys import PURPOSE, AccessKey, decrypt_secret, encrypt_secret, new_access_key
 from dwd.net.keys.keyring import Keyring
 from dwd.objects.access import keys
-from dwd.objects.access.context import VALUE_CHARS_MAX
 from dwd.objects.access.document import read_policy
 from dwd.objects.access.patterns import Pattern, parts_of
 from dwd.objects.access.principals import role_named
 from dwd.objects.authentication import Credential
+from dwd.objects.iam.claims import read_claim
 from dwd.objects.iam.oidc import Claims, Provider, TokenVerifier
 from dwd.objects.iam.sessions import SESSION_PREFIX, Issued, Session, SessionRequest, digest_of, seal
 from dwd.runtime.turns import in_turns
@@ -74,12 +74,12 @@ class SessionIssuer:
         (provider,) = Entity.PROVIDER.among(role)[-1:] or [""]
         if not (attributes := self._meta.view.iam(Entity.PROVIDER, provider)):
             raise _not_trusted(request)
-        claims = await self._verifier.verify(Provider.of(attributes), token)
+        claims = await self._verifier.verify(Provider.of(attributes), token.strip())
         subject = claims["sub"]
         is_usable = 0 < len(subject) <= SUBJECT_CHARACTERS_MAX and subject.isprintable()
         if not is_usable or not meets(claims, json.loads(role[CLAIMS])):
             raise _not_trusted(request)
-        kept = tuple((one, _values(claims, one)) for one in sorted(keys.CLAIMS) if one in claims)
+        kept = tuple((claim, values) for claim in sorted(keys.CLAIMS) if (values := read_claim(claims, claim)))
         return await self._issue(replace(await self._session(request, name, role), provider=provider, claims=kept))
 
     async def _role(self, request: SessionRequest) -> tuple[str, Attributes]:
@@ -147,17 +147,9 @@ async def sealing_key(meta: MetaClient, keyring: Keyring, deadline: float) -> Ac
 def meets(claims: Claims, conditions: Mapping[str, list[str]]) -> bool:
     """Returns whether each named claim has a value that matches one of its patterns."""
     return all(
-        any(Pattern(parts_of(pattern)).matches(value) for pattern in patterns for value in _values(claims, name))
+        any(Pattern(parts_of(pattern)).matches(value) for pattern in patterns for value in read_claim(claims, name))
         for name, patterns in conditions.items()
     )
-
-
-def _values(claims: Claims, name: str) -> tuple[str, ...]:
-    """Returns the values of a claim as text. Objects, and texts that no policy could compare, have none."""
-    found = claims.get(name)
-    values = (one for one in (found if isinstance(found, list) else [found]) if isinstance(one, str | int | float))
-    texts = (one if isinstance(one, str) else json.dumps(one) for one in values)
-    return tuple(one for one in texts if len(one) <= VALUE_CHARS_MAX and one.isprintable())
 
 
 def _not_trusted(request: SessionRequest) -> PermissionDenied:

@@ -195,6 +195,9 @@ def _claims(provider: Provider, token: str, key: PublicKey, algorithm: str) -> C
         )
     except (jwt.InvalidSignatureError, jwt.InvalidKeyError):
         return None
+    except jwt.InvalidIssuerError:  # the signature has been verified
+        issuer = json.loads(jwt.utils.base64url_decode(token.split(".")[1]))["iss"]
+        raise _invalid(f"its issuer is {str(issuer)[:200]!r}, but the provider's is {provider.issuer!r}") from None
     except (jwt.PyJWTError, RecursionError) as error:
         raise _invalid(str(error)[:200]) from None
     return claims

@@ -11,6 +11,7 @@ import aiohttp
 import jwt
 import pytest
 from aiohttp import web
+from botocore.exceptions import ClientError
 from yarl import URL
 
 from dwd.base.errors import DwError
@@ -210,3 +211,18 @@ async def test_role_takes_no_existing_bucket_for_its_own(world: World) -> None:
     key = await world.key("owner")
     session = await key.session("assume_role", RoleArn="arn:aws:iam:::role/all", RoleSessionName="s1")
     assert [await session.code("create_bucket", Bucket="new") for _ in range(2)] == [OK, "BucketAlreadyExists"]
+
+
+async def test_claims_count_as_providers_issue_them(world: World, provider: Provider) -> None:
+    assert await exchange(world, provider.token() + "\r\n") == OK
+    with pytest.raises(ClientError, match=f"'https://other'.*'{provider.issuer}'"):
+        await Client(world, "", "").call(WEB, **ROLE, WebIdentityToken=provider.token(iss="https://other"))
+    await world.admin("SetIamRole", name="etl", claims=["email=*@example.com", "kubernetes.io.pod.name=etl"])
+    claims = {"email": "ann@example.com", "kubernetes.io": {"pod": {"name": "etl"}}}
+    for proof, outcome in (
+        ({"email_verified": True}, OK),
+        ({"xms_edov": True}, OK),
+        ({"email_verified": "false", "xms_edov": True}, DENIED),
+        ({}, DENIED),
+    ):
+        assert await exchange(world, provider.token(**claims, **proof)) == outcome

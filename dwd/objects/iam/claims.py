@@ -1,0 +1,46 @@
+"""Reads the claims of a verified OIDC token, for roles and for single sign-on.
+
+Source: OpenID Connect Core 1.0, section 5.1. Entra ID sends `xms_edov` in place of `email_verified`.
+"""
+
+from __future__ import annotations
+
+import json
+
+from dwd.objects.access.context import VALUE_CHARS_MAX
+from dwd.objects.iam.oidc import Claims
+
+EMAIL_CLAIMS = ("email", "email_verified", "xms_edov")
+
+
+def read_claim(claims: Claims, name: str) -> tuple[str, ...]:
+    """Returns the values of a claim, or of a path such as `realm_access.roles`, as text.
+
+    Objects, texts that no policy could compare, and an email address that is not verified have none.
+    """
+    if name == "email" and claims.get("email_verified", claims.get("xms_edov")) not in (True, "true", "True", "1"):
+        return ()
+    claim = _follow_path(claims, name)
+    values = (item for item in (claim if isinstance(claim, list) else [claim]) if isinstance(item, str | int | float))
+    texts = (value if isinstance(value, str) else json.dumps(value) for value in values)
+    return tuple(text for text in texts if len(text) <= VALUE_CHARS_MAX and text.isprintable())
+
+
+def explain_missing(claims: Claims, name: str) -> str:
+    """Says in a clause why `read_claim` finds no value."""
+    if name == "email" and claims.get(name):
+        return "the email address is not verified by email_verified or xms_edov"
+    if _follow_path(claims, f"_claim_names.{name}") or (name == "groups" and claims.get("hasgroups")):
+        return f"the provider left out the claim {name}, as Entra ID does above 200 groups"
+    return f"the provider sent no claim {name}"
+
+
+def _follow_path(claims: Claims, path: str) -> object:
+    """Names may contain dots themselves, as `kubernetes.io` does. The longest name wins."""
+    while path not in claims:
+        parents = [name for name, value in claims.items() if isinstance(value, dict) and path.startswith(f"{name}.")]
+        if not parents:
+            return None
+        parent = max(parents, key=len)
+        claims, path = claims[parent], path[len(parent) + 1 :]
+    return claims[path]
