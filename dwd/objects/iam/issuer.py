@@ -105,6 +105,7 @@ class SessionIssuer:
         return Session(
             secret=secrets.token_hex(20),
             expires_unix_ms=(self._clock.unix_ms() // 1_000 + seconds) * 1_000,
+            issued_unix_ms=self._clock.unix_ms(),
             name=request.name,
             policy=policy,
             role=name,

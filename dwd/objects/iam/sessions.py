@@ -55,6 +55,8 @@ class Session:
     """That of the role. Revoking its sessions changes it."""
     provider: str = ""
     claims: tuple[tuple[str, tuple[str, ...]], ...] = ()
+    issued_unix_ms: int = 0
+    """It is 0 in sessions that dwd 1.2 has issued."""
 
     @property
     def web_identity(self) -> str:
