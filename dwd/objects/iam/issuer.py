@@ -38,6 +38,7 @@ from dwd.objects.access.principals import role_named
 from dwd.objects.authentication import Credential
 from dwd.objects.iam.claims import read_claim
 from dwd.objects.iam.oidc import Claims, Provider, TokenVerifier
+from dwd.objects.iam.placeholder_role import is_placeholder_role
 from dwd.objects.iam.sessions import SESSION_PREFIX, Issued, Session, SessionRequest, digest_of, seal
 from dwd.runtime.turns import in_turns
 
@@ -59,6 +60,8 @@ class SessionIssuer:
         """The session ends no later than the key does."""
         if origin.session is not None:
             raise PermissionDenied("sts.access_denied", "Temporary credentials cannot be used to get another session.")
+        if request.role_arn and is_placeholder_role(self._meta.view, origin.caller.user, request.role_arn):
+            request = replace(request, role_arn="")
         name, role = await self._role(request) if request.role_arn else ("", {})
         if name and Entity.ROLE.reference(name) not in self._meta.view.iam(Entity.USER, origin.caller.user):
             raise _not_trusted(request)
