@@ -34,6 +34,7 @@ def new_client_context(authority: bytes = b"", *, system_too: bool = False) -> s
     context = _restricted(ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT))
     if authority:
         context.load_verify_locations(cadata=authority.decode("ascii", "ignore"))
+        context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # it may be an issuing CA, without its root
     if system_too or not authority:
         context.load_default_certs()
     return context
