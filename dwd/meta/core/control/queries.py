@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from bisect import bisect_left
+from operator import attrgetter
+
 from dwd.base.frozen import frozen
 from dwd.base.ids import DeviceId, JobId, LayoutEpoch, NodeId, Stamp
 from dwd.meta.core.control.job_rows import JobRow
@@ -27,6 +30,8 @@ from dwd.meta.core.control.rows import (
 )
 from dwd.meta.core.control.shard_map import ShardMap
 from dwd.meta.core.query import Query
+
+_SETTINGS_SCANNED_MAX = 16
 
 
 @frozen
@@ -65,8 +70,12 @@ class Topology:
         return next((row for row in self.devices if row.device == device), None)
 
     def setting(self, name: str) -> str:
-        """Empty when not set."""
-        return next((row.value for row in self.settings if row.name == name), "")
+        """Returns an empty string if it is not set. The rows are sorted by name, and each bucket may have some."""
+        rows = self.settings
+        if len(rows) > _SETTINGS_SCANNED_MAX:
+            index = bisect_left(rows, name, key=attrgetter("name"))
+            rows = rows[index : index + 1]
+        return next((row.value for row in rows if row.name == name), "")
 
 
 @frozen
