@@ -29,8 +29,13 @@ class AccessControl(Protocol):
         """As it was given. Raises NotFound objects.no_policy."""
         ...
 
-    async def set_policy(self, caller: Caller, bucket: str, document: bytes, *, deadline: float) -> None:
-        """Raises InvalidArgument access.malformed_policy, also for users that do not exist."""
+    async def set_policy(
+        self, caller: Caller, bucket: str, document: bytes, *, may_unblock: bool = False, deadline: float
+    ) -> None:
+        """Raises InvalidArgument access.malformed_policy, also for users that do not exist.
+
+        With `may_unblock`, a public policy lifts the default block of a MinIO-compatible bucket.
+        """
         ...
 
     async def remove_policy(self, caller: Caller, bucket: str, *, deadline: float) -> None: ...

@@ -6,10 +6,14 @@ and to the others as soon as they hear of it.
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 from dwd.base.errors import InvalidArgument, NotFound
+from dwd.base.settings.frameworks import frameworks_of
 from dwd.meta.core.control.iam.entities import VERSION, Entity
 from dwd.objects.access.acl import AclSpec, Canned, canned_acl, is_public
 from dwd.objects.access.actions import Action
+from dwd.objects.access.decide import Reason
 from dwd.objects.access.document import names_sessions, read_policy
 from dwd.objects.access.ownership import Ownership
 from dwd.objects.access.policy import Policy
@@ -28,7 +32,7 @@ from dwd.objects.access.stored_format import (
     stored_ownership,
 )
 from dwd.objects.access_port import OwnedAcl
-from dwd.objects.authorisation import bucket_for, require_expected_owner
+from dwd.objects.authorisation import bucket_for, require_expected_owner, visit
 from dwd.objects.context import Context, bucket_row
 from dwd.objects.documents import keep_document, require_known
 from dwd.objects.grantees import blocked, is_user, list_wanted
@@ -44,16 +48,34 @@ async def policy(context: Context, caller: Caller, bucket: str, *, deadline: flo
     return document
 
 
-async def set_policy(context: Context, caller: Caller, bucket: str, document: bytes, *, deadline: float) -> None:
+async def set_policy(
+    context: Context, caller: Caller, bucket: str, document: bytes, *, may_unblock: bool = False, deadline: float
+) -> None:
     await _require_policy_access(context, caller, bucket, Action.PUT_BUCKET_POLICY, deadline=deadline)
     read = await in_turns(read_policy(document, bucket))
     await _require_users(context, read, deadline=deadline)
     if names_sessions(document):
         require_known(context, VERSION)
     block = stored_block(context.rules.documents(bucket))
+    lifted = b""
     if block is not None and block.block_public_policy and is_public_policy(read):
-        raise blocked("policies", "BlockPublicPolicy")
+        if not (may_unblock and await _can_unblock(context, caller, bucket, deadline=deadline)):
+            raise blocked("policies", "BlockPublicPolicy")
+        lifted = encode_block(replace(block, block_public_policy=False, restrict_public_buckets=False))
     await keep_document(context, bucket, POLICY, document, deadline=deadline)
+    if lifted:  # last, so that a failure never exposes the previous policy
+        await keep_document(context, bucket, BLOCK, lifted, replaces=b"", deadline=deadline)
+
+
+async def _can_unblock(context: Context, caller: Caller, bucket: str, *, deadline: float) -> bool:
+    """MinIO has no public access block. It still holds if somebody set it, or a framework or a Deny protects it."""
+    if BLOCK in context.rules.documents(bucket) or not context.rules.is_minio_compatible(bucket):
+        return False
+    if frameworks_of(context.meta.view.topology(), bucket):
+        return False
+    access = await visit(context, caller, bucket, deadline=deadline)
+    reason = access.decide(Action.PUT_BUCKET_PUBLIC_ACCESS_BLOCK, None).reason
+    return reason not in {Reason.IDENTITY_DENIES, Reason.POLICY_DENIES}
 
 
 async def remove_policy(context: Context, caller: Caller, bucket: str, *, deadline: float) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import replace
 
-from dwd.api.s3.core.cors import CorsRule, allowing_headers, decode_rules
+from dwd.api.s3.core.cors import METHODS, CorsRule, allowing_headers, decode_rules
 from dwd.api.s3.core.head import RequestHead
 from dwd.api.s3.exchange import Reply
 from dwd.base.errors import Corrupt, InvalidArgument, PermissionDenied, Unavailable
@@ -13,6 +13,8 @@ from dwd.objects.ports import Objects
 
 KIND = "cors"
 """The bucket's document that holds its rules."""
+_OPEN = (CorsRule(origins=("http*", "*"), methods=tuple(sorted(METHODS)), headers=("*",)),)
+"""MinIO's default. The first pattern repeats the origin, which requests with credentials need."""
 
 
 def preflight(objects: Objects, head: RequestHead) -> Reply:
@@ -23,7 +25,7 @@ def preflight(objects: Objects, head: RequestHead) -> Reply:
             "s3.invalid_request",
             "Insufficient information. Origin and Access-Control-Request-Method headers are needed.",
         )
-    allowed = allowing_headers(decode_rules(objects.known_document(head.bucket, KIND)), method, head.headers)
+    allowed = allowing_headers(_load_rules(objects, head.bucket), method, head.headers)
     if allowed is None:
         raise PermissionDenied(
             "s3.cors_refused",
@@ -39,13 +41,20 @@ def with_cors(objects: Objects, reply: Reply, *, bucket: str, method: str, heade
     if "origin" not in headers or not bucket:
         return reply
     asked = headers.get("access-control-request-method", method)
-    allowed = allowing_headers(_rules(objects, bucket), asked, headers)
+    rules = _rules(objects, bucket)
+    allowed = allowing_headers(rules, asked, headers)
+    if allowed is not None and rules is _OPEN:
+        allowed["Access-Control-Expose-Headers"] = ", ".join([*reply.headers, "Date", "x-amz-request-id"])
     return reply if allowed is None else replace(reply, headers={**allowed, **reply.headers})
 
 
 def _rules(objects: Objects, bucket: str) -> tuple[CorsRule, ...]:
     """None where this node does not know them: the request itself was answered already."""
     try:
-        return decode_rules(objects.known_document(bucket, KIND))
+        return _load_rules(objects, bucket)
     except (Corrupt, Unavailable):
         return ()
+
+
+def _load_rules(objects: Objects, bucket: str) -> tuple[CorsRule, ...]:
+    return decode_rules(objects.known_document(bucket, KIND)) or (_OPEN if objects.is_minio_compatible(bucket) else ())

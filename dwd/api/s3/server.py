@@ -34,6 +34,10 @@ from dwd.api.s3.errors import error_document, s3_error
 from dwd.api.s3.exchange import XML_TYPE, Exchange, LoadIssuer, Reply
 from dwd.api.s3.main_server import MainServer, OtherRegions
 from dwd.api.s3.middleware import request_of, run_request
+from dwd.api.s3.minio.endpoints import ENDPOINT_OPERATION, answer_endpoint, is_minio_endpoint
+from dwd.api.s3.minio.keys import resolve_target
+from dwd.api.s3.minio.listing_metadata import wants_metadata
+from dwd.api.s3.minio.options import check_options
 from dwd.api.s3.operations.table import HANDLERS
 from dwd.api.s3.options import GatewayOptions
 from dwd.api.s3.overload import OverloadQueue
@@ -59,6 +63,7 @@ from dwd.objects.core.names import BUCKET_NAME, KEY
 from dwd.objects.ports import Objects
 from dwd.runtime.budget import ByteBudget
 from dwd.runtime.observability import sampling
+from dwd.runtime.observability.health import Health
 from dwd.runtime.observability.refusals import Refusals
 from dwd.runtime.threads import started_pool
 from dwd.runtime.turns import in_turns
@@ -103,6 +108,7 @@ class S3Server:
         """While this is false each answer ends its connection, so that the client comes back to another process."""
         self.admission: Callable[[], Admission] = lambda: Admission.OPEN
         """Says whether the node is failed over, or stopping."""
+        self.health = Health()
         self.queue = OverloadQueue(clock)
         self.other_regions: OtherRegions | None = None
         self.issuer: LoadIssuer | None = None
@@ -202,7 +208,8 @@ class S3Server:
                 record.bytes_in = body.received
                 seconds, waited = self._clock.monotonic() - started, ticket.transfer.waited_seconds
                 telemetry.finished(record, seconds, self._clock, log=self._options.access_log, waited_seconds=waited)
-                if record.bucket or request.raw_path != "/" or "authorization" in headers:  # else it is a probe
+                is_probe = not record.bucket and request.raw_path == "/" and "authorization" not in headers
+                if not is_probe and record.operation != ENDPOINT_OPERATION:
                     count_request(self.meter, record, seconds - waited, S3_CLASSES)
                 if reply.touched or self.logs.is_wanted(record.bucket):
                     access = access_of(request, record, reply, seconds, self._clock.unix_ms())
@@ -221,7 +228,7 @@ class S3Server:
         self, request: web.BaseRequest, headers: dict[str, str], body: SocketBody, record: AccessRecord
     ) -> Reply:
         try:
-            self._admit()
+            self._admit(request, headers)
             _check_size(request, self._options)
             return await self._handle(request.raw_path, headers, body, record)
         except DwError as error:
@@ -230,8 +237,9 @@ class S3Server:
             telemetry.failed(record.request_id, error)
             return self._refuse(DwError("gateway.failed", "internal error"), request.raw_path, record)
 
-    def _admit(self) -> None:
-        if self.admission() is Admission.CLOSED:
+    def _admit(self, request: web.BaseRequest, headers: dict[str, str]) -> None:
+        is_closed = self.admission() is Admission.CLOSED
+        if is_closed and not is_minio_endpoint(request.method, request.raw_path, headers, self._options):
             raise Unavailable("s3.failed_over", "This node is out of service. Please try another one.")
 
     async def carry_out(self, target: str, headers: dict[str, str], body: BodySource, record: AccessRecord) -> Reply:
@@ -242,14 +250,19 @@ class S3Server:
             return self._refuse(error, target, record)
 
     async def _handle(self, target: str, headers: dict[str, str], body: BodySource, record: AccessRecord) -> Reply:
+        if is_minio_endpoint(record.method, target, headers, self._options):
+            record.operation = ENDPOINT_OPERATION
+            if self._main_server is not None:
+                return await self._main_server.carry_out(target, headers, body, record)
+            return answer_endpoint(target, self.health)
         site = website_head(record.method, target, headers, self._options.website_domain)
-        head = site or parse_head(record.method, target, headers, self._options.domains)
+        head = site or resolve_target(self._objects, parse_head(record.method, target, headers, self._options.domains))
         record.bucket, record.key = head.bucket[:64], head.key
         if head.pairs:
             head = with_query_headers(head)
         operation = route(head) if site is None or head.method == "OPTIONS" else Operation.WEBSITE
         record.head, record.operation = head, operation.value
-        if self._main_server is not None and self._main_server.is_needed(head, operation):
+        if self._main_server is not None and (self._main_server.is_needed(head, operation) or wants_metadata(head)):
             return await self._admit_reply(await self._main_server.carry_out(target, headers, body, record), record)
         if operation is Operation.PREFLIGHT:
             return preflight(self._objects, head)
@@ -288,9 +301,8 @@ class S3Server:
             KEY.check(head.key)
         check_headers(head.headers)
         check_offered(head.headers)
-        if (
-            operation is not Operation.POST_OBJECT and operation is not Operation.STS
-        ):  # there the form says who sends what
+        check_options(head, operation)
+        if operation is not Operation.POST_OBJECT and operation is not Operation.STS:  # their form names the sender
             await self._middleware.admit(request)
         if self.other_regions is not None and (home := self.other_regions.home_of(head)):
             return await self._admit_reply(await self.other_regions.forward(home, head, body, record), record)

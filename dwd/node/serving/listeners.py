@@ -109,6 +109,7 @@ def _s3_server(background: Background, context: FeatureContext, options: Gateway
     server = S3Server(background.objects, credentials, node_context.clock, options, middleware=node_context.middleware)
     forwarding = background.regions.forwarding
     server.other_regions, forwarding.carry_out = forwarding, server.carry_out
+    server.health = context.health
     server.issuer = partial(context.build, "dwd.node.serving.sts:session_issuer")
     key_uses = KeyUseRecorder(meta, node_context.clock)
     node_context.middleware.observers.append(key_uses.observe)

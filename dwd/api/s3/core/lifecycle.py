@@ -38,6 +38,9 @@ _ACTIONS = frozenset(
         "AbortIncompleteMultipartUpload",
     }
 )
+_MINIO_OPTIONS = frozenset(
+    {"AllVersionsExpiration", "DelMarkerExpiration", "ExpiredObjectAllVersions", "MaxNoncurrentVersions"}
+)
 _KNOWN = _ACTIONS | {"ID", "Status", "Prefix", "Filter"}
 
 
@@ -82,6 +85,7 @@ def lifecycle_document(rules: Rules) -> Work[bytes]:
 
 
 def _rule(found: Element, position: int) -> Rule:
+    _reject_minio_options(found)
     names = {one.name for one in found.children}
     status, prefix, filters = text_of(found, "Status"), text_of(found, "Prefix"), children(found, "Filter")
     if not names <= _KNOWN or status not in _STATUS:
@@ -107,6 +111,12 @@ def _rule(found: Element, position: int) -> Rule:
     )
     check_rule(rule)
     return rule if rule.id else replace(rule, id=_id_of(rule, position))
+
+
+def _reject_minio_options(rule: Element) -> None:
+    for option in (part for action in rule.children for part in (action, *action.children)):
+        if option.name in _MINIO_OPTIONS:
+            raise malformed(f"MinIO's {option.name} is not supported; expire versions with NoncurrentDays")
 
 
 def _id_of(rule: Rule, position: int) -> str:

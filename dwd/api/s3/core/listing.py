@@ -68,8 +68,18 @@ def read_list_query(bucket: str, query: Mapping[str, str], *, version: int) -> L
     )
 
 
-def list_document(query: ListQuery, page: ListPage, user: str, *, restores: bool = False) -> Work[bytes]:
-    """ListBucketResult; `user` owns the bucket. `restores` adds the RestoreStatus of archives."""
+def list_document(
+    query: ListQuery,
+    page: ListPage,
+    user: str,
+    *,
+    restores: bool = False,
+    metadata: Mapping[tuple[str, str], str] | None = None,
+) -> Work[bytes]:
+    """ListBucketResult; `user` owns the bucket. `restores` adds the RestoreStatus of archives.
+
+    `metadata` holds further elements, by key and version.
+    """
     wanted = query.wanted
     text = name_writer(url_encoded=query.url_encoded)
     content = [
@@ -84,7 +94,12 @@ def list_document(query: ListQuery, page: ListPage, user: str, *, restores: bool
         content.append("<EncodingType>url</EncodingType>")
     content += _position_v1(query, page, text) if query.version == 1 else _position_v2(query, page, text)
     owned = owner(user) if query.with_owner else ""
-    content += yield from rows(_object(info, text, owned, restores=restores) for info in page.objects)
+    content += yield from rows(
+        _object(
+            info, text, owned + metadata.get((info.key, info.version), "") if metadata else owned, restores=restores
+        )
+        for info in page.objects
+    )
     content += yield from rows(prefixes(page.prefixes, text))
     return document("ListBucketResult", *content)
 

@@ -15,6 +15,9 @@ RULES_MAX = 100
 WEBHOOK = "arn:dwd:webhook:::"
 """What a destination begins with; the name of a remote follows, and the path of its webhook if that has one."""
 _TARGET = re.compile(rf"{WEBHOOK}[a-zA-Z0-9._-]{{1,63}}(/[!-~]{{0,400}})?")
+_MINIO_TARGET = re.compile(r"arn:minio:sqs:[^:]*:([^:]+):webhook")
+_MINIO_ID = "minio-rule"
+"""Begins the generated ID of a rule with MinIO's ARN. That ARN is also returned, because mc finds rules by it."""
 _FORMS = {"TopicConfiguration": "Topic", "QueueConfiguration": "Queue", "CloudFunctionConfiguration": "CloudFunction"}
 
 
@@ -23,16 +26,19 @@ def read_rules(data: bytes) -> Work[tuple[Rule, ...]]:
     tree = yield from parse_document(data, "NotificationConfiguration")
     if children(tree, "EventBridgeConfiguration"):
         raise InvalidArgument("s3.not_implemented", "EventBridge is not supported", parameter="EventBridge")
-    rules = [_rule(one, number) for number, one in enumerate(tree.children, start=1)]
+    taken_ids = {text_of(child, "Id") or "" for child in tree.children}
+    rules = [_rule(child, number, taken_ids) for number, child in enumerate(tree.children[: RULES_MAX + 1], start=1)]
     if len(rules) > RULES_MAX or len({rule.rule_id for rule in rules}) < len(rules):
         raise malformed(f"at most {RULES_MAX} configurations are allowed, each with a unique Id")
     return tuple(rules)
 
 
-def _rule(tree: Element, number: int) -> Rule:
+def _rule(tree: Element, number: int, taken_ids: set[str]) -> Rule:
     if tree.name not in _FORMS:
         raise malformed(f"{tree.name[:64]} is not a valid notification configuration")
     target = text_of(tree, _FORMS[tree.name]) or ""
+    if minio_target := _MINIO_TARGET.fullmatch(target):
+        target = WEBHOOK + minio_target[1]
     if _TARGET.fullmatch(target) is None:
         raise InvalidArgument(
             "s3.invalid_argument",
@@ -43,8 +49,9 @@ def _rule(tree: Element, number: int) -> Rule:
     events = tuple(one.text.strip() for one in children(tree, "Event"))
     unknown = next((event for event in events if event not in OFFERED), None)
     if unknown is not None or not events:
+        advice = ". With mc, pass --event put,delete" if minio_target else ""
         raise InvalidArgument(
-            "s3.invalid_argument", f"The event is not supported: {(unknown or '')[:64]}", argument_name="Event"
+            "s3.invalid_argument", f"The event is not supported: {(unknown or '')[:64]}{advice}", argument_name="Event"
         )
     filters = list(_ends(tree))
     ends = dict(filters)
@@ -53,13 +60,20 @@ def _rule(tree: Element, number: int) -> Rule:
             "s3.invalid_argument", "A filter can have at most one prefix and one suffix", argument_name="FilterRule"
         )
     return Rule(
-        rule_id=(text_of(tree, "Id") or f"rule-{number}")[:255],
+        rule_id=(text_of(tree, "Id") or _reserve_id(_MINIO_ID if minio_target else "rule", number, taken_ids))[:255],
         form=tree.name,
         webhook=target.removeprefix(WEBHOOK),
         events=events,
         prefix=ends.get("prefix", ""),
         suffix=ends.get("suffix", ""),
     )
+
+
+def _reserve_id(prefix: str, number: int, taken_ids: set[str]) -> str:
+    while (rule_id := f"{prefix}-{number}") in taken_ids:
+        number += 1
+    taken_ids.add(rule_id)
+    return rule_id
 
 
 def _ends(tree: Element) -> Iterator[tuple[str, str]]:
@@ -80,7 +94,9 @@ def rules_document(rules: Sequence[Rule]) -> bytes:
 
 
 def _shown(rule: Rule) -> str:
-    content = [element("Id", rule.rule_id), element(_FORMS[rule.form], WEBHOOK + rule.webhook)]
+    is_minio = rule.rule_id.startswith(_MINIO_ID) and ":" not in rule.webhook
+    target = f"arn:minio:sqs::{rule.webhook}:webhook" if is_minio else WEBHOOK + rule.webhook
+    content = [element("Id", rule.rule_id), element(_FORMS[rule.form], target)]
     content += [element("Event", event) for event in rule.events]
     ends = "".join(
         f"<FilterRule>{element('Name', name)}{element('Value', value)}</FilterRule>"

@@ -16,7 +16,7 @@ from dwd.base.frozen import frozen
 from dwd.base.versions import Versioning
 from dwd.base.work import Work
 from dwd.objects.s3protocol.dates import iso_date
-from dwd.objects.s3protocol.xml_read import malformed, parse_document, text_of
+from dwd.objects.s3protocol.xml_read import children, malformed, parse_document, text_of
 from dwd.objects.s3protocol.xml_write import document, element, rows
 from dwd.objects.values import VersionInfo, VersionPage, VersionRequest
 
@@ -49,10 +49,15 @@ def versioning_document(versioning: Versioning) -> bytes:
 
 
 def read_versioning(data: bytes) -> Work[Versioning]:
-    """Raises InvalidArgument s3.malformed_xml, s3.not_implemented (MFA delete)."""
+    """Raises InvalidArgument s3.malformed_xml, s3.not_implemented (MFA delete, MinIO's exclusions)."""
     tree = yield from parse_document(data, "VersioningConfiguration")
     if text_of(tree, "MfaDelete") not in {None, "Disabled"}:
         raise InvalidArgument("s3.not_implemented", "MFA delete is not supported", parameter="MfaDelete")
+    if children(tree, "ExcludedPrefixes") or (text_of(tree, "ExcludeFolders") or "").lower() not in {"", "false"}:
+        message = (
+            "MinIO's ExcludedPrefixes and ExcludeFolders are not supported. Expire versions with a lifecycle rule."
+        )
+        raise InvalidArgument("s3.not_implemented", message)
     status = text_of(tree, "Status")
     for versioning, name in _STATUS.items():
         if status == name:
@@ -90,8 +95,18 @@ def read_versions_query(bucket: str, query: Mapping[str, str]) -> VersionsQuery:
     )
 
 
-def versions_document(query: VersionsQuery, page: VersionPage, user: str, *, restores: bool = False) -> Work[bytes]:
-    """ListVersionsResult; `user` owns the bucket. `restores` adds the RestoreStatus of archives."""
+def versions_document(
+    query: VersionsQuery,
+    page: VersionPage,
+    user: str,
+    *,
+    restores: bool = False,
+    metadata: Mapping[tuple[str, str], str] | None = None,
+) -> Work[bytes]:
+    """ListVersionsResult; `user` owns the bucket. `restores` adds the RestoreStatus of archives.
+
+    `metadata` holds further elements, by key and version.
+    """
     wanted = query.wanted
     text = name_writer(url_encoded=query.url_encoded)
     content = [
@@ -111,8 +126,11 @@ def versions_document(query: VersionsQuery, page: VersionPage, user: str, *, res
             f"<NextKeyMarker>{text(page.next_key)}</NextKeyMarker>",
             element("NextVersionIdMarker", page.next_version),
         ]
-    owned = owner(user)
-    content += yield from rows(_version(one, text, owned, restores=restores) for one in page.versions)
+    owned, extra = owner(user), metadata or {}
+    content += yield from rows(
+        _version(one, text, owned + extra.get((one.object.key, one.object.version), ""), restores=restores)
+        for one in page.versions
+    )
     content += yield from rows(prefixes(page.prefixes, text))
     return document("ListVersionsResult", *content)
 

@@ -37,7 +37,7 @@ async def handle_put_policy(exchange: Exchange) -> Reply:
     require_size(body.length or 0)
     document = await body.read_all(POLICY_BYTES_MAX)
     await exchange.access.set_policy(
-        exchange.caller, exchange.head.bucket, bytes(document), deadline=exchange.deadline()
+        exchange.caller, exchange.head.bucket, bytes(document), may_unblock=True, deadline=exchange.deadline()
     )
     return Reply(status=204)
 

@@ -21,6 +21,8 @@ from dwd.api.s3.core.post_policy import SizeRange, check_policy
 from dwd.api.s3.core.tagging import OBJECT_TAGS_MAX, encode_tags, read_tags
 from dwd.api.s3.core.versions import written_headers
 from dwd.api.s3.exchange import Exchange, Reply, xml_reply
+from dwd.api.s3.minio.keys import resolve_key
+from dwd.api.s3.minio.options import check_fields
 from dwd.api.s3.operations.write_headers import upload_headers
 from dwd.base.errors import InvalidArgument
 from dwd.objects.authorisation import EXPECTED_OWNER
@@ -105,11 +107,12 @@ async def handle(exchange: Exchange) -> Reply:
         raise InvalidArgument("s3.missing_content_length", "You must provide the Content-Length HTTP header.")
     file = FormFile(exchange.source, boundary_of(head.headers.get("content-type", "")))
     form = await file.read_form()
+    check_fields(form.fields, exchange.operation)
     if not form.key:
         raise InvalidArgument("s3.invalid_argument", "Bucket POST must contain a field named 'key'.")
     KEY.check(form.key)
-    request = exchange.request
-    request.key, request.headers = form.key, {**head.headers, **form.fields}
+    request, key = exchange.request, resolve_key(exchange.objects, head.bucket, form.key)
+    request.key, request.headers = key, {**head.headers, **form.fields}
     caller = await exchange.authenticator.authenticate_form(form.fields, exchange.caller, request)
     if "policy" in form.fields:
         now_ms = exchange.clock.unix_ms()
@@ -117,13 +120,13 @@ async def handle(exchange: Exchange) -> Reply:
     await exchange.middleware.admit(request)
     headers = await _headers(form)
     check_offered(headers)
-    upload = replace(exchange, head=replace(head, key=form.key, headers=headers))
+    upload = replace(exchange, head=replace(head, key=key, headers=headers))
     plan = PayloadPlan(framing=Framing.PLAIN, length=None, sha256=None, declared=read_digests(headers), trailers=False)
     body = exchange.body_from(file, plan)
     info = await exchange.objects.put(
         _with_headers(caller, headers),
         head.bucket,
-        form.key,
+        key,
         body,
         headers=upload_headers(upload),
         acl=read_acl_headers(headers),

@@ -8,6 +8,7 @@ from dwd.api.s3.core.storage_classes import wants_restore_status
 from dwd.api.s3.core.uploads import read_uploads_query, uploads_document
 from dwd.api.s3.core.versions import read_versions_query, versions_document
 from dwd.api.s3.exchange import Exchange, Reply, xml_reply
+from dwd.api.s3.minio.listing_metadata import read_metadata, wants_metadata
 from dwd.objects.access.actions import Action
 from dwd.objects.values import ListPage, UploadPage, VersionPage
 from dwd.runtime.turns import in_turns
@@ -24,7 +25,8 @@ async def handle_objects(exchange: Exchange) -> Reply:
     if query.with_owner or not query.wanted.limit:
         user = (await exchange.objects.bucket(exchange.caller, query.wanted.bucket, deadline=exchange.deadline())).owner
     page = await _page(exchange, query)
-    return xml_reply(await in_turns(list_document(query, page, user, restores=restores)))
+    metadata = await read_metadata(exchange, page.objects) if wants_metadata(exchange.head) else None
+    return xml_reply(await in_turns(list_document(query, page, user, restores=restores, metadata=metadata)))
 
 
 async def handle_versions(exchange: Exchange) -> Reply:
@@ -37,7 +39,11 @@ async def handle_versions(exchange: Exchange) -> Reply:
     page = _NOTHING
     if query.wanted.limit:
         page = await exchange.objects.list_versions(exchange.caller, query.wanted, deadline=exchange.deadline())
-    return xml_reply(await in_turns(versions_document(query, page, info.owner, restores=restores)))
+    metadata = None
+    if wants_metadata(exchange.head):
+        listed = [version.object for version in page.versions if not version.marker]
+        metadata = await read_metadata(exchange, listed, by_version=True)
+    return xml_reply(await in_turns(versions_document(query, page, info.owner, restores=restores, metadata=metadata)))
 
 
 async def handle_uploads(exchange: Exchange) -> Reply:

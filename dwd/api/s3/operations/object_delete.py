@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 from dwd.api.s3.core.access_lines import Touched
 from dwd.api.s3.core.batch_delete import DOCUMENT_BYTES_MAX, DeleteItem, Outcome, batch_document, read_batch
 from dwd.api.s3.core.conditions import delete_condition, write_precondition
 from dwd.api.s3.core.versions import bypasses_governance, deletion_headers
 from dwd.api.s3.errors import s3_error
 from dwd.api.s3.exchange import Exchange, Reply, xml_reply
+from dwd.api.s3.minio.keys import resolve_key
 from dwd.api.s3.redirects import redirection
 from dwd.base.errors import DwError
 from dwd.net.middleware.request import Effect
@@ -78,8 +81,9 @@ async def handle_batch(exchange: Exchange) -> Reply:
 async def _delete_one(exchange: Exchange, item: DeleteItem) -> Outcome:
     try:
         KEY.check(item.key)
-        async with exchange.part(Effect.DELETE, exchange.head.bucket, item.key, item.version):
-            deletion = await _delete(exchange, item)
+        key = resolve_key(exchange.objects, exchange.head.bucket, item.key)
+        async with exchange.part(Effect.DELETE, exchange.head.bucket, key, item.version):
+            deletion = await _delete(exchange, item if key == item.key else replace(item, key=key))
     except DwError as error:
         if redirection(exchange, error) is not None:
             raise

@@ -1,0 +1,1 @@
+"""What MinIO's clients expect beyond AWS's S3 API."""

@@ -1,0 +1,50 @@
+"""Answers MinIO's health probes, and refuses its admin API in the form that `mc admin` displays.
+
+A bucket may be named minio. So only unsigned requests count as probes, and only those of admin clients as admin calls.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping
+
+from dwd.api.s3.core.head import parse_head
+from dwd.api.s3.exchange import Reply
+from dwd.api.s3.options import GatewayOptions
+from dwd.runtime.observability.health import Health
+
+ENDPOINT_OPERATION = "MinioEndpoint"
+_LIVE = "/minio/health/live"
+_PROBES = frozenset({_LIVE, "/minio/health/ready", "/minio/health/cluster", "/minio/health/cluster/read"})
+_ADMIN = ("/minio/admin/", "/minio/kms/", "/minio/v2/metrics/", "/minio/metrics/", "/minio/prometheus/")
+
+
+def is_minio_endpoint(method: str, target: str, headers: Mapping[str, str], options: GatewayOptions) -> bool:
+    """Raises InvalidArgument s3.invalid_uri."""
+    if not target.startswith("/minio/"):
+        return False
+    head = parse_head(method, target, headers, tuple(filter(None, (*options.domains, options.website_domain))))
+    if head.key.startswith("minio/"):  # the host names the bucket
+        return False
+    authorization = headers.get("authorization", "")
+    if head.raw_path in _PROBES:
+        is_signed = authorization or "X-Amz-Signature" in head.query or "Signature" in head.query
+        return method in {"GET", "HEAD"} and not is_signed
+    has_admin_credentials = "//s3/aws4_request" in authorization or authorization.startswith("Bearer ")
+    return head.raw_path.startswith(_ADMIN) and (has_admin_credentials or "madmin" in headers.get("user-agent", ""))
+
+
+def answer_endpoint(target: str, health: Health) -> Reply:
+    """A probe's answer names no reasons, because the S3 port may be public."""
+    head = parse_head("GET", target, {})
+    if head.raw_path not in _PROBES:
+        return _refuse("This server is dwd, which does not have MinIO's admin API. Use dwctl; see `dwctl --help`")
+    if head.query.get("maintenance") == "true":
+        return _refuse("The maintenance probe is not supported. Check `dwctl cluster status` before you stop a node")
+    report = health.live() if head.raw_path == _LIVE else health.ready()
+    return Reply(status=200 if report.passed else 503)
+
+
+def _refuse(message: str) -> Reply:
+    body = json.dumps({"Code": "NotImplemented", "Message": message}).encode()
+    return Reply(status=501, headers={"Content-Type": "application/json"}, body=body)

@@ -1,0 +1,62 @@
+"""Adds metadata and tags to listings with `metadata=true`, which mc sends for several of its commands.
+
+Invariants: the right to list reveals neither. Each object is authorized and recorded as a HeadObject would be.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from contextlib import suppress
+from urllib.parse import urlencode
+
+from dwd.api.s3.core.head import RequestHead
+from dwd.api.s3.exchange import Exchange
+from dwd.base.errors import InvalidArgument, NotFound, PermissionDenied
+from dwd.net.middleware.request import Effect
+from dwd.objects.access.actions import Action
+from dwd.objects.s3protocol.xml_write import element
+from dwd.objects.values import ObjectHeaders, ObjectInfo
+from dwd.runtime.concurrency import for_each_concurrent
+
+AT_ONCE = 32
+_ELEMENT_NAME = re.compile(r"[\w.-]+", re.ASCII)
+
+
+def wants_metadata(head: RequestHead) -> bool:
+    return head.query.get("metadata") == "true"
+
+
+async def read_metadata(
+    exchange: Exchange, listed: Sequence[ObjectInfo], *, by_version: bool = False
+) -> dict[tuple[str, str], str]:
+    """Returns XML elements by key and version. Objects that have changed since, or need a customer key, have none."""
+    elements: dict[tuple[str, str], str] = {}
+    caller, bucket, deadline = exchange.caller, exchange.head.bucket, exchange.deadline()
+
+    async def describe(entry: ObjectInfo) -> None:
+        key, version = entry.key, (entry.version or "null") if by_version else ""
+        with suppress(InvalidArgument, NotFound, PermissionDenied):
+            info = await exchange.objects.head(caller, bucket, key, version=version, deadline=deadline)
+            if info.etag != entry.etag:
+                return
+            async with exchange.part(Effect.READ, bucket, key, version):
+                metadata = _write_metadata(info.headers)
+            elements[key, entry.version] = metadata
+            if info.headers.tags:
+                action = Action.GET_OBJECT_TAGGING
+                info = await exchange.objects.head(
+                    caller, bucket, key, version=version, action=action, deadline=deadline
+                )
+                elements[key, entry.version] += element("UserTags", urlencode(info.headers.tags))
+
+    await for_each_concurrent(listed, describe, at_once=AT_ONCE)
+    return elements
+
+
+def _write_metadata(headers: ObjectHeaders) -> str:
+    """Leaves out names that XML does not allow for elements, which would make the whole listing unreadable."""
+    user = {"X-Amz-Meta-" + "-".join(map(str.capitalize, name.split("-"))): text for name, text in headers.user.items()}
+    fields = {"content-type": headers.content_type, **headers.system, **user}
+    content = "".join(element(name, text) for name, text in fields.items() if _ELEMENT_NAME.fullmatch(name))
+    return f"<UserMetadata>{content}</UserMetadata>"
