@@ -110,7 +110,7 @@ class Queued(Protocol):
 
 class JobKind(Protocol):
     """One kind of job. Its methods raise DwError: a retryable one is shown as the blocker and tried again, any other
-    ends the job as failed, with the reason.
+    ends the job as failed, with the reason. `dwd.meta.jobs.core.retries` limits the retries.
     """
 
     @property

@@ -25,6 +25,7 @@ from dwd.meta.core.control.state import TEXT_CHARACTERS_MAX
 from dwd.meta.core.fencing import FENCED, Fence
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard.commands import HoldFence, ShardCommand
+from dwd.meta.jobs.core.retries import RetryTime
 from dwd.meta.jobs.kinds import JobPlan, LeaseLost
 from dwd.meta.jobs.ports import JobMeta
 
@@ -46,6 +47,8 @@ class JobOptions:
     retry_max: float = 30.0
     at_once: int = 4
     """Jobs run by one node side by side."""
+    give_up: float = 24 * 3_600.0
+    """A job fails after retrying for so long without progress. Outages do not count."""
 
 
 class LeasedJob:
@@ -66,6 +69,7 @@ class LeasedJob:
         self._lost = ""
         self.fence = Fence(job=row.job, epoch=epoch)
         self.admitted = False
+        self.retries = RetryTime(row.blocker, self.progress, self._written_at, attempt_seconds_max=options.stall)
 
     @property
     def id(self) -> JobId:
@@ -159,6 +163,11 @@ class LeasedJob:
     def conclude(self, result: str) -> None:
         self._result = result[:RESULT_CHARACTERS_MAX]
 
+    def record_failure(self, error: DwError) -> None:
+        """Counts a failed attempt, and makes it the blocker."""
+        self.retries.record(error, self.progress, self._clock.monotonic())
+        self._blocker = self.retries.blocker
+
     async def next_step(self) -> None:
         """The step is done: whoever goes on begins with the one after it."""
         self._require()
@@ -249,7 +258,7 @@ class LeasedJob:
             step=self._step,
             done=self._done,
             total=self._total,
-            blocker=self._blocker,
+            blocker=self._blocker or self.retries.blocker_during_attempt(self.progress, self._clock.monotonic()),
             cursor=self._cursor,
             lease_ms=lease_ms,
         )

@@ -17,11 +17,12 @@ from dwd.base import backoff
 from dwd.base.clock import Clock, Rng
 from dwd.base.errors import Conflict, DwError, NotFound
 from dwd.base.ids import JobId, NodeId, job_name
-from dwd.meta.core.control.commands import LeaseJob
-from dwd.meta.core.control.job_rows import JobRow, JobState
+from dwd.meta.core.control.commands import AskJob, LeaseJob
+from dwd.meta.core.control.job_rows import JobRow, JobState, JobWish
 from dwd.meta.core.control.queries import GetJob
 from dwd.meta.core.control.rows import Liveness
 from dwd.meta.core.fencing import FENCED
+from dwd.meta.jobs.core.retries import NO_PROGRESS, PAUSED_KINDS, is_outage, is_transition
 from dwd.meta.jobs.core.spread import TURN_SECONDS, TURNS_MAX, leasable, turn_seconds
 from dwd.meta.jobs.fencing import fence_shards
 from dwd.meta.jobs.kinds import JobKind, LeaseLost
@@ -242,7 +243,15 @@ class JobRunner:
                 return  # whoever takes it next waits for that right
             if min(job.silent_seconds, transfers.silent_seconds) > self._options.stall:
                 _log.warning("job step is stalled", job=job_name(job.id), kind=job.kind, step=job.step_name)
+                job.record_failure(DwError("job.stalled", f"step {job.step_name!r} is stalled"))
+                if self._is_out_of_retries(job):
+                    body.cancel()
+                    await self._end(job, JobState.FAILED, job.retries.final_error())
                 return
+
+    def _is_out_of_retries(self, job: LeasedJob) -> bool:
+        is_limited = job.kind not in self._endless and not is_transition(job.kind)
+        return is_limited and job.retries.seconds >= self._options.give_up
 
     async def _give_back(self, job: LeasedJob) -> None:
         _LOST.add(kind=job.kind)
@@ -326,8 +335,14 @@ class JobRunner:
         await job.report()
 
     async def _end(self, job: LeasedJob, state: JobState, failure: DwError | None) -> None:
+        if failure and failure.code == NO_PROGRESS and job.kind in PAUSED_KINDS and not job.cancelling:
+            _log.warning("pausing a job that keeps failing", job=job_name(job.id), kind=job.kind, error=str(failure))
+            with contextlib.suppress(DwError):  # the next runner tries again
+                _ = await job.control(AskJob(job=job.id, wish=JobWish.PAUSE))
+                job.lose("is paused")
+            return
         try:
-            await self._insist(job, lambda: job.finish(state, failure))
+            await self._insist(job, lambda: job.finish(state, failure), may_give_up=False)
         except LeaseLost:
             return
         _ENDED.add(kind=job.kind, state=state.name.lower())
@@ -341,9 +356,9 @@ class JobRunner:
             error="" if failure is None else str(failure),
         )
 
-    async def _insist(self, job: LeasedJob, act: Callable[[], Awaitable[None]]) -> None:
-        """`act`, again and again while what goes wrong may pass; the reason shows as the blocker. Raises the rest, and
-        LeaseLost.
+    async def _insist(self, job: LeasedJob, act: Callable[[], Awaitable[None]], *, may_give_up: bool = True) -> None:
+        """Repeats `act` after a retryable error, which shows as the blocker. Raises other errors, LeaseLost, and
+        job.no_progress once the time for retries is spent.
         """
         failures, before = 0, job.progress
         while True:
@@ -359,7 +374,10 @@ class JobRunner:
                 failures = 1 if job.progress != before else failures + 1
                 before = job.progress
                 _log.info("retrying job step", job=job_name(job.id), kind=job.kind, error=str(error))
-                await job.report(blocker=f"{error.message}; retrying")
+                job.record_failure(error)
+                if may_give_up and not is_outage(error) and self._is_out_of_retries(job):
+                    raise job.retries.final_error() from error
+                await job.report(blocker=job.retries.blocker)
                 if error.code in LOCAL_FAULTS and failures > 1:  # control answers, so another node can go on
                     self._declined.add(job.id)
                     raise LeaseLost(error.code, error.message) from error

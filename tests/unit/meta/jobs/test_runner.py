@@ -461,3 +461,50 @@ def test_job_goes_to_the_node_that_is_fit_and_still_runs_if_none_is(fit: int | N
         assert row.runner == fit if fit else row.attempts == 4
 
     tell(story, meets=asleep)
+
+
+@pytest.mark.parametrize("hangs", [False, True])
+def test_job_gives_up_on_one_item_in_time_though_its_runner_changes(hangs: bool) -> None:
+    async def fails(job: RunningJob) -> None:
+        await job.report()
+        await asyncio.sleep(1_000 if hangs else 5)
+        raise Unavailable("x.y", "block 7 is unreadable")
+
+    async def story(cluster: JobCluster, job: JobId) -> None:
+        await asyncio.sleep(140)
+        cluster.kill(cluster.job(job).runner)
+        row = await cluster.over(job, seconds=100)
+        assert (row.state, row.error_code) == (JobState.FAILED, "job.no_progress")
+        assert ("'one' is stalled" if hangs else "block 7") in row.error
+
+    tell(story, meets=fails, options=replace(OPTIONS, give_up=180.0, stall=60.0, retry_max=1.0))
+
+
+@pytest.mark.parametrize("reason", ["outage", "progress", "endless"])
+def test_job_outlasts_the_retry_limit(reason: str) -> None:
+    attempts = iter(range(1, 9))
+
+    async def fails(job: RunningJob) -> None:
+        if attempt := next(attempts, 0):
+            await job.report(done=attempt if reason == "progress" else 0)
+            raise Unavailable("remote.unreachable" if reason == "outage" else "x.y", "not now")
+
+    async def story(cluster: JobCluster, job: JobId) -> None:
+        for node in cluster.nodes.values():
+            node.runner.add(Counting(meets=fails), endless=reason == "endless")
+        assert (await cluster.over(job)).state is JobState.DONE
+
+    tell(story, options=replace(OPTIONS, give_up=2.0, retry_max=1.0))
+
+
+def test_job_that_cannot_be_started_again_is_paused_instead(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("dwd.meta.jobs.runner.PAUSED_KINDS", {Counting.name})
+    fails = AsyncMock(side_effect=Unavailable("x.y", "block 7 is unreadable"))
+
+    async def story(cluster: JobCluster, job: JobId) -> None:
+        await until(cluster, job, lambda row: row.state is JobState.PAUSED)
+        fails.side_effect = None
+        ask(cluster, job, JobWish.RESUME)
+        assert (await cluster.over(job)).state is JobState.DONE
+
+    tell(story, meets=fails, options=replace(OPTIONS, give_up=2.0))

@@ -1,0 +1,82 @@
+"""Tells outages, which a job outlasts, from failures of one item, which it retries for a limited time.
+
+The time spent is stored at the end of the job's blocker. So the next runner continues the count, time without a runner
+does not count, and pausing the job resets it.
+"""
+
+from __future__ import annotations
+
+import re
+
+from dwd.base.errors import DwError, NoSpace
+from dwd.meta.core.control.state import TEXT_CHARACTERS_MAX
+
+NO_PROGRESS = "job.no_progress"
+_OUTAGE_CODES = (
+    "meta.",
+    "raft.",
+    "rpc.",
+    "remote.unreachable",
+    "remote.keys_expired",
+    "remote.bad_keys",
+    "repository.unmounted",
+    "backup.running",
+    "backup.locking",
+    "backup.pruning",
+    "backup.repo_in_use",
+)
+"""Prefixes of the codes that concern a whole service, or a lock that another job holds."""
+_TRANSITION_KINDS = ("shard.", "upgrade.", "authority.", "failover.", "region.fail", "region.fence", "region.drain")
+PAUSED_KINDS = frozenset({"class.dispose"})
+"""These are paused instead of failed: a new disposal could not certify what the old one has deleted."""
+_SPENT = re.compile(r"(.*); retrying for (\d{1,9}) min")
+_MESSAGE_CHARACTERS_MAX = TEXT_CHARACTERS_MAX - 200
+"""Leaves room for the time, and for the hint of the final error."""
+
+Position = tuple[int, int, bytes]
+"""A job's step, amount done and cursor."""
+
+
+def is_outage(error: DwError) -> bool:
+    """Returns whether the error would have hit any item."""
+    return error.retryable and (isinstance(error, NoSpace) or error.code.startswith(_OUTAGE_CODES))
+
+
+def is_transition(kind: str) -> bool:
+    """Returns whether jobs of this kind switch the cluster between two states. Ending halfway is worse than waiting."""
+    return kind.startswith(_TRANSITION_KINDS)
+
+
+class RetryTime:
+    """Measures how long a job has been failing at one position. Times are monotonic seconds."""
+
+    def __init__(self, blocker: str, position: Position, now: float, *, attempt_seconds_max: float) -> None:
+        """Continues from a stored `blocker`. One attempt counts for at most `attempt_seconds_max`."""
+        spent = _SPENT.fullmatch(blocker)
+        self._message, self.seconds = (spent[1], 60.0 * int(spent[2])) if spent else ("", 0.0)
+        self._position, self._failed_at, self._attempt_seconds_max = position, now, attempt_seconds_max
+
+    def record(self, error: DwError, position: Position, now: float) -> None:
+        if self._has_moved(position):
+            self._position, self.seconds = position, 0.0
+        elif not is_outage(error):
+            self.seconds += min(now - self._failed_at, self._attempt_seconds_max)
+        self._message, self._failed_at = " ".join(error.message.split())[:_MESSAGE_CHARACTERS_MAX], now
+
+    @property
+    def blocker(self) -> str:
+        minutes = int(self.seconds // 60)
+        return f"{self._message}; retrying" + (f" for {minutes} min" if minutes else "")
+
+    def blocker_during_attempt(self, position: Position, now: float) -> str:
+        """Returns the text that keeps the count stored while the step runs again, or nothing once it has recovered."""
+        has_recovered = self._has_moved(position) or now - self._failed_at > 2 * self._attempt_seconds_max
+        return "" if has_recovered or self.seconds < 60 else self.blocker
+
+    def final_error(self) -> DwError:
+        message = f"{self._message}; gave up after {int(self.seconds // 60):,} min without progress"
+        return DwError(NO_PROGRESS, message, hint="fix the cause, and start the job again")
+
+    def _has_moved(self, position: Position) -> bool:
+        (step, done, cursor), (failed_step, failed_done, failed_cursor) = position, self._position
+        return (step, cursor) != (failed_step, failed_cursor) or done > failed_done
