@@ -152,6 +152,8 @@ def translated(error: Exception) -> DwError:
         return Unavailable("remote.unreachable", f"the server is unreachable: {error}")
     if isinstance(error, TimeoutError):
         return Unavailable("remote.timeout", f"the server was unresponsive or too slow for {SILENCE_SECONDS_MAX:.0f} s")
+    if isinstance(error, aiohttp.ClientPayloadError):
+        return Unavailable("remote.cut_off", "the connection was lost before the server had sent all the data")
     return Unavailable("remote.cut_off", f"the connection was lost: {str(error) or type(error).__name__}")
 
 

@@ -87,7 +87,7 @@ class ImportKind:
         except Conflict as error:
             if error.code != "transfer.incomplete" or not read_flag(job.arguments, BEST_EFFORT):
                 raise
-            job.conclude(error.message)
+            job.conclude(f"{error.message}; the copy is incomplete")
 
     async def cancelled(self, job: RunningJob) -> None:
         """What was copied stays; parts of objects that were not go."""

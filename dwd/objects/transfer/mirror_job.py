@@ -20,6 +20,7 @@ from dwd.base.frozen import frozen
 from dwd.base.ids import JobId, job_name
 from dwd.base.numbers import parse_number
 from dwd.base.units import DAY_SECONDS, counted, format_duration
+from dwd.meta.jobs.core.retries import is_outage
 from dwd.meta.jobs.kinds import JobPlan, LeaseLost, RunningJob
 from dwd.objects.s3client.core.paging import LoopGuard
 from dwd.objects.s3client.ports import RemoteBucket, RemoteObject
@@ -189,9 +190,19 @@ class MirrorKind:
         if spec.versions:
             options = VersionOptions(prefix=prefix, replaces_newer=True, deletes=spec.deletes)
             sides = await self._places.versions(spec.between)
-            return await VersionSweep(job, sides, status.tally, options, rate=rate, cursor=cursor).run()
+            return await VersionSweep(job, sides, status.tally, options, rate=rate, cursor=cursor, is_mirror=True).run()
         source, target = await self._sides(spec)
-        sweep = Sweep(job, source, target, status.tally, prefix=prefix, replaces_newer=True, rate=rate, cursor=cursor)
+        sweep = Sweep(
+            job,
+            source,
+            target,
+            status.tally,
+            prefix=prefix,
+            replaces_newer=True,
+            rate=rate,
+            cursor=cursor,
+            is_mirror=True,
+        )
         tally = await sweep.run()
         return await prune(source, target, tally, prefix=prefix, alive=job.report) if spec.deletes else tally
 
@@ -228,8 +239,14 @@ async def prune(
         gone: list[RemoteObject] = []
 
         async def ask(one: RemoteObject, gone: list[RemoteObject] = gone) -> None:
-            if await source.find(one.key) is None:
-                gone.append(one)
+            nonlocal tally
+            try:
+                if await source.find(one.key) is None:
+                    gone.append(one)
+            except DwError as error:
+                if is_outage(error):
+                    raise
+                tally = tally.with_troubles([FailedObject(key=one.key, why=f"cannot look it up: {error.message}")])
 
         await for_each_concurrent((one for one in page if one.key not in known), ask, at_once=ASKED_AT_ONCE)
         if gone:

@@ -12,6 +12,9 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
 from functools import partial
 
+import structlog
+
+from dwd.base.card_numbers import mask_card_numbers
 from dwd.base.errors import (
     Conflict,
     Corrupt,
@@ -23,6 +26,8 @@ from dwd.base.errors import (
     Unavailable,
 )
 from dwd.base.frozen import frozen
+from dwd.base.ids import job_name
+from dwd.meta.jobs.core.retries import is_outage
 from dwd.meta.jobs.kinds import LeaseLost, RunningJob
 from dwd.objects.s3client.core.paging import LoopGuard
 from dwd.objects.s3client.ports import RemoteBucket, RemoteObject
@@ -43,6 +48,9 @@ _OF_ONE_OBJECT = (Conflict, Corrupt, NotFound, PermissionDenied, InvalidArgument
 _OF_ONE_OBJECT_TOO = frozenset({"remote.internal_error", "remote.refused", "remote.condition_refused"})
 """The same, by code: an object that its server cannot read, or gives only to who has its own key."""
 _OF_KEYS = frozenset({"remote.keys_expired", "remote.bad_keys"})
+_OF_OBJECT_OR_SERVER = frozenset({"remote.cut_off", "remote.timeout", "remote.slow_down", "remote.busy_key"})
+"""These concern the object if its server answers other requests. MinIO cuts off a damaged object, or returns 503."""
+_log = structlog.get_logger("dwd.transfer")
 
 
 @frozen
@@ -55,7 +63,8 @@ class Due:
 
 class Sweep:
     """Copies one bucket to another for a job. `replaces_newer` also overwrites objects that are newer in the target.
-    `rate` counts bytes, and `cursor` is how the job stores the progress.
+    `rate` counts bytes, and `cursor` is how the job stores the progress. With `is_mirror`, later sweeps follow, so
+    only an outage stops this one, and unfinished uploads are kept.
     """
 
     noun = "object"
@@ -72,6 +81,7 @@ class Sweep:
         rate: TokenBucket | None = None,
         cursor: Callable[[SweepProgress], bytes] = encode,
         at_once: int = OBJECTS_AT_ONCE,
+        is_mirror: bool = False,
     ) -> None:
         self.tally = tally
         self._job = job
@@ -82,6 +92,9 @@ class Sweep:
         self._rate = rate
         self._cursor = cursor
         self._at_once = at_once
+        self._is_mirror = is_mirror
+        self._unreadable: dict[tuple[str, str], FailedObject] = {}
+        """By key and version or ETag. Their retries take long, so another `run` only reports them."""
         self._uploads = {one.name: one for one in tally.uploads}
         self._told: tuple[OpenUpload, ...] = tally.uploads
         self._copier = Copier(source, target, passing=self._passing, uploads=self._uploads)
@@ -95,6 +108,13 @@ class Sweep:
             guard.advance(page[-1].key)
             await self._cross(page)
             self._require_few_troubles()
+        return await self._end()
+
+    async def _end(self) -> SweepProgress:
+        """Frees the parts of the objects that failed."""
+        if self._uploads and not self._is_mirror:
+            await self.give_up()
+            self.tally = self.tally.with_uploads(())
         return self.tally
 
     async def give_up(self) -> None:
@@ -116,7 +136,7 @@ class Sweep:
         troubles = [FailedObject(key=one.key, why=KEPT_NEWER) for one in kept]
 
         async def one(item: Due) -> None:
-            outcome = await self._attempt(item.wanted.key, partial(self._copy, item))
+            outcome = await self._attempt(item.wanted.key, partial(self._copy, item), item.wanted.etag)
             if isinstance(outcome, FailedObject):
                 troubles.append(outcome)
             else:
@@ -175,8 +195,13 @@ class Sweep:
             found = there.get(wanted.key)
             verdict = compare_listed(wanted, found)
             if verdict is SyncAction.ASK:
-                found = await self._target.find(wanted.key)
-                verdict = compare_head(wanted, found)
+                try:
+                    found = await self._target.find(wanted.key)
+                    verdict = compare_head(wanted, found)
+                except DwError as error:  # a mirror replaces a copy that cannot be read
+                    if not self._is_mirror or is_outage(error):
+                        raise
+                    await self._require_both_sides(wanted.key)
             if verdict is SyncAction.SAME:
                 continue
             if found is not None and not self._replaces_newer and found.modified_unix_ms >= wanted.modified_unix_ms:
@@ -191,8 +216,10 @@ class Sweep:
         await self._copier.copy(due.wanted, due.there)
         return True
 
-    async def _attempt(self, key: str, act: Callable[[], Awaitable[bool]]) -> FailedObject | bool:
+    async def _attempt(self, key: str, act: Callable[[], Awaitable[bool]], version: str = "") -> FailedObject | bool:
         """Returns what `act` does, or False if the source has no such key. Raises what concerns other objects too."""
+        if failure := self._unreadable.get((key, version)):
+            return failure
         tries = 0
         while True:
             try:
@@ -205,11 +232,32 @@ class Sweep:
                     return False
                 if error.code in _OF_KEYS:
                     raise Unavailable(error.code, error.message, hint=error.hint) from error
+                if error.retryable and self._may_skip(error):
+                    await self._require_both_sides(key)
                 if tries == TRIES or not (error.retryable or isinstance(error, Corrupt)):
-                    if isinstance(error, _OF_ONE_OBJECT) or error.code in _OF_ONE_OBJECT_TOO:
-                        return FailedObject(key=key, why=error.message)
+                    if self._may_skip(error):
+                        return self._skip(key, version, error)
+                    error.message = mask_card_numbers(f"{key!r}: {error.message}")
                     raise
             await self._job.wait(float(tries))
+
+    def _may_skip(self, error: DwError) -> bool:
+        if isinstance(error, _OF_ONE_OBJECT) or error.code in _OF_ONE_OBJECT_TOO | _OF_OBJECT_OR_SERVER:
+            return True
+        return self._is_mirror and not is_outage(error)
+
+    async def _require_both_sides(self, key: str) -> None:
+        """Raises if a bucket cannot be listed either, because then the object is not at fault."""
+        for bucket in (self._source, self._target):
+            _ = await first_page(bucket, prefix=key, after="")
+
+    def _skip(self, key: str, version: str, error: DwError) -> FailedObject:
+        job = job_name(self._job.id)
+        _log.warning("cannot transfer an object", job=job, key=key, version=version, error=str(error))
+        failure = FailedObject(key=key, why=error.message)
+        if error.code in _OF_OBJECT_OR_SERVER:
+            self._unreadable[key, version] = failure
+        return failure
 
     async def _passing(self, count: int) -> None:
         """Bytes passed: rest as the rate wants, and say how far the job is."""

@@ -70,10 +70,13 @@ class VersionSweep(Sweep):
         *,
         rate: TokenBucket | None,
         cursor: Callable[[SweepProgress], bytes] = encode,
+        is_mirror: bool = False,
     ) -> None:
         self._remote, self._own = sides
         buckets = self._remote.bucket, self._own.bucket
-        super().__init__(job, *buckets, tally, replaces_newer=options.replaces_newer, rate=rate, cursor=cursor)
+        super().__init__(
+            job, *buckets, tally, replaces_newer=options.replaces_newer, rate=rate, cursor=cursor, is_mirror=is_mirror
+        )
         self._options, self._large = options, asyncio.Semaphore(OBJECTS_AT_ONCE)
         self._troubles: list[FailedObject] = []
         self._is_final, self._compared_ms = options.verifies and options.deletes, 0
@@ -93,7 +96,7 @@ class VersionSweep(Sweep):
             self._require_few_troubles()
         if self._options.deletes:
             await self._prune()
-        return self.tally
+        return await self._end()
 
     async def _copy_page(self, page: dict[str, list[ListedVersion]]) -> None:
         self._compared_ms = self._own.unix_ms()
@@ -173,7 +176,7 @@ class VersionSweep(Sweep):
         changed = []
 
         async def one(copy: VersionCopy) -> None:
-            outcome = await self._attempt(copy.source.key, partial(act, copy))
+            outcome = await self._attempt(copy.source.key, partial(act, copy), copy.source.version)
             if isinstance(outcome, FailedObject):
                 self._troubles.append(replace(outcome, why=f"version {copy.source.version}: {outcome.why}"))
             elif outcome:
@@ -250,7 +253,7 @@ class VersionSweep(Sweep):
             return True
 
         for at, row in enumerate(rows):
-            if isinstance(outcome := await self._attempt(row.key, partial(delete, row)), FailedObject):
+            if isinstance(outcome := await self._attempt(row.key, partial(delete, row), own_id(row)), FailedObject):
                 self._troubles.append(_failed(row, f"the source no longer lists it, but {outcome.why}"))
                 self._troubles += [_failed(later, "an older version could not be deleted") for later in rows[at + 1 :]]
                 return

@@ -45,6 +45,8 @@ class AdaptiveThrottle:
         """Records a failure. `wanted_seconds` is the server's Retry-After."""
         if not isinstance(error, Busy):
             return
+        if error.fields.get("s3_code") == "SlowDownRead":
+            return  # MinIO returns this for one damaged object, which must not delay the others
         if now >= self._until:  # requests that were on their way together are one sign, not many
             self._pause = backoff.doubled(self._pause, PAUSE_SECONDS_MIN, PAUSE_SECONDS_MAX)
         self._until = max(self._until, now + max(self._pause, min(wanted_seconds, WANTED_SECONDS_MAX)))

@@ -8,13 +8,15 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from dwd.base.errors import Conflict, Corrupt, DwError, InvalidArgument, Unavailable
+from dwd.base.errors import Busy, Conflict, Corrupt, DwError, InvalidArgument, Unavailable
 from dwd.base.units import MIB
 from dwd.objects.s3client.ports import RemoteObject
 from dwd.objects.transfer import size_estimate
 from dwd.objects.transfer.core.comparison import MODIFIED
 from dwd.objects.transfer.core.progress import decode
 from dwd.objects.transfer.import_job import ImportKind
+from dwd.objects.transfer.mirror_job import prune
+from dwd.objects.transfer.sweep import TRIES, Sweep
 from dwd.objects.values import SOURCE_ETAG, CopySource, ObjectHeaders
 from dwd.runtime.pacing import TokenBucket
 from tests.contract.remote_bucket_contract import PART_BYTES, STRANGE_KEYS, Given, md5, pattern
@@ -190,6 +192,9 @@ async def test_copy_that_was_edited_to_the_same_size_is_repaired(sides: TwoSides
         Conflict("remote.archived", "not like this"),
         DwError("remote.refused", "not like this"),
         Unavailable("remote.internal_error", "not like this"),
+        Unavailable("remote.cut_off", "not like this"),
+        Unavailable("remote.timeout", "not like this"),
+        Busy("remote.slow_down", "not like this"),
     ],
 )
 async def test_object_that_cannot_be_copied_stops_no_other_and_is_named(sides: TwoSides, error: DwError) -> None:
@@ -366,3 +371,41 @@ async def test_key_does_not_count_as_deleted_when_a_page_ends_earlier(sides: Two
     sides.far.pages = pages  # type: ignore[method-assign]
     with pytest.raises(Conflict, match="'k': it is listed"):
         await carry_out(ImportKind(sides), ARGUMENTS)
+
+
+@pytest.mark.parametrize("code", ["remote.cut_off", "remote.internal_error"])
+async def test_object_is_not_skipped_when_its_whole_server_fails(sides: TwoSides, code: str) -> None:
+    await fill(sides.far, {"k": b"1"})
+    sides.far.failures["k"] = [outage := Unavailable(code, "not now")]
+    sides.far.told = lambda _key: setattr(sides.theirs, "list", AsyncMock(side_effect=outage))
+    kind = ImportKind(sides)
+    job = SoloJob(await kind.plan(ARGUMENTS, force=False), ARGUMENTS)
+    with pytest.raises(Unavailable):
+        await kind.run(job)
+    assert decode(job.cursor).after == ""
+
+
+async def test_forced_import_names_a_damaged_object_and_leaves_no_parts(sides: TwoSides) -> None:
+    await put_in_parts(sides.far, "k", [b"1"])
+    sides.far.failures["k"] = [Unavailable("remote.cut_off", "cut")]
+    job = await carry_out(ImportKind(sides), {**ARGUMENTS, "best_effort": "yes"})
+    assert job.result == "1 of 1 objects were not copied: 'k': cut; the copy is incomplete"
+    assert (len(sides.far.reads), sides.ours._buckets["dst"].uploads) == (2 * TRIES, {})
+
+
+async def test_import_waits_for_a_named_object_that_a_mirror_leaves_to_its_next_pass(sides: TwoSides) -> None:
+    await fill(sides.far, {"k": b"1", "z": b"2"})
+    sides.far.failures["k"] = [Unavailable("blocks.unreadable", "a device is down")]
+    job = SoloJob(await ImportKind(sides).plan(ARGUMENTS, force=False), ARGUMENTS)
+    tally = await Sweep(job, sides.far, sides.near, decode(b""), replaces_newer=True, is_mirror=True).run()
+    assert (tally.copied, [failure.key for failure in tally.troubles]) == (1, ["k"])
+    with pytest.raises(Unavailable, match="'k': a device is down"):
+        await carry_out(ImportKind(sides), ARGUMENTS)
+
+
+async def test_mirror_keeps_a_key_that_the_source_cannot_look_up_and_deletes_the_next(sides: TwoSides) -> None:
+    await fill(sides.far, {"z": b""})
+    await fill(sides.near, {"damaged": b"", "gone": b"", "z": b""})
+    sides.far.find = AsyncMock(side_effect=[Busy("remote.slow_down", "503"), None])
+    tally = await prune(sides.far, sides.near, decode(b""), prefix="", alive=AsyncMock())
+    assert (set(await held(sides.near)), tally.troubles[0].key) == ({"damaged", "z"}, "damaged")
