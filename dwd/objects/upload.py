@@ -124,7 +124,8 @@ class Upload:
         """Moves on by the time spent waiting for the body."""
         self._short_blocks = short_blocks
         self._partial_leases: list[Lease] = []
-        self._written_at = self._unstaged_since = context.clock.monotonic()
+        self._written_at = self._unstaged_since = self._waiting_since = context.clock.monotonic()
+        self._staging: asyncio.Task[None] | None = None
         self._md5 = hashlib.md5(usedforsecurity=False)
         self._writing: deque[asyncio.Task[StoredBlock]] = deque()
         self._batcher = batcher
@@ -164,7 +165,7 @@ class Upload:
 
     async def _store(self, body: Body, chunker: Chunker, tasks: asyncio.TaskGroup) -> None:
         async with aclosing(body.chunks()) as chunks:
-            while (chunk := await self._receive(chunks)) is not None:
+            while (chunk := await self._receive(chunks, tasks)) is not None:
                 self.stored.size += len(chunk)
                 if self.stored.size > OBJECT_BYTES_MAX:
                     raise InvalidArgument("objects.too_large", "an object can be at most 5 TiB", limit=OBJECT_BYTES_MAX)
@@ -187,12 +188,30 @@ class Upload:
             await self._finish_one()
         self.stored.etag = self._md5.hexdigest()
 
-    async def _receive(self, chunks: AsyncIterator[Buffer]) -> Buffer | None:
-        began = self._context.clock.monotonic()
+    async def _receive(self, chunks: AsyncIterator[Buffer], tasks: asyncio.TaskGroup) -> Buffer | None:
+        """Returns the next chunk, or None at the end. Blocks that become due during the wait are staged meanwhile."""
+        self._waiting_since, timer = self._context.clock.monotonic(), None
+        if self._writing:
+            seconds = self._unstaged_since + STAGE_SECONDS - self._waiting_since
+            timer = asyncio.get_running_loop().call_later(seconds, self._start_staging, tasks)
         try:
-            return await anext(chunks, None)
+            chunk = await anext(chunks, None)
         finally:
-            self.deadline += self._context.clock.monotonic() - began
+            if timer:
+                timer.cancel()
+            self.deadline += self._context.clock.monotonic() - self._waiting_since
+        if self._staging:
+            await self._staging
+            self._staging = None
+        return chunk
+
+    def _start_staging(self, tasks: asyncio.TaskGroup) -> None:
+        now, staging = self._context.clock.monotonic(), self._stage_all()
+        self.deadline, self._waiting_since = self.deadline + now - self._waiting_since, now
+        try:
+            self._staging = tasks.create_task(staging)
+        except RuntimeError:  # a write has just failed, so the group takes no more tasks
+            staging.close()
 
     def _keep_partial(self, size: int) -> bool:
         """Reserves memory for the partial block. Returns False if the block must be written now."""

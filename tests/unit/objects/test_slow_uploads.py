@@ -14,7 +14,7 @@ import pytest
 from dwd.base.errors import InvalidArgument
 from dwd.base.units import KIB, MIB
 from dwd.meta.client import MetaClient
-from dwd.meta.core.shard.commands import DropStaged, StageBlocks
+from dwd.meta.core.shard.commands import DropStaged, PutObject, StageBlocks
 from dwd.meta.workers.upkeep import UpkeepOptions
 from dwd.objects import put as put_module
 from dwd.objects.encryption import Encryption, EncryptionMode
@@ -24,6 +24,7 @@ from dwd.objects.values import ObjectHeaders
 from dwd.runtime.budget import ByteBudget
 from dwd.runtime.clock import SystemClock
 from tests.fakes.meta_nodes import soon
+from tests.fakes.waiting import until
 from tests.unit.objects.bodies import ADMIN, BytesBody, pattern
 
 
@@ -150,3 +151,28 @@ async def test_abandoned_upload_is_freed_without_a_garbage_collection(node):
         assert reference() is None
     finally:
         gc.enable()
+
+
+@pytest.mark.parametrize("breaks", [False, True])
+async def test_blocks_are_staged_while_the_client_pauses(node, monkeypatch, breaks):
+    class PausingBody(SlowBody):
+        began = SystemClock().monotonic()
+
+        def monotonic(self):
+            return self.began + self.waited
+
+        async def chunks(self):
+            yield self.data[:-1]
+            self.waited += 600
+            await until(lambda: commands)
+            if breaks:
+                raise InvalidArgument("s3.incomplete_body", "the client left")
+            yield self.data[-1:]
+
+    monkeypatch.setattr("dwd.objects.upload.STAGE_SECONDS", 0.001)
+    body = PausingBody(4 * MIB + 2, 0)
+    service, commands = serve(node, body, monkeypatch)
+    with suppress(InvalidArgument):
+        await put(service, body)
+    assert [type(command) for _, command in commands] == [StageBlocks, DropStaged if breaks else PutObject]
+    assert breaks or await read(node) == body.data
