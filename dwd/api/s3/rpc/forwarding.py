@@ -26,7 +26,9 @@ FORWARD = "Forward"
 UPLOAD_ID = "uploadId"
 PIECE_BYTES = 256 * KIB
 STALL_SECONDS = 120.0
-"""For one piece of a body."""
+"""For one message that does not wait for the client."""
+BODY_SILENCE_SECONDS = 3_600.0 + STALL_SECONDS
+"""Exceeds any `client_idle_seconds`. The node that the client talks to enforces its own, and then ends the stream."""
 ANSWER_SECONDS = 900.0
 """For the answer. Copying a part of 5 GiB takes minutes."""
 
@@ -70,7 +72,7 @@ class Forwarding:
             raise PermissionDenied("federation.witness", "a witness region does not serve objects")
         if self.carry_out is None:
             raise Unavailable("geo.starting", "the target node is not serving S3 yet", hint="try again")
-        request = await _next_of(stream)
+        request = await _next_of(stream, STALL_SECONDS)
         target, headers = _text(request.target), _unpacked(request.headers)
         if UPLOAD_ID not in (head := parse_head(request.method, target, headers)).query or self.home_of(head):
             raise InvalidArgument(
@@ -110,7 +112,7 @@ class _ForwardedBody:
         if not self._is_wanted:
             self._is_wanted = True
             await self._stream.write(pb.ForwardedReply().SerializeToString())
-        piece = b"" if self._has_ended else (await _next_of(self._stream)).piece
+        piece = b"" if self._has_ended else (await _next_of(self._stream, BODY_SILENCE_SECONDS)).piece
         self._has_ended = not piece
         return piece
 
@@ -132,8 +134,8 @@ async def _send(stream: Carrier[bytes], message: pb.ForwardedRequest) -> bool:
     return False
 
 
-async def _next_of(stream: Carrier[bytes]) -> pb.ForwardedRequest:
-    async with body_timeout(STALL_SECONDS):
+async def _next_of(stream: Carrier[bytes], seconds: float) -> pb.ForwardedRequest:
+    async with body_timeout(seconds):
         if (message := await stream.read()) is None:
             raise InvalidArgument("s3.incomplete_body", "the request ended before its body was complete")
     return pb.ForwardedRequest.FromString(message)
