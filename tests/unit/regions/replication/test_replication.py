@@ -25,6 +25,7 @@ from dwd.objects.values import CompletedPart, ObjectHeaders, VersionRequest
 from dwd.regions.replication import send_queues, shard_config
 from dwd.regions.replication.lag import backlogs
 from dwd.regions.replication.messages import Offer, OfferPiece
+from tests.fakes import short_blocks
 from tests.fakes.meta_nodes import CLOCK, soon
 from tests.fakes.regions import BUCKET, USER, Site, World, clusters, federation
 from tests.fakes.waiting import until
@@ -316,3 +317,23 @@ async def test_bucket_stays_until_its_deletions_are_sent(world: World, monkeypat
     await eu.objects.delete_bucket(USER, BUCKET, deadline=soon())
     await world.converge()
     assert (us.meta.view.bucket(BUCKET), us.rows("SELECT 1 FROM entries")) == (None, [])
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("compression", [0, 3])
+async def test_short_blocks_read_alike_in_both_regions(
+    world: World, monkeypatch: pytest.MonkeyPatch, compression: int
+) -> None:
+    short_blocks.force_short_blocks(monkeypatch)
+    eu, us = world.sites
+    await eu.objects.set_bucket_at_rest(USER, BUCKET, compression=compression, deadline=soon())
+    secrets = {EncryptionMode.NONE: b"", EncryptionMode.CLUSTER: b"", EncryptionMode.CUSTOMER_KEY: os.urandom(32)}
+    for mode, secret in secrets.items():
+        await eu.put(mode.name, short_blocks.DATA, encryption=Encryption(mode=mode, customer_key=secret))
+    await world.converge()
+    for site in (eu, us):
+        assert site.node.shelf.writes == len(secrets) * short_blocks.BLOCKS
+        assert (max(map(len, site.node.shelf.held.values())) < short_blocks.SHORT_BYTES) == bool(compression)
+        for mode, secret in secrets.items():
+            for wanted, data in short_blocks.RANGES:
+                assert await site.get(mode.name, customer_key=secret, wanted=wanted) == data

@@ -35,6 +35,7 @@ from dwd.objects.core.object_lock import LockRule, encode_rule
 from dwd.objects.core.ranges import RangeRequest
 from dwd.objects.encryption import Encryption, EncryptionMode
 from dwd.objects.values import CompletedPart, CopySource, Precondition
+from tests.fakes import short_blocks
 from tests.fakes.meta_nodes import soon
 from tests.fakes.restore_site import OWNER, Site
 
@@ -305,3 +306,25 @@ def test_latest_version_goes_by_time_and_is_never_a_conflict_record(versions: st
     )
     items = [*(item for one in saved for item in chooser.take(one)), *chooser.finish()]
     assert [(item.slot.key, item.content.modified, item.left_out) for item in items] == wanted
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("compression", [0, 3])
+async def test_short_blocks_are_read_during_and_after_a_restore(
+    site: Site, fresh: Site, monkeypatch: pytest.MonkeyPatch, compression: int
+) -> None:
+    async def check_reads() -> None:
+        for key, encryption in encryptions.items():
+            for wanted, data in short_blocks.RANGES:
+                assert await fresh.get(key, customer_key=encryption.customer_key, wanted=wanted) == data
+
+    short_blocks.force_short_blocks(monkeypatch)
+    await site.objects.set_bucket_at_rest(OWNER, "photos", compression=compression, deadline=soon())
+    encryptions = {"plain": Encryption(mode=EncryptionMode.NONE), "cluster": SEALED, "customer": CUSTOMERS}
+    for key, encryption in encryptions.items():
+        await site.put(key, short_blocks.DATA, encryption=encryption)
+    await site.back_up()
+    async with fresh.halted_restore() as job:
+        await check_reads()
+    await fresh.proof(job)
+    await check_reads()
