@@ -25,6 +25,9 @@ def quickstart(
     s3: Annotated[str, typer.Option(help="Address for S3 clients; default: 127.0.0.1:7480.")] = "",
     admin: Annotated[str, typer.Option(help="Address of the REST API and the console; default: 127.0.0.1:7490.")] = "",
     grpc: Annotated[str, typer.Option(help="Address for dwctl and other nodes; default: 127.0.0.1:7400.")] = "",
+    minio_compatible: Annotated[
+        bool, typer.Option("--minio-compatible", help="Create a store that follows MinIO where it differs from AWS.")
+    ] = False,
 ) -> None:
     """Run a single-node store for personal use, and create it if it does not exist.
 
@@ -38,7 +41,9 @@ def quickstart(
 
     folder = (directory or default_folder(os.environ)).absolute()
     listen = {key: address for key, address in (("s3", s3), ("admin", admin), ("grpc", grpc)) if address}
-    settings = prepare(folder, listen, os.environ, clock=SystemClock(), rng=SystemRng())
+    settings = prepare(
+        folder, listen, os.environ, clock=SystemClock(), rng=SystemRng(), minio_compatible=minio_compatible
+    )
     sys.exit(run_daemon(settings, notifier=notifier_from(os.environ, greet=lambda: _greet(folder, settings))))
 
 

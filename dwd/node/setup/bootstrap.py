@@ -22,6 +22,7 @@ from dwd.meta.core.migrations.commands import BY_FOUNDING
 from dwd.meta.core.versions import NEWEST
 from dwd.net.pki.identity import Identity
 from dwd.node.setup.initialise import Bootstrap
+from dwd.objects.settings import MINIO_COMPATIBLE
 from dwd.raft.core.types import Configuration, Member, MemberRole
 from dwd.raft.host.host import Host
 from dwd.runtime.config.paths import Paths
@@ -115,6 +116,8 @@ async def propose_cluster(
         ),
         deadline=deadline,
     )
+    if bootstrap.minio_compatible:
+        await meta.control(SetSetting(name=MINIO_COMPATIBLE.name, value="on"), deadline=deadline)
     if bootstrap.default_profile != DEFAULT_PROFILE.default:
         await meta.control(SetSetting(name=DEFAULT_PROFILE.name, value=bootstrap.default_profile), deadline=deadline)
     for command in (

@@ -59,6 +59,7 @@ class Bootstrap:
     operator_key: bytes = b""
     """SHA-256 of the first operator's public key. Files of before operators were known by key have none."""
     operator_expires_unix_ms: int = 0
+    minio_compatible: bool = False
 
 
 @frozen
@@ -80,6 +81,7 @@ def initialise(
     rng: Rng,
     shards: int = 1,
     restore: bytes = b"",
+    minio_compatible: bool = False,
 ) -> Initialised:
     """Make this machine the first node of a new cluster. Raises AlreadyExists when it is a node already,
     SafetyRefused when its devices have a store's metadata, InvalidArgument, StorageFailed.
@@ -98,8 +100,7 @@ def initialise(
     node = NodeId(rng.bits(ID_BITS))
     authority = create_authority(cluster, clock=clock)
     wanted = request_certificate()
-    host = settings.advertise.host
-    lasting = timedelta(minutes=settings.identity.certificate_minutes)
+    host, lasting = settings.advertise.host, timedelta(minutes=settings.identity.certificate_minutes)
     certificate = authority.sign_node(wanted.request, node, clock=clock, names=(host,), lasting=lasting)
     ring, sealing, key = new_keyring(), new_key_pair(), new_access_key()
     sealed_ring = encrypt_keyring(ring, sealing.public)
@@ -120,6 +121,7 @@ def initialise(
         shards=shards,
         operator_key=founder.key,
         operator_expires_unix_ms=founder.expires_unix_ms,
+        minio_compatible=minio_compatible,
     )
     credential = Credential(
         cluster_id=cluster, authority=authority.certificate, certificate=certificate, key=wanted.key

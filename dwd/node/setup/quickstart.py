@@ -3,6 +3,7 @@
     dwd.toml     the settings; written once, and then the owner's
     env          the variables for S3 clients and dwctl, with the secret key
     operator/    the certificate for dwctl
+    .minio       present if the store was created with --minio-compatible
     identity/ data/
 
 Every step may be repeated, so a first start that broke off is simply run again.
@@ -29,6 +30,7 @@ from dwd.runtime.private_files import write_private
 from dwd.runtime.system_errors import translated
 
 CONFIG, ENV, OPERATOR = "dwd.toml", "env", "operator"
+MINIO_MARK = ".minio"
 
 
 def default_folder(environment: Mapping[str, str]) -> Path:
@@ -37,7 +39,13 @@ def default_folder(environment: Mapping[str, str]) -> Path:
 
 
 def prepare(
-    folder: Path, listen: Mapping[str, str], environment: Mapping[str, str], *, clock: Clock, rng: Rng
+    folder: Path,
+    listen: Mapping[str, str],
+    environment: Mapping[str, str],
+    *,
+    clock: Clock,
+    rng: Rng,
+    minio_compatible: bool = False,
 ) -> Settings:
     """Makes the store unless it is there, and returns its settings.
 
@@ -58,7 +66,19 @@ def prepare(
         if portable.exists(folder / ENV):  # a new store would overwrite the keys of the one that was here
             hint = "restore the identity, or create another store with --dir"
             raise Conflict("quickstart.moved", f"the identity of the store in {folder} is missing", hint=hint)
-        initialise(settings, cluster_name="quickstart", operator_dir=folder / OPERATOR, clock=clock, rng=rng)
+        if minio_compatible:
+            write_private(folder / MINIO_MARK, b"")
+        initialise(
+            settings,
+            cluster_name="quickstart",
+            operator_dir=folder / OPERATOR,
+            clock=clock,
+            rng=rng,
+            minio_compatible=portable.exists(folder / MINIO_MARK),
+        )
+    elif minio_compatible and not portable.exists(folder / MINIO_MARK):
+        hint = "start it without --minio-compatible, and run `dwctl settings set objects.minio_compatible on`"
+        raise Conflict("quickstart.exists", f"the store in {folder} was created without MinIO compatibility", hint=hint)
     _write_env(folder, settings)
     return settings
 

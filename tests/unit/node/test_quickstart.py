@@ -33,6 +33,8 @@ def test_store_keeps_its_key_and_addresses_when_started_again(tmp_path: Path, li
     assert (folder / "env").stat().st_mode & 0o777 == 0o600
     with pytest.raises(Conflict, match="a different address"):
         make(folder, {"s3": "127.0.0.1:9"})
+    with pytest.raises(Conflict, match="without MinIO compatibility"):
+        prepare(folder, {}, {}, clock=SystemClock(), rng=SystemRng(), minio_compatible=True)
 
 
 def test_first_keys_are_kept_when_the_store_was_moved_away(tmp_path: Path, listen: dict[str, str]) -> None:
