@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 
 from dwd.base.errors import InvalidArgument
 from dwd.base.notifications import OFFERED, Rule
@@ -30,7 +31,15 @@ def read_rules(data: bytes) -> Work[tuple[Rule, ...]]:
     rules = [_rule(child, number, taken_ids) for number, child in enumerate(tree.children[: RULES_MAX + 1], start=1)]
     if len(rules) > RULES_MAX or len({rule.rule_id for rule in rules}) < len(rules):
         raise malformed(f"at most {RULES_MAX} configurations are allowed, each with a unique Id")
-    return tuple(rules)
+    return _drop_repeats(rules)
+
+
+def _drop_repeats(rules: Sequence[Rule]) -> tuple[Rule, ...]:
+    """`mc event add` appends its rule each time a setup script runs, which would multiply the events."""
+    unique: dict[Rule, Rule] = {}
+    for rule in rules:
+        unique.setdefault(replace(rule, rule_id="") if rule.rule_id.startswith(_MINIO_ID) else rule, rule)
+    return tuple(unique.values())
 
 
 def _rule(tree: Element, number: int, taken_ids: set[str]) -> Rule:

@@ -138,7 +138,7 @@ async def test_probes_follow_the_node_and_spare_a_bucket_named_minio() -> None:
             assert (await call_unsigned(s3, "GET", f"/minio/health/{probe}")).status == status
 
 
-async def test_webhook_keeps_the_arn_that_mc_sent_and_gets_an_unused_id() -> None:
+async def test_webhook_keeps_the_arn_that_mc_sent_and_is_added_once() -> None:
     arn = "arn:minio:sqs::hooks:webhook"
     rule = f"<Queue>{arn}</Queue><Event>s3:ObjectCreated:*</Event>"
     rules = "".join(f"<QueueConfiguration>{name}{rule}</QueueConfiguration>" for name in ("<Id>minio-rule-2</Id>", ""))
@@ -146,7 +146,7 @@ async def test_webhook_keeps_the_arn_that_mc_sent_and_gets_an_unused_id() -> Non
         await s3.call("PUT", "/bkt")
         document = f"<NotificationConfiguration>{rules}</NotificationConfiguration>"
         await s3.call("PUT", "/bkt?notification", document.encode())
-        assert (await s3.call("GET", "/bkt?notification")).body.count(arn.encode()) == 2
+        assert (await s3.call("GET", "/bkt?notification")).body.count(arn.encode()) == 1
 
 
 async def test_switch_is_found_among_those_of_many_buckets(node: ObjectNode, s3: Gateway) -> None:
