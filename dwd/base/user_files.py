@@ -12,6 +12,7 @@ from __future__ import annotations
 import codecs
 import errno
 import io
+import re
 import sys
 from contextlib import AbstractContextManager, nullcontext
 from pathlib import Path
@@ -31,6 +32,13 @@ _ENCODINGS = (
     ("utf-16-be", codecs.BOM_UTF16_BE, [False, True, False, True]),
 )
 """Each has its mark, and says which of the first four bytes are not zero in a text that begins with ASCII."""
+_CREDENTIALS = re.compile(
+    r"""secret[ \xa0]access[ \xa0]key|access[ \xa0]key[ \xa0]id
+    | (?:^|["',;\s])(?:aws_?)?(?:secret[ _]?(?:access_?)?key|access[ _]?key(?:_?id)?)["']?[ ]*[=:,;\t]
+    | \A(?:\{|\[default\]|\[profile[ ].*\]|sep=.)$""",
+    re.IGNORECASE | re.MULTILINE | re.VERBOSE,
+)
+"""Recognizes the CSV, JSON, profile and environment files in which AWS and MinIO hand out keys."""
 
 Source = Path | str
 """A file. The string "-" stands for standard input; a Path never does."""
@@ -64,7 +72,8 @@ def read_keys(source: Source, *, required: bool = False) -> bytes:
 def read_secret(source: Source, *, whole: bool = False) -> str:
     """Returns the first line without the spaces around it, or the `whole` text without its last line ends.
 
-    It is never blank. A line is returned as soon as it is typed.
+    It is never blank. A line is returned as soon as it is typed. A credentials file is refused, because its first
+    line is a heading that anyone could guess.
     """
     if whole:
         secret = read_text(source).rstrip("\n")
@@ -73,7 +82,11 @@ def read_secret(source: Source, *, whole: bool = False) -> str:
             content = stream.readline(BYTES_MAX + 1)
             if _encoding(content) != "utf-8":  # there the byte of a line end is only a part of a character
                 content += stream.read(BYTES_MAX)
-        secret = _unix_lines(decode(_bounded(content, BYTES_MAX))).partition("\n")[0].strip()
+            rest = stream.read(BYTES_MAX) if source != STANDARD_INPUT and stream.seekable() else b""
+        text = _unix_lines(decode(_bounded(content, BYTES_MAX)))
+        if _CREDENTIALS.search(text + rest.decode(errors="replace")):
+            raise OSError(errno.EINVAL, "it is a credentials file with field names; put only the secret into a file")
+        secret = text.partition("\n")[0].strip()
     if not secret.strip():
         raise OSError(errno.ENODATA, "the file is empty" if whole else "the first line is empty")
     if "\ufffd" in secret:

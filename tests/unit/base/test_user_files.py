@@ -94,3 +94,23 @@ def test_profiles_of_a_node_are_not_taken_for_missing_when_in_a_code_page(
         monkeypatch.setenv(name, str(file))
     with pytest.raises(InvalidArgument, match="line 2 is not valid UTF-8"):
         host_keys("a")
+
+
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+@pytest.mark.parametrize(
+    "text",
+    [
+        "Access key ID,Secret access key\r\nid,s3cr3t",
+        "Keys\nUser name;Access key ID;Secret access key\nkim;id;s3cr3t",
+        "[work]\naws_secret_access_key = s3cr3t",
+        "export AWS_SECRET_ACCESS_KEY=s3cr3t",
+        "AWSAccessKeyId=id\nAWSSecretKey=s3cr3t",
+        '{"accessKey":"id","secretKey":"s3cr3t"}',
+    ],
+)
+def test_credentials_file_is_not_taken_for_a_secret(tmp_path: Path, text: str, encoding: str) -> None:
+    (path := tmp_path / "keys").write_text(text, encoding=encoding)
+    with pytest.raises(OSError, match="credentials file"):
+        read_secret(path)
+    path.write_text("my_secret_key\nnote", encoding=encoding)
+    assert read_secret(path) == "my_secret_key"
