@@ -146,7 +146,8 @@ def _facts(head: RequestHead, sender: Sender, now_ms: int) -> RequestFacts:
         query["max-keys"] = head.query["limit"]
     return RequestFacts(
         address=sender.address,
-        tls_version=sender.tls_version,
+        tls_version=sender.proxy_tls_version or sender.tls_version,
+        proxy_tls=sender.proxy_tls,
         headers={name: value for name, value in head.headers.items() if not name.startswith("x-amz-")},
         query=query,
         unix_ms=now_ms,

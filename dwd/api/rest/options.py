@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import ssl
-from dataclasses import field
+from collections.abc import Mapping
+from dataclasses import field, replace
 
 from dwd.base.frozen import frozen
 from dwd.base.units import KIB, MIB
 from dwd.base.validation.rates import Rate
 from dwd.net.http.limiter import ConnectionLimits
-from dwd.net.http.proxies import TrustedProxies
+from dwd.net.http.proxies import Sender, TrustedProxies
 
 
 @frozen
@@ -22,6 +23,8 @@ class RestOptions:
     tls: ssl.SSLContext | None = None
     tls_proxy: bool = False
     """Something in front of this listener does TLS: tokens are taken from anywhere without it."""
+    proxies: TrustedProxies | None = None
+    """Policies see the client that these name in X-Forwarded-For."""
     health_checkers: TrustedProxies | None = None
     """Load balancers whose connections may begin with a PROXY header."""
     public_bucket_metrics: bool = False
@@ -49,3 +52,11 @@ class RestOptions:
     def transfer_seconds(self, size: int) -> float:
         """Returns how long the cluster may work on so many bytes. Waits for the client do not count."""
         return self.operation_seconds + size / self.transfer_bytes_per_second_min
+
+    def find_client(self, peer: Sender, headers: Mapping[str, str]) -> Sender:
+        """Returns the client as policies see it. A proxy that may only pass TLS through cannot vouch for headers."""
+        if self.tls_proxy:
+            peer = replace(peer, proxy_tls=True)
+        elif peer.tls_version:
+            return peer
+        return self.proxies.client_of(peer, headers) if self.proxies else peer

@@ -334,7 +334,10 @@ class RestServer:
         await self._context.middleware.screen(request)
         try:
             principal = await self._authenticator.authenticate(
-                head, sender, private=private, fresh=not operation.without_control
+                head,
+                self._options.find_client(sender, head.headers),
+                private=private,
+                fresh=not operation.without_control,
             )
         except DwError:
             self._keep_rate(sender.address, request)

@@ -69,6 +69,7 @@ def _options(node_context: NodeContext, tls: ReloadingTls | None) -> RestOptions
         port=address.port,
         tls=tls.context if tls else None,
         tls_proxy=settings.rest.tls_proxy,
+        proxies=None if settings.s3.proxy_protocol else TrustedProxies(settings.s3.trusted_proxies),
         health_checkers=TrustedProxies(settings.s3.trusted_proxies) if settings.s3.proxy_protocol else None,
         public_bucket_metrics=settings.rest.public_bucket_metrics,
         gate=replace(

@@ -44,7 +44,12 @@ class KeysAndTokens:
         return None if found is None else found.secret
 
     async def identify(self, request: Request, secret: str) -> Identity:
-        facts = RequestFacts(address=request.address, tls_version=request.tls_version, unix_ms=self._clock.unix_ms())
+        facts = RequestFacts(
+            address=request.address,
+            tls_version=request.tls_version,
+            proxy_tls=request.proxied,
+            unix_ms=self._clock.unix_ms(),
+        )
         if request.credential.startswith(PREFIX):
             return await self._of_token(request, secret, facts)
         key = await self._of_key(request.credential, secret)
