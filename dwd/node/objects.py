@@ -67,6 +67,7 @@ async def open_objects(process: ProcessContext, meta: MetaClient, store: Erasure
                     batcher=PutBatcher(store, tasks, process.settings.s3.bundled_bytes_max),
                     screen=WriteScreen(meta=meta, threads=hashing, tasks=tasks, clock=process.clock, rng=process.rng),
                     rules=Rules(meta),
+                    s3_region=process.settings.s3.region,
                     quotas=Quotas(meta, process.clock),
                 )
             )

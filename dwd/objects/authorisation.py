@@ -7,6 +7,7 @@ objects of other owners. Otherwise `dwd.objects.access` decides. The rights of c
 
 from __future__ import annotations
 
+from collections.abc import Callable, Mapping
 from dataclasses import replace
 
 from dwd.base.errors import PermissionDenied
@@ -16,8 +17,9 @@ from dwd.meta.core.shard.queries import ObjectAnswer
 from dwd.meta.core.shard.rows import ObjectRow, UploadRow
 from dwd.objects.access.actions import Action
 from dwd.objects.access.decide import BucketRules, Decision, ObjectRules, Reason, Request, decide
-from dwd.objects.access.facts import NOTHING_SAID, Said, context_of, existing_tag_keys
+from dwd.objects.access.facts import NOTHING_SAID, Said, context_of
 from dwd.objects.access.ownership import Ownership
+from dwd.objects.access.policy import Policy
 from dwd.objects.access.prefixes import allows_all
 from dwd.objects.access.principals import Principal
 from dwd.objects.access.stored_format import OWNERSHIP, POLICY, decode_object
@@ -47,6 +49,8 @@ class BucketAccess:
     row: BucketRow
     caller: Caller
     rules: BucketRules | None
+    is_minio_compatible: Callable[[str], bool] | None = None
+    """Takes the name of a bucket. MinIO tells whoever may read a key that it is missing."""
 
     def require(self, action: Action, key: str | None = None, *, version: str = "", said: Said = NOTHING_SAID) -> None:
         """Raises PermissionDenied objects.access_denied unless the caller may do that to the bucket, or at `key`
@@ -75,7 +79,9 @@ class BucketAccess:
         if self.rules is not None:
             row = answer.object
             if row is None or row.marker:
-                self._insist(Action.LIST_BUCKET, None, said={"s3:prefix": (key,)})
+                as_minio = self.is_minio_compatible is not None and self.is_minio_compatible(self.row.name)
+                if not (as_minio and self.decide(action, key, version=version, said=said).allowed):
+                    self._insist(Action.LIST_BUCKET, None, said={"s3:prefix": (key,)})
             else:
                 self._insist(action, key, decode_headers(row.headers), version=version, said=said)
         return require_object(answer, self.row.name, key, version)
@@ -84,6 +90,12 @@ class BucketAccess:
         """See `dwd.objects.access.prefixes.allows_all`."""
         request = request_of(self.caller, action, self.row.name, prefix, owner=self.row.owner)
         return self.rules is None or allows_all(request, self.rules, exact=exact)
+
+    def list_policies(self) -> list[Policy]:
+        """Returns the policies of the caller and of the bucket."""
+        rights = self.caller.rights
+        policies = [rights.attached, *rights.limits] if rights else []
+        return [*policies, self.rules.policy] if self.rules and self.rules.policy else policies
 
     def owner_of(self, headers: ObjectHeaders) -> str:
         """Whose an object or upload is."""
@@ -112,12 +124,14 @@ class BucketAccess:
             return Decision(allowed=True, reason=Reason.OWNS_BUCKET)
         if version:
             action, said = OF_VERSIONS.get(action, action), {**said, "s3:versionid": (version,)}
-        found = None
+        found, tags = None, None
         if headers is not None:
             found = decode_object(headers.access, self.row.owner)
             found = replace(found, owner=initiator) if initiator else found
-            said = {**said, **existing_tag_keys(headers.tags)}
-        request = request_of(self.caller, action, self.row.name, key, owner=self.row.owner, said=said, found=found)
+            tags = headers.tags
+        request = request_of(
+            self.caller, action, self.row.name, key, owner=self.row.owner, said=said, found=found, tags=tags
+        )
         return decide(request, self.rules)
 
     def _insist(
@@ -142,15 +156,23 @@ def request_of(
     owner: str = "",
     said: Said = NOTHING_SAID,
     found: ObjectRules | None = None,
+    tags: Mapping[str, str] | None = None,
 ) -> Request:
     """Returns the request as policies see it. `owner` is that of the bucket."""
     principal, rights = Principal(user=caller.user, admin=caller.admin), caller.rights
-    context = context_of(
-        caller.facts, principal, owner, {**rights.claims, **said} if rights and rights.claims else said
-    )
+    session = caller.session_keys or (rights.claims if rights else NOTHING_SAID)
+    context = context_of(caller.facts, principal, owner, said, session=session, tags=tags, action=action)
     return Request(
         action=action, principal=principal, context=context, bucket=bucket, key=key, found=found, rights=rights
     )
+
+
+def add_node_facts(context: Context, caller: Caller) -> Caller:
+    """Adds the region and the time where the entrance, or the job, has not given them."""
+    if (facts := caller.facts).region:
+        return caller
+    unix_ms = facts.unix_ms or context.clock.unix_ms()
+    return replace(caller, facts=replace(facts, region=context.s3_region, unix_ms=unix_ms))
 
 
 def require_allowed(action: Action, decision: Decision) -> None:
@@ -175,7 +197,12 @@ async def visit(
         documents = context.rules.documents(bucket)
         if not documents or (POLICY not in documents and OWNERSHIP not in documents):
             return BucketAccess(row=row, caller=caller, rules=None)
-    return BucketAccess(row=row, caller=caller, rules=await context.rules.of(row))
+    return BucketAccess(
+        row=row,
+        caller=add_node_facts(context, caller),
+        rules=await context.rules.of(row),
+        is_minio_compatible=context.rules.is_minio_compatible,
+    )
 
 
 def require_expected_owner(caller: Caller, row: BucketRow, header: str = EXPECTED_OWNER) -> None:

@@ -12,7 +12,7 @@ from dwd.meta.core.control.rows import BucketRow
 from dwd.objects.access.actions import Action
 from dwd.objects.access.decide import BucketRules, Reason, decide, decide_on_cluster
 from dwd.objects.access.stored_format import ACL, POLICY
-from dwd.objects.authorisation import request_of, require_allowed
+from dwd.objects.authorisation import add_node_facts, request_of, require_allowed
 from dwd.objects.context import Context, bucket_info, require_member
 from dwd.objects.values import BucketInfo, Caller
 
@@ -29,6 +29,7 @@ async def buckets(context: Context, caller: Caller, *, deadline: float) -> tuple
         return ()
     if caller.user:
         require_member(context)
+    caller = add_node_facts(context, caller)
     asked = request_of(caller, Action.LIST_ALL_MY_BUCKETS, "")
     if (decision := decide_on_cluster(asked)).reason is Reason.IDENTITY_DENIES:
         require_allowed(asked.action, decision)
@@ -72,7 +73,10 @@ async def _is_shown(context: Context, caller: Caller, row: BucketRow) -> bool:
         rules = await context.rules.of(row)
     except (Corrupt, InvalidArgument):  # one bucket's damaged rules must not hide all others
         return False
-    stranger, private = replace(caller, user=_ANY_USER, admin=False, rights=None), replace(rules, policy=None, acl=())
+    stranger, private = (
+        replace(caller, user=_ANY_USER, admin=False, rights=None, session_keys=None),
+        replace(rules, policy=None, acl=()),
+    )
 
     def may(who: Caller, action: Action, by: BucketRules) -> bool:
         return decide(request_of(who, action, row.name, owner=row.owner, said={"s3:prefix": ("",)}), by).allowed

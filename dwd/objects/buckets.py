@@ -29,7 +29,14 @@ from dwd.objects.access.principals import ROLE
 from dwd.objects.access.public import ALL_BLOCKED, NOTHING_BLOCKED
 from dwd.objects.access.stored_format import ACL, BLOCK, OWNERSHIP, REMOVED, encode_acl
 from dwd.objects.at_rest import at_rest_of, encryption_of
-from dwd.objects.authorisation import bucket_for, request_of, require_allowed, require_expected_owner, visit
+from dwd.objects.authorisation import (
+    add_node_facts,
+    bucket_for,
+    request_of,
+    require_allowed,
+    require_expected_owner,
+    visit,
+)
 from dwd.objects.context import Context, bucket_info, bucket_row, fresh_bucket
 from dwd.objects.core.encryption_options import ENCRYPTION_OPTIONS, OPTIONS_VERSION, EncryptionOptions, encode_options
 from dwd.objects.core.names import NEW_BUCKET_NAME
@@ -59,6 +66,7 @@ async def create_bucket(
     """
     if not caller.user:
         raise PermissionDenied("objects.access_denied", "anonymous requests cannot create buckets")
+    caller = add_node_facts(context, caller)
     require_allowed(Action.CREATE_BUCKET, decide_on_cluster(request_of(caller, Action.CREATE_BUCKET, bucket)))
     owner = STS_USER if caller.user.startswith(ROLE) else caller.user
     opening = {

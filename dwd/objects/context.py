@@ -111,6 +111,7 @@ class Context:
     regions: RegionPorts = field(default_factory=RegionPorts)
     restores: RestoresSocket = field(default_factory=RestoresSocket)
     pins: PinRegistry = field(default_factory=PinRegistry)
+    s3_region: str = "us-east-1"
 
     @property
     def gate(self) -> RegionGate:

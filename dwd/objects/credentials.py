@@ -3,16 +3,18 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from datetime import UTC, datetime
 
 from dwd.base.clock import Clock
 from dwd.base.errors import PermissionDenied, Unauthenticated
-from dwd.meta.core.control.iam.entities import DOCUMENT, EXPIRES, GENERATION, STS_USER, Attributes, Entity
+from dwd.meta.core.control.iam.entities import DOCUMENT, EXPIRES, GENERATION, ISSUER, STS_USER, Attributes, Entity
 from dwd.meta.core.control.rows import AccessKeyRow, Standing
 from dwd.meta.core.control.state import Part
 from dwd.meta.freshness import Freshness
 from dwd.meta.view import ControlView
 from dwd.net.keys.access_keys import PURPOSE, decrypt_secret
 from dwd.net.keys.keyring import Keyring
+from dwd.objects.access.facts import Said
 from dwd.objects.access.principals import ROLE
 from dwd.objects.authentication import Credential
 from dwd.objects.iam import sessions
@@ -23,6 +25,8 @@ from dwd.objects.values import Caller
 from dwd.runtime.clock import SystemClock
 
 OPENED_MAX = 10_000
+_UNDATED_SESSION_MS = 12 * 3_600_000
+"""Tokens of release 1.2 have no issue time. They count as old as they can be, so that a Deny by age reaches them."""
 _USERS = (Part.USERS,)
 
 
@@ -114,6 +118,7 @@ class ControlCredentials:
             if session.provider not in Entity.PROVIDER.among(self._view.iam(Entity.ROLE, session.role)):
                 raise _revoked()
             caller, who = await self._in_role(access_key, session, {}), session.web_identity
+        caller = replace(caller, session_keys=self._list_condition_keys(session))
         return Credential(
             caller=caller, secret=session.secret, expires_unix_ms=session.expires_unix_ms, session=session, who=who
         )
@@ -123,8 +128,18 @@ class ControlCredentials:
         if self._view.iam(Entity.ROLE, session.role).get(GENERATION) != session.generation:
             raise _revoked()
         rights = await self._policies.of_role(session.role, user=user, key=key_policy, session=session.policy)
-        rights = replace(rights, claims={f"jwt:{name}": values for name, values in session.claims})
         return Caller(user=ROLE + session.role, access_key=access_key, admin=False, rights=rights)
+
+    def _list_condition_keys(self, session: Session) -> Said:
+        keys = {f"jwt:{name}": values for name, values in session.claims}
+        issued_unix_ms = session.issued_unix_ms or session.expires_unix_ms - _UNDATED_SESSION_MS
+        keys["aws:tokenissuetime"] = (datetime.fromtimestamp(issued_unix_ms / 1_000, UTC).isoformat(),)
+        if session.role:
+            keys["aws:userid"] = (f"{session.role}:{session.name}",)
+        if session.provider:
+            issuer = self._view.iam(Entity.PROVIDER, session.provider).get(ISSUER, "").partition("://")[2]
+            keys["aws:federatedprovider"] = (session.provider, issuer, f"arn:aws:iam:::oidc-provider/{issuer}")
+        return keys
 
     def _secret_of(self, key: AccessKeyRow) -> str:
         return decrypt_secret(self._keyring, key.access_key, key.sealed_secret)

@@ -19,8 +19,9 @@ from dwd.meta.core.shard.rows import PartRow, UploadRow
 from dwd.net.keys.data_keys import new_stream_salt
 from dwd.objects.access.acl import AclSpec
 from dwd.objects.access.actions import Action
+from dwd.objects.access.facts import NOT_CREATING
 from dwd.objects.at_rest import Unsealer, check_customer_key, object_encryption, packing_level, protect
-from dwd.objects.authorisation import bucket_for, visit
+from dwd.objects.authorisation import visit
 from dwd.objects.checksum_support import require_storable, storable, with_checksum, without_unstorable
 from dwd.objects.completion import complete
 from dwd.objects.consistency import begin_write, end_write, require_served
@@ -32,6 +33,7 @@ from dwd.objects.core.names import NEW_KEY, version_name
 from dwd.objects.encryption import Encryption
 from dwd.objects.listing import upload_info
 from dwd.objects.new_objects import admit
+from dwd.objects.part_access import authorize_part
 from dwd.objects.put import kept_headers, shard_precondition
 from dwd.objects.regions_port import Majority, plugged
 from dwd.objects.upload import Target, Upload
@@ -74,7 +76,7 @@ async def create_upload(
     """
     NEW_KEY.check(key)
     at = await visit(context, caller, bucket, deadline=deadline)
-    row, headers = at.row, await admit(context, at, key, headers, acl, encryption, deadline=deadline)
+    row, headers = at.row, await admit(context, at, key, headers, acl, encryption, said=NOT_CREATING, deadline=deadline)
     require_served(context, caller, row)
     judge = await validator_for(context, row, deadline=deadline)
     if judge is not None:
@@ -189,7 +191,7 @@ async def upload_for_part(
     """Returns the bucket and the upload, if the caller may give it a part of that number."""
     _check_part_number(number)
     context.gate.require_open()
-    row = await bucket_for(context, caller, Action.PUT_OBJECT, bucket, key, deadline=deadline)
+    row = await authorize_part(context, caller, bucket, key, upload_id, deadline=deadline)
     require_served(context, caller, row)
     begun, _, _ = await _part_page(
         context, bucket, key, upload_id, after=commands.PARTS_MAX, limit=1, deadline=deadline
@@ -213,7 +215,7 @@ async def complete_upload(
     """Raises InvalidArgument objects.invalid_part, objects.invalid_part_order, objects.part_too_small, and where the
     claim does not hold; NotFound objects.no_such_upload; Conflict objects.precondition_failed.
     """
-    row = await bucket_for(context, caller, Action.PUT_OBJECT, bucket, key, deadline=deadline)
+    row = await authorize_part(context, caller, bucket, key, upload_id, completes=True, deadline=deadline)
     majority = await begin_write(context, caller, row, key, blind=precondition == NO_CONDITION, deadline=deadline)
     try:
         begun, stored = await _all_parts(context, bucket, key, upload_id, deadline=deadline)

@@ -15,6 +15,7 @@ from dwd.meta.core.control.rows import BucketRow
 from dwd.objects.access.acl import AclSpec, Canned, Grant, Permission, canned_acl
 from dwd.objects.access.actions import Action
 from dwd.objects.access.decide import BucketRules, ObjectRules
+from dwd.objects.access.facts import NOTHING_SAID, Said
 from dwd.objects.access.ownership import Ownership
 from dwd.objects.access.principals import ROLE
 from dwd.objects.access.stored_format import decode_object, encode_object
@@ -36,12 +37,13 @@ async def admit(
     wish: AclSpec | None,
     encryption: Encryption | None,
     *,
+    said: Said = NOTHING_SAID,
     deadline: float,
 ) -> ObjectHeaders:
     """The headers of an object that the caller may write at `key`; they say whose it is. Raises PermissionDenied, and
     as `list_wanted` does.
     """
-    at.require(Action.PUT_OBJECT, key)
+    at.require(Action.PUT_OBJECT, key, said=said)
     if headers.tags:
         at.require(Action.PUT_OBJECT_TAGGING, key)
     if headers.lock is not None and headers.lock.mode is not LockMode.NONE:

@@ -14,11 +14,11 @@ from dwd.net.middleware.current import changed
 from dwd.objects.access.acl import AclSpec
 from dwd.objects.access.actions import Action
 from dwd.objects.access.decide import Decision, ObjectRules, decide_on_cluster
-from dwd.objects.access.facts import NOTHING_SAID, Said
+from dwd.objects.access.facts import NOTHING_SAID, Said, list_absent_keys
 from dwd.objects.access.ownership import Ownership
 from dwd.objects.access.stored_format import decode_object
 from dwd.objects.access_port import OwnedAcl
-from dwd.objects.authorisation import BucketAccess, request_of, visit
+from dwd.objects.authorisation import BucketAccess, add_node_facts, request_of, visit
 from dwd.objects.consistency import look
 from dwd.objects.context import Context, bucket_row
 from dwd.objects.core.headers import decode_headers
@@ -82,13 +82,18 @@ async def explain(
     deadline: float,
 ) -> Decision:
     """What would be decided, of an object by what is there now."""
+    caller = add_node_facts(context, caller)
     if action.on_cluster:
-        return decide_on_cluster(request_of(caller, action, bucket, said=said))
-    row = await bucket_row(context, bucket, deadline=deadline)
-    at = BucketAccess(row=row, caller=caller, rules=await context.rules.of(row))
-    if not action.on_objects:
-        return at.decide(action, None, said=said)
-    query = HeadObject(bucket=bucket, key=key, version=latest_version(row))
-    found = (await context.meta.read(query, deadline=deadline)).object
-    headers = None if found is None or found.marker else decode_headers(found.headers)
-    return at.decide(action, key, headers, said=said)
+        decision = decide_on_cluster(request_of(caller, action, bucket, said=said))
+        policies = [caller.rights.attached, *caller.rights.limits] if caller.rights else []
+    else:
+        row, headers = await bucket_row(context, bucket, deadline=deadline), None
+        access = BucketAccess(row=row, caller=caller, rules=await context.rules.of(row))
+        if action.on_objects:
+            query = HeadObject(bucket=bucket, key=key, version=latest_version(row))
+            stored = (await context.meta.read(query, deadline=deadline)).object
+            headers = None if stored is None or stored.marker else decode_headers(stored.headers)
+        decision = access.decide(action, key if action.on_objects else None, headers, said=said)
+        policies = access.list_policies()
+    keys = (name for policy in policies for rule in policy.statements if action in rule.actions for name in rule.keys)
+    return replace(decision, absent_keys=tuple(list_absent_keys(keys)))

@@ -10,7 +10,7 @@ from dwd.base.frozen import fast_dataclass, frozen
 from dwd.base.header_format import CONTENT_TYPE_DEFAULT
 from dwd.base.policy import Policy
 from dwd.base.versions import UNLOCKED, Lock, Origin, Versioning
-from dwd.objects.access.facts import NO_FACTS, RequestFacts
+from dwd.objects.access.facts import NO_FACTS, RequestFacts, Said
 from dwd.objects.access.rights import Rights
 from dwd.objects.encryption import NOT_ENCRYPTED, Encryption, KmsOptions
 
@@ -35,6 +35,8 @@ class Caller:
     """What conditions of policies ask for."""
     rights: Rights | None = field(default=None, repr=False)
     """None if the caller has no policies of its own."""
+    session_keys: Said | None = field(default=None, compare=False, repr=False)
+    """The condition keys of temporary credentials."""
 
 
 @frozen

@@ -6,7 +6,7 @@ from typing import Annotated
 
 import typer
 
-from dwctl.commands.objects.policy import indented
+from dwctl.commands.objects.policy import indented, warn_of_absent_keys
 from dwctl.output import Output
 from dwctl.session import Client, ContextOption, admin, as_document
 from dwd.base.errors import InvalidArgument
@@ -44,6 +44,7 @@ def explain(
     statement = f" ({found.statement})" if found.statement else ""
     text = f"{'allowed' if found.allowed else 'denied'}: {found.reason}{statement}"
     sink.value(as_document(found), text)
+    warn_of_absent_keys(sink, found.absent_keys)
     if not found.allowed:
         raise typer.Exit(Exit.FAILED)
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from collections.abc import Sequence
 from typing import TYPE_CHECKING, Annotated
 
 import typer
@@ -35,6 +36,7 @@ def set_(
         client.iam.PutIamPolicy, client.iam_pb.PutIamPolicyRequest(name=name, document=read_policy(file))
     )
     sink.value(as_document(made), f"saved policy {name}, attached to {_holders(made)}")
+    warn_of_absent_keys(sink, made.absent_keys)
 
 
 @app.command("list", epilog="Example: dwctl policy list")
@@ -94,6 +96,11 @@ def read_policy(file: str) -> str:
     """Returns a text that is never empty, so that an empty file is refused and not taken for no policy."""
     with blaming(file):
         return read_text(file) or " "
+
+
+def warn_of_absent_keys(sink: Output, keys: Sequence[str]) -> None:
+    if keys:
+        sink.note(f"warning: no request to dwd has {', '.join(keys)}, so such a condition always gives the same result")
 
 
 def indented(document: str) -> str:

@@ -13,6 +13,7 @@ from dwd.meta.core.control.commands import ChangeIam, CreateAccessKey
 from dwd.meta.core.control.iam.entities import CREATED, VERSION, YES, Attributes, Entity, IamEdit, Verb, edit_of
 from dwd.meta.core.control.iam.table import not_found
 from dwd.objects.access.document import read_policy
+from dwd.objects.access.policy import EXTENDED_VERSION
 from dwd.runtime.turns import in_turns
 
 _NAME = declare(
@@ -71,7 +72,14 @@ def links(kind: Entity, names: Iterable[str], attribute: str, *, present: bool) 
     return [edit_of(kind, name, {attribute: YES if present else ""}) for name in dict.fromkeys(names)]
 
 
-async def checked_policy(document: str) -> str:
-    """Returns the document without the space around it. Raises InvalidArgument access.malformed_policy."""
-    _ = await in_turns(read_policy(document.strip().encode(), None))
-    return document.strip()
+async def checked_policy(document: str, context: AdminContext | None = None) -> str:
+    """Returns the document without the space around it. Raises InvalidArgument access.malformed_policy.
+
+    With a context, it raises Conflict meta.version_needed while some node may be unable to read the policy.
+    """
+    text = document.strip()
+    blank_lines = "\n" * document.count("\n", 0, document.find(text))  # errors count the lines of the user's file
+    policy = await in_turns(read_policy((text[:1] + blank_lines + text[1:]).encode(), None))
+    if context is not None and policy.is_extended and context.meta.version(CONTROL_GROUP) < EXTENDED_VERSION:
+        raise too_early("a policy that names another service or s3:LocationConstraint", EXTENDED_VERSION)
+    return text

@@ -155,7 +155,7 @@ async def create_access_key(
     if expires_unix_ms and expires_unix_ms <= context.clock.unix_ms():
         message = f"the key would have expired at {format_time(max(expires_unix_ms, 0))}"
         raise InvalidArgument("key.expired", message, hint="choose a time in the future")
-    limits = {EXPIRES: str(expires_unix_ms or ""), DOCUMENT: policy and await iam.checked_policy(policy)}
+    limits = {EXPIRES: str(expires_unix_ms or ""), DOCUMENT: policy and await iam.checked_policy(policy, context)}
     made = given or new_access_key()
     limits[GENERATION] = secrets.token_hex(8) if given else ""
     command = CreateAccessKey(access_key=made.id, user=user, sealed_secret=encrypt_secret(context.keyring(), made))

@@ -25,6 +25,7 @@ from dwd.base.errors import DwError
 from dwd.base.limits import KEY_BYTES_MAX
 from dwd.base.units import MIB
 from dwd.base.work import Work
+from dwd.objects.access.facts import RequestFacts
 from dwd.objects.bodies import GivenBody
 from dwd.objects.ports import Objects
 from dwd.objects.values import Caller, ObjectHeaders
@@ -148,7 +149,7 @@ class AccessLogs:
         deadline = self._clock.monotonic() + PUT_SECONDS
         owner = (await self._objects.bucket(CLUSTER, bucket, deadline=deadline)).owner
         await self._objects.put(
-            Caller(user=owner, access_key="", admin=False),
+            Caller(user=owner, access_key="", admin=False, facts=RequestFacts(proxy_tls=True)),  # nodes use TLS
             target.bucket,
             self._name_of(target, owner, bucket),
             GivenBody(b"".join(f"{owner} ".encode() + one for one in lines)),

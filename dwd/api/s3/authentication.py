@@ -45,6 +45,7 @@ class Authenticator:
         self._credentials = credentials
         self._clock = clock
         self._region = None if options.any_region else options.region
+        self._own_region = options.region
         self._domains = options.domains
         self._takes_version_2 = options.signature_v2
         self._keys = SigningKeys()
@@ -73,6 +74,7 @@ class Authenticator:
                     head,
                     sender,
                     now_ms,
+                    self._own_region,
                     auth_type="REST-QUERY-STRING" if claim.presigned else "REST-HEADER",
                     version=ALGORITHM,
                     signed_at=claim.stamp,
@@ -85,7 +87,9 @@ class Authenticator:
     async def anonymous(self, head: RequestHead, sender: Sender, request: Request) -> Identity:
         """Screens the request, and takes its sender for nobody in particular."""
         await self._middleware.screen(request)
-        caller = Caller(user="", access_key="", admin=False, facts=_facts(head, sender, self._clock.unix_ms()))
+        caller = Caller(
+            user="", access_key="", admin=False, facts=_facts(head, sender, self._clock.unix_ms(), self._own_region)
+        )
         return Identity(caller=caller, payload=head.headers.get("x-amz-content-sha256", UNSIGNED_PAYLOAD), signing=None)
 
     async def authenticate_sts(self, head: RequestHead, payload: str, request: Request) -> Credential:
@@ -111,7 +115,9 @@ class Authenticator:
         verify_form(claim, fields["policy"], secret=credential.secret)
         _proven(request, credential, presigned=True)
         version = ALGORITHM if claim.date else "AWS"
-        return _caller(credential.caller, replace(nobody.facts, auth_type="POST", signature_version=version))
+        signed_at = fields.get("x-amz-date", "") if claim.date else ""
+        facts = replace(nobody.facts, auth_type="POST", signature_version=version, signed_at=signed_at)
+        return _caller(credential.caller, facts)
 
     async def _version_2(self, head: RequestHead, sender: Sender, now_ms: int, request: Request) -> Identity:
         self._allow_version_2(request)
@@ -120,7 +126,7 @@ class Authenticator:
         host_bucket = bucket_of_host(head.headers.get("host", ""), self._domains)
         verify_query(head, claim, credential.secret, host_bucket=host_bucket)
         _proven(request, credential, presigned=True)
-        facts = _facts(head, sender, now_ms, auth_type="REST-QUERY-STRING", version="AWS")
+        facts = _facts(head, sender, now_ms, self._own_region, auth_type="REST-QUERY-STRING", version="AWS")
         return Identity(caller=_caller(credential.caller, facts), payload=claim.payload, signing=None)
 
     def _allow_version_2(self, request: Request) -> None:
@@ -155,11 +161,25 @@ def _proven(request: Request, credential: Credential, *, presigned: bool) -> Non
 
 
 def _caller(found: Caller, facts: RequestFacts) -> Caller:
-    return Caller(user=found.user, access_key=found.access_key, admin=found.admin, facts=facts, rights=found.rights)
+    return Caller(
+        user=found.user,
+        access_key=found.access_key,
+        admin=found.admin,
+        facts=facts,
+        rights=found.rights,
+        session_keys=found.session_keys,
+    )
 
 
 def _facts(
-    head: RequestHead, sender: Sender, now_ms: int, *, auth_type: str = "", version: str = "", signed_at: str = ""
+    head: RequestHead,
+    sender: Sender,
+    now_ms: int,
+    region: str,
+    *,
+    auth_type: str = "",
+    version: str = "",
+    signed_at: str = "",
 ) -> RequestFacts:
     return RequestFacts(
         address=sender.address,
@@ -168,6 +188,7 @@ def _facts(
         headers=head.headers,
         query=head.query,
         unix_ms=now_ms,
+        region=region,
         auth_type=auth_type,
         signature_version=version,
         signed_at=signed_at,

@@ -21,8 +21,10 @@ from dwd.meta.core.migrations.commands import IRREVERSIBLE
 from dwd.meta.jobs.kinds import RunningJob
 from dwd.net.keys import vault
 from dwd.objects.access.document import names_sessions
+from dwd.objects.access.policy import EXTENDED_VERSION
 from dwd.objects.access.stored_format import POLICY
 from dwd.objects.deleted_keys import KIND as DELETED_KEYS
+from dwd.objects.iam.stored_policies import read_stored_policies
 from dwd.objects.revoked_links import REVOKED_LINKS
 
 
@@ -38,6 +40,10 @@ class RollbackGuard:
         if version < IAM_VERSION and (entities := self._of_iam()):
             message = f"earlier releases would ignore the access settings of {first_few(entities)}"
             hint = "delete the policies, groups, roles, providers and limited or imported keys, and reset the users"
+            raise SafetyRefused(IRREVERSIBLE, message, hint=hint)
+        if version < EXTENDED_VERSION and (holders := await self._list_extended_policies()):
+            message = f"earlier releases cannot read the policy document of {first_few(holders)}"
+            hint = "remove other services and s3:LocationConstraint from these policies, and replace these keys"
             raise SafetyRefused(IRREVERSIBLE, message, hint=hint)
         if version < vault.VERSION and (keys := await self._keys_in_vault()):
             message = f"earlier releases cannot read the objects of named keys in Vault: {first_few(keys)}"
@@ -62,6 +68,10 @@ class RollbackGuard:
     async def _keys_in_vault(self) -> list[str]:
         found = await self.dr.meta.read(ListNamedKeys(), deadline=self.dr.deadline())
         return [row.name for row in found.keys if vault.is_in_vault(row.sealed_key)]
+
+    async def _list_extended_policies(self) -> list[str]:
+        stored = read_stored_policies(self.dr.meta.view)
+        return [f"{kind} {name}" async for kind, name, policy in stored if policy.is_extended]
 
     def _of_iam(self) -> list[str]:
         view = self.dr.meta.view

@@ -6,12 +6,17 @@ Source: AWS Service Authorization Reference, "Actions, resources, and condition 
 
 from __future__ import annotations
 
+import re
 from enum import Enum
 
 from dwd.objects.access.patterns import Pattern, parts_of
 from dwd.objects.access.policy_errors import PolicyRule, malformed
 
 _PREFIX = "s3:"
+_OTHER_SERVICE = re.compile(r"(?!s3:)[a-z0-9-]+:[a-z0-9*?]+")
+_S3_CONTROL = re.compile(
+    r"s3:(?:describe|[a-z*]*?(?:accesspoint|accessgrant|storagelens|job|accountpublic|dataaccess))[a-z*]*+"
+)
 
 
 class Action(Enum):
@@ -141,6 +146,12 @@ class Action(Enum):
 
 
 _BY_LABEL = {action.label.lower(): action for action in Action}
+
+
+def is_of_other_service(text: str) -> bool:
+    """Returns whether the text names actions of a service such as KMS, or of S3 Control, which shares S3's prefix."""
+    name = text.lower()
+    return len(name) <= 128 and bool(_OTHER_SERVICE.fullmatch(name) or _S3_CONTROL.fullmatch(name))
 
 
 def actions_like(text: str, *, on_cluster: bool = False) -> frozenset[Action]:

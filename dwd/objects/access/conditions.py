@@ -15,6 +15,7 @@ from collections.abc import Callable
 from enum import Enum
 
 from dwd.base.frozen import frozen
+from dwd.objects.access.caller_names import compile_match
 from dwd.objects.access.context import Context
 from dwd.objects.access.keys import is_known_key
 from dwd.objects.access.policy_errors import PolicyRule, malformed
@@ -60,7 +61,7 @@ class Condition:
         return any(match(value, context) != negated for value in found)
 
 
-def read_condition(name: str, key: str, given: tuple[str, ...], *, variables: bool) -> Condition:
+def read_condition(name: str, key: str, given: tuple[str, ...], *, variables: bool, allows: bool = True) -> Condition:
     """The condition that a policy writes as {name: {key: given}}. Raises InvalidArgument access.malformed_policy."""
     quantifier, colon, rest = name.rpartition(":")
     if_exists = rest.endswith("IfExists") and rest != "NullIfExists"
@@ -70,14 +71,19 @@ def read_condition(name: str, key: str, given: tuple[str, ...], *, variables: bo
     lower = key.lower()
     if not is_known_key(lower):
         raise malformed(PolicyRule.CONDITION, "Policy has an invalid condition key", key=key[:128])
+    make, negated = _MAKERS[bare], "Not" in bare
+    if bare.startswith(("String", "Arn")):
+        match = compile_match(lower, given, lambda texts: make(texts, variables), restricts=allows == negated)
+    else:
+        match = make(given, variables)
     return Condition(
         operator=bare,
         key=lower,
         given=given,
         values=Values(quantifier),
         if_exists=if_exists,
-        negated="Not" in bare,
-        match=_MAKERS[bare](given, variables),
+        negated=negated,
+        match=match,
     )
 
 

@@ -58,6 +58,8 @@ class Decision:
     reason: Reason
     statement: str = ""
     """Of the policy, where that settled it."""
+    absent_keys: tuple[str, ...] = ()
+    """In an explanation, the keys that statements on the action use although no request has them."""
 
     def __str__(self) -> str:
         named = f" ({self.statement})" if self.statement else ""

@@ -1,6 +1,7 @@
 """Reading a policy document: JSON in, statements out, and the error that AWS gives for what is wrong with it.
 
 What could not take effect is refused: an action that none of the resources has, a condition that no request can meet.
+An identity policy may also allow actions of other services, which grants nothing.
 
 Source: AWS IAM "Grammar of the IAM JSON policy language"; S3 "Policies and permissions in Amazon S3" (20 KB).
 """
@@ -9,25 +10,30 @@ from __future__ import annotations
 
 import json
 import re
+from collections import Counter
 from collections.abc import Iterator
 from functools import cache
 
 from dwd.base.errors import InvalidArgument
 from dwd.base.validation.fields import declare
 from dwd.base.work import Work, finish
-from dwd.objects.access.actions import Action, actions_like
+from dwd.objects.access.actions import Action, actions_like, is_of_other_service
+from dwd.objects.access.caller_names import add_role_ids
 from dwd.objects.access.conditions import Condition, read_condition
+from dwd.objects.access.error_lines import locate_error
 from dwd.objects.access.keys import goes_with
 from dwd.objects.access.patterns import SCANS_MAX
 from dwd.objects.access.policy import Policy, Statement
 from dwd.objects.access.policy_errors import FIELD, POLICY_BYTES_MAX, PolicyRule, malformed, reword_for_identity
 from dwd.objects.access.principals import EVERYONE, read_principals
-from dwd.objects.access.texts import match_of
+from dwd.objects.access.texts import list_variables, match_of
 
 _OF_SESSIONS = re.compile(r'["{]jwt:|"arn:aws[a-z-]*:iam::[^:"]*:role/', re.IGNORECASE)
 VERSIONS = ("2008-10-17", "2012-10-17")
 
 _ARN = "arn:aws:s3:::"
+_OTHER_ARN = re.compile(r"arn:[a-z-]+:(?:(?!s3:)[a-z0-9-]+:[^:]*:[^:]*:|s3:[^:]*:[^:]+:(?:access|job|storage-lens))")
+_LOCATION = "s3:locationconstraint"
 _OPEN = re.compile(r"[*$]")
 """Where a pattern stops being the beginning of what it matches."""
 _FIELDS = ("Version", "Id", "Statement")
@@ -98,7 +104,7 @@ def _read_policy(data: bytes, bucket: str | None) -> Work[Policy]:
             statements.append(_read_statement(one, number, bucket, variables=version == "2012-10-17"))
         except InvalidArgument as error:
             error.fields.setdefault("statement", str(one.get("Sid") or number)[:128])
-            raise
+            raise locate_error(error, data.decode(), number) from None
     return Policy(tuple(statements))
 
 
@@ -117,6 +123,9 @@ def _parse(data: bytes) -> dict[str, object]:
         found: dict[str, object] = json.loads(data.decode(), object_pairs_hook=_object)
         text = json.dumps(found, ensure_ascii=False)
         text.encode()  # half of a surrogate pair could never be shown again
+    except json.JSONDecodeError as error:
+        message = f"This policy contains invalid Json (line {error.lineno})"
+        raise malformed(PolicyRule.JSON, message, line=error.lineno) from None
     except (ValueError, RecursionError):
         raise malformed(PolicyRule.JSON, "This policy contains invalid Json") from None
     if _scans(text) > SCANS_MAX:
@@ -140,7 +149,8 @@ def names_sessions(data: bytes) -> bool:
 def _object(pairs: list[tuple[str, object]]) -> dict[str, object]:
     found = dict(pairs)
     if len(found) != len(pairs):
-        raise ValueError("duplicate key")
+        ((name, _),) = Counter(name for name, _ in pairs).most_common(1)
+        raise malformed(PolicyRule.JSON, f"This policy contains invalid Json: {name[:128]!a} is repeated")
     return found
 
 
@@ -163,28 +173,52 @@ def _read_statement(given: dict[str, object], number: int, bucket: str | None, *
             hint="use Principal with Allow, or NotPrincipal with Deny",
         )
     listed, other_actions = _either(given, "Action")
-    named = [actions_like(text, on_cluster=bucket is None) for text in dict.fromkeys(_texts(listed, "action"))]
+    names = dict.fromkeys(_texts(listed, "action"))
+    named = [_read_action(text, bucket, denied=not (allows or other_actions)) for text in names]
     actions = frozenset[Action]().union(*named)
+    is_idle = not (actions or other_actions)  # its resources and conditions are those of other services
     wanted, other_resources = _either(given, "Resource")
-    resources = tuple(_resource(text, bucket) for text in _texts(wanted, "resource"))
-    conditions = tuple(_read_conditions(given.get("Condition"), variables=variables))
+    arns, may_skip = _texts(wanted, "resource"), bucket is None and allows != other_resources
+    resources = tuple(_resource(arn, bucket) for arn in arns if not (is_idle or (may_skip and _OTHER_ARN.match(arn))))
+    conditions = () if is_idle else tuple(_read_conditions(given.get("Condition"), variables=variables, allows=allows))
+    keys = _list_keys(resources, conditions, variables=variables)
+    if bucket is not None and _LOCATION in keys:
+        raise malformed(PolicyRule.CONDITION, "Policy has an invalid condition key", key=_LOCATION)
+    patterns = add_role_ids(resources) if variables and allows == other_resources else resources
     if not other_actions and (bucket is not None or not allows):  # MinIO and AWS accept an idle permission
         _refuse_idle(named, () if other_resources else resources, conditions)
     sid = given.get("Sid", "")
     if not isinstance(sid, str):
         raise malformed(PolicyRule.GRAMMAR, "Invalid Sid in policy")
-    open_ended = cache(lambda: match_of((text for text in resources if text.endswith("*")), variables=variables))
+    open_ended = cache(lambda: match_of((text for text in patterns if text.endswith("*")), variables=variables))
     return Statement(
         label=sid or f"statement {number}",
         allows=allows,
         principals=read_principals(principals, others=others),
         actions=frozenset(Action) - actions if other_actions else actions,
-        resources=match_of(resources, variables=variables),
+        resources=match_of(patterns, variables=variables),
         resource_patterns=resources,
         open_resources=lambda text, context: open_ended()(text, context),  # noqa: PLW0108  (compiled when first used)
         other_resources=other_resources,
         conditions=conditions,
+        keys=keys,
+        is_extended=not all(named) or len(resources) < len(arns) or _LOCATION in keys,
     )
+
+
+def _read_action(text: str, bucket: str | None, *, denied: bool) -> frozenset[Action]:
+    """Returns no actions for those of another service. Denying them is refused, because it would not be enforced."""
+    if bucket is not None or not is_of_other_service(text):
+        return actions_like(text, on_cluster=bucket is None)
+    if denied:
+        hint = "remove it: dwd enforces a Deny only for S3 actions on buckets and objects"
+        raise malformed(PolicyRule.ACTION, "Policy has invalid action", hint=hint, action=text[:128])
+    return frozenset()
+
+
+def _list_keys(resources: tuple[str, ...], conditions: tuple[Condition, ...], *, variables: bool) -> frozenset[str]:
+    texts = (*resources, *(text for condition in conditions for text in condition.given)) if variables else ()
+    return frozenset(condition.key for condition in conditions) | list_variables(texts)
 
 
 def _resource(text: str, bucket: str | None) -> str:
@@ -203,7 +237,7 @@ def _resource(text: str, bucket: str | None) -> str:
     return name
 
 
-def _read_conditions(given: object, *, variables: bool) -> Iterator[Condition]:
+def _read_conditions(given: object, *, variables: bool, allows: bool) -> Iterator[Condition]:
     if given is None:
         return
     if not isinstance(given, dict):
@@ -212,7 +246,7 @@ def _read_conditions(given: object, *, variables: bool) -> Iterator[Condition]:
         if not isinstance(keys, dict) or not keys:
             raise malformed(PolicyRule.CONDITION, f"Invalid Condition in policy : {name[:128]}")
         for key, values in keys.items():
-            yield read_condition(name, key, _texts(values, "condition value"), variables=variables)
+            yield read_condition(name, key, _texts(values, "condition value"), variables=variables, allows=allows)
 
 
 def _refuse_idle(named: list[frozenset[Action]], resources: tuple[str, ...], conditions: tuple[Condition, ...]) -> None:

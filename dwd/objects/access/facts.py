@@ -5,7 +5,7 @@ Source: AWS IAM "Global condition context keys"; Amazon S3 "Condition keys".
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import field
 from datetime import UTC, datetime
 from types import MappingProxyType
@@ -13,7 +13,9 @@ from urllib.parse import parse_qsl, unquote_plus
 
 from dwd.base.frozen import fast_dataclass
 from dwd.base.units import DAY_MS
+from dwd.objects.access.actions import Action
 from dwd.objects.access.context import Context
+from dwd.objects.access.keys import CLAIMS
 from dwd.objects.access.principals import ROLE, Principal, user_arn
 from dwd.objects.access.values import read_date
 
@@ -38,6 +40,12 @@ class RequestFacts:
     """AWS4-HMAC-SHA256 or AWS."""
     signed_at: str = ""
     """ISO 8601, where the signature says."""
+    region: str = ""
+    """The S3 region of this node. That of the signature does not count, because the client chooses it."""
+    location: str = ""
+    """The location constraint of a new bucket."""
+    bucket_tags: Mapping[str, str] | None = None
+    """The tags of a new bucket."""
 
 
 NO_FACTS = RequestFacts()
@@ -46,20 +54,62 @@ NO_FACTS = RequestFacts()
 Said = Mapping[str, tuple[str, ...]]
 """Condition keys in lower case and their values: what is known of a request beside its head."""
 NOTHING_SAID: Said = MappingProxyType({})
+NOT_CREATING: Said = MappingProxyType({"s3:objectcreationoperation": ("false",)})
+"""Marks the requests that begin an upload or add a part."""
 
 
-def context_of(facts: RequestFacts, principal: Principal, owner: str, said: Said = NOTHING_SAID) -> Context:
-    """`owner`: of the bucket. What is `said` goes before what the head of the request has."""
+@fast_dataclass
+class KeyInputs:
+    """All that the values of condition keys are computed from."""
+
+    facts: RequestFacts
+    principal: Principal
+    owner: str
+    session: Said
+    tags: Mapping[str, str] | None
+    action: Action | None
+
+
+Source = Callable[[KeyInputs, str], str | tuple[str, ...]]
+"""Returns the value or values of the named key. An empty result means that the request does not have it."""
+
+
+def context_of(
+    facts: RequestFacts,
+    principal: Principal,
+    owner: str,
+    said: Said = NOTHING_SAID,
+    *,
+    session: Said = NOTHING_SAID,
+    tags: Mapping[str, str] | None = None,
+    action: Action | None = None,
+) -> Context:
+    """Computes a key only when a policy asks for it. What is `said` overrides its source.
+
+    `owner` is that of the bucket, and `tags` are those of the existing object.
+    """
 
     def find(key: str) -> tuple[str, ...]:
         if key in said:
             return said[key]
-        if key in _OF_OWNER:
-            return _one(owner)
-        reader = _OF_PRINCIPAL.get(key)
-        return _of_request(facts, key) if reader is None else _one(reader(principal))
+        if (source := _find_source(key)) is None:
+            return ()
+        inputs = KeyInputs(facts=facts, principal=principal, owner=owner, session=session, tags=tags, action=action)
+        value = source(inputs, key)
+        return (value,) if value and isinstance(value, str) else tuple(value)
 
     return Context(find)
+
+
+def list_absent_keys(keys: Iterable[str]) -> list[str]:
+    """Returns those of the lower-case keys that no request to dwd has, such as a VPC's."""
+    return sorted({key for key in keys if _find_source(key) is None})
+
+
+def _find_source(key: str) -> Source | None:
+    if key.startswith("jwt:"):  # a session also has claims that only dwd asks for
+        return _read_session
+    return SOURCES.get(key) or SOURCES.get(key.partition("/")[0] + "/")
 
 
 def request_tag_keys(tags: Mapping[str, str]) -> dict[str, tuple[str, ...]]:
@@ -96,19 +146,24 @@ def _by_tag(prefix: str, tags: Mapping[str, str]) -> dict[str, tuple[str, ...]]:
     return found
 
 
-def _of_request(facts: RequestFacts, key: str) -> tuple[str, ...]:
-    reader = _OF_REQUEST.get(key)
-    if reader is not None:
-        return _one(reader(facts))
-    name = key.partition(":")[2]
-    if name.startswith("requestobjecttag"):
-        tags = facts.headers.get("x-amz-tagging", "")
-        return request_tag_keys(dict(parse_qsl(tags, keep_blank_values=True))).get(key, ())
-    if name in _PARAMETERS:
-        return (facts.query[name],) if name in facts.query else ()
-    header = f"x-amz-{name}" if name.startswith("object-lock-") else name
-    told = key.startswith("s3:") and header.startswith(_HEADERS) and header in facts.headers
-    return (facts.headers[header],) if told else ()
+def _read_header(inputs: KeyInputs, key: str) -> tuple[str, ...]:
+    name = key.removeprefix("s3:")
+    value = inputs.facts.headers.get(f"x-amz-{name}" if name.startswith("object-lock-") else name)
+    return () if value is None else (value,)
+
+
+def _read_parameter(inputs: KeyInputs, key: str) -> tuple[str, ...]:
+    value = inputs.facts.query.get(key.removeprefix("s3:"))
+    return () if value is None else (value,)
+
+
+def _read_request_tags(inputs: KeyInputs, key: str) -> tuple[str, ...]:
+    tags = parse_qsl(inputs.facts.headers.get("x-amz-tagging", ""), keep_blank_values=True)
+    return request_tag_keys(dict(tags)).get(key, ())
+
+
+def _read_session(inputs: KeyInputs, key: str) -> tuple[str, ...]:
+    return inputs.session.get(key, ())
 
 
 def remaining_days(until: str, unix_ms: int) -> str:
@@ -134,37 +189,68 @@ def _type_of(principal: Principal) -> str:
     return "Service" if principal.service else "Anonymous"
 
 
-def _one(value: str) -> tuple[str, ...]:
-    return (value,) if value else ()
-
-
-_OF_OWNER = frozenset({"aws:resourceaccount", "s3:resourceaccount"})
-_PARAMETERS = frozenset({"delimiter", "max-keys", "prefix"})
-_HEADERS = ("x-amz-", "if-match", "if-none-match")
-"""No others are looked at: who sends a header `SourceVpc` is not in one by that."""
-_OF_PRINCIPAL: dict[str, Callable[[Principal], str]] = {
-    "aws:principalaccount": lambda one: one.user,
-    "aws:principalarn": lambda one: user_arn(one.user) if one.user else "",
-    "aws:principalisawsservice": lambda one: "true" if one.service else "false",
-    "aws:principalservicename": lambda one: one.service,
-    "aws:principaltype": _type_of,
-    "aws:userid": lambda one: one.user,
-    "aws:username": lambda one: "" if one.user.startswith(ROLE) else one.user,
-}
-_OF_REQUEST: dict[str, Callable[[RequestFacts], str]] = {
-    "aws:currenttime": lambda one: datetime.fromtimestamp(one.unix_ms / 1_000, UTC).isoformat(),
-    "aws:epochtime": lambda one: str(one.unix_ms // 1_000),
-    "aws:referer": lambda one: one.headers.get("referer", ""),
-    "aws:securetransport": lambda one: "true" if one.tls_version or one.proxy_tls else "false",
-    "aws:sourceip": lambda one: one.address,
-    "aws:useragent": lambda one: one.headers.get("user-agent", ""),
-    "s3:authtype": lambda one: one.auth_type,
-    "s3:object-lock-remaining-retention-days": lambda one: remaining_days(
-        one.headers.get("x-amz-object-lock-retain-until-date", ""), one.unix_ms
+SOURCES: Mapping[str, Source] = {
+    # The caller. `dwd.objects.access.caller_names` has the other forms of its names.
+    "aws:principalaccount": lambda inputs, _: inputs.principal.user,
+    "aws:principalarn": lambda inputs, _: inputs.principal.user and user_arn(inputs.principal.user),
+    "aws:principalisawsservice": lambda inputs, _: "true" if inputs.principal.service else "false",
+    "aws:principaltype": lambda inputs, _: _type_of(inputs.principal),
+    "aws:userid": lambda inputs, key: inputs.session.get(key) or inputs.principal.user,
+    "aws:username": lambda inputs, _: "" if inputs.principal.user.startswith(ROLE) else inputs.principal.user,
+    "aws:viaawsservice": lambda _inputs, _: "false",
+    # Its session.
+    "aws:federatedprovider": _read_session,
+    "aws:multifactorauthpresent": lambda inputs, _: "false" if inputs.session else "",
+    "aws:tokenissuetime": _read_session,
+    **{f"jwt:{claim}": _read_session for claim in sorted(CLAIMS)},
+    # The node, the connection and the signature.
+    "aws:currenttime": lambda inputs, _: datetime.fromtimestamp(inputs.facts.unix_ms / 1_000, UTC).isoformat(),
+    "aws:epochtime": lambda inputs, _: str(inputs.facts.unix_ms // 1_000),
+    "aws:requestedregion": lambda inputs, _: inputs.facts.region,
+    "aws:securetransport": lambda inputs, _: "true" if inputs.facts.tls_version or inputs.facts.proxy_tls else "false",
+    "aws:sourceip": lambda inputs, _: inputs.facts.address,
+    "s3:authtype": lambda inputs, _: inputs.facts.auth_type,
+    "s3:signatureage": lambda inputs, _: _age(inputs.facts.signed_at, inputs.facts.unix_ms),
+    "s3:signatureversion": lambda inputs, _: inputs.facts.signature_version,
+    "s3:tlsversion": lambda inputs, _: inputs.facts.tls_version,
+    # The bucket, the object and the operation.
+    "aws:requesttag/": lambda inputs, key: _by_tag("aws:requesttag/", inputs.facts.bucket_tags or {}).get(key, ()),
+    "aws:resourceaccount": lambda inputs, _: inputs.owner,
+    "aws:tagkeys": lambda inputs, _: tuple(inputs.facts.bucket_tags or ()),
+    "s3:existingobjecttag/": lambda inputs, key: existing_tag_keys(inputs.tags or {}).get(key, ()),
+    "s3:locationconstraint": lambda inputs, _: inputs.facts.location,
+    "s3:objectcreationoperation": lambda inputs, _: "true" if inputs.action is Action.PUT_OBJECT else "",
+    "s3:resourceaccount": lambda inputs, _: inputs.owner,
+    "s3:versionid": lambda _inputs, _: "",  # an operation on a version passes it in `said`
+    # Parameters and headers.
+    "aws:referer": lambda inputs, _: inputs.facts.headers.get("referer", ""),
+    "aws:useragent": lambda inputs, _: inputs.facts.headers.get("user-agent", ""),
+    "s3:delimiter": _read_parameter,
+    "s3:max-keys": _read_parameter,
+    "s3:prefix": _read_parameter,
+    "s3:object-lock-remaining-retention-days": lambda inputs, _: remaining_days(
+        inputs.facts.headers.get("x-amz-object-lock-retain-until-date", ""), inputs.facts.unix_ms
     ),
-    "s3:signatureage": lambda one: _age(one.signed_at, one.unix_ms),
-    "s3:signatureversion": lambda one: one.signature_version,
-    "s3:tlsversion": lambda one: one.tls_version,
-    "s3:x-amz-copy-source": lambda one: _copy_source(one.headers.get("x-amz-copy-source", "")),
+    "s3:requestobjecttag/": _read_request_tags,
+    "s3:requestobjecttagkeys": _read_request_tags,
+    "s3:x-amz-copy-source": lambda inputs, _: _copy_source(inputs.facts.headers.get("x-amz-copy-source", "")),
+    "s3:if-match": _read_header,
+    "s3:if-none-match": _read_header,
+    "s3:object-lock-legal-hold": _read_header,
+    "s3:object-lock-mode": _read_header,
+    "s3:object-lock-retain-until-date": _read_header,
+    "s3:x-amz-acl": _read_header,
+    "s3:x-amz-content-sha256": _read_header,
+    "s3:x-amz-grant-full-control": _read_header,
+    "s3:x-amz-grant-read": _read_header,
+    "s3:x-amz-grant-read-acp": _read_header,
+    "s3:x-amz-grant-write": _read_header,
+    "s3:x-amz-grant-write-acp": _read_header,
+    "s3:x-amz-metadata-directive": _read_header,
+    "s3:x-amz-server-side-encryption": _read_header,
+    "s3:x-amz-server-side-encryption-aws-kms-key-id": _read_header,
+    "s3:x-amz-server-side-encryption-customer-algorithm": _read_header,
+    "s3:x-amz-storage-class": _read_header,
+    "s3:x-amz-website-redirect-location": _read_header,
 }
-"""Other keys of S3 are headers or parameters of their own name; what no request here can have is absent."""
+"""Every condition key that a request can have. A name that ends in a slash is followed by that of a tag."""

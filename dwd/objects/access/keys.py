@@ -1,4 +1,4 @@
-"""The condition keys that policies may ask for, and the actions whose requests can have them.
+"""The condition keys that policies may ask for, and the actions that they go with. `facts.SOURCES` supplies them.
 
 A key that no request here ever has (of VPCs, organisations, access points) is valid and absent, as it is at AWS for a
 request from elsewhere. A key that does not go with an action is refused: a `Deny` on it would never take effect.
@@ -111,6 +111,7 @@ _OF_ACTIONS = {
     "delimiter": _LISTINGS,
     "if-match": {Action.DELETE_OBJECT, Action.PUT_OBJECT},
     "if-none-match": {Action.PUT_OBJECT},
+    "locationconstraint": {Action.CREATE_BUCKET},
     "max-keys": _LISTINGS,
     "object-lock-legal-hold": {Action.PUT_OBJECT, Action.PUT_OBJECT_LEGAL_HOLD},
     "object-lock-mode": _LOCKED,

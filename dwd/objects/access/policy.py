@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+from functools import cached_property
+
 from dwd.base.frozen import frozen
 from dwd.objects.access.actions import Action
 from dwd.objects.access.conditions import Condition
 from dwd.objects.access.context import Context
 from dwd.objects.access.principals import Named, Principal
 from dwd.objects.access.texts import Match
+
+EXTENDED_VERSION = 20
 
 
 @frozen
@@ -26,6 +30,10 @@ class Statement:
     other_resources: bool
     """All but those."""
     conditions: tuple[Condition, ...]
+    keys: frozenset[str] = frozenset()
+    """The condition keys of its conditions and variables, in lower case."""
+    is_extended: bool = False
+    """It names another service or s3:LocationConstraint, which nodes can read from EXTENDED_VERSION on."""
 
     def covers(self, principal: Principal, resource: str, context: Context) -> bool:
         """Whether it says something on the request, whose action it names."""
@@ -43,6 +51,15 @@ class Policy:
     def __init__(self, statements: tuple[Statement, ...]) -> None:
         self.statements = statements
         self._by_action: dict[Action, tuple[tuple[Statement, ...], tuple[Statement, ...]]] = {}
+
+    @cached_property
+    def keys(self) -> frozenset[str]:
+        """The condition keys that its statements use."""
+        return frozenset(key for statement in self.statements for key in statement.keys)
+
+    @property
+    def is_extended(self) -> bool:
+        return any(statement.is_extended for statement in self.statements)
 
     def denial(self, action: Action, principal: Principal, resource: str, context: Context) -> Statement | None:
         """The first statement that denies the request."""

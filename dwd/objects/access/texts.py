@@ -56,6 +56,12 @@ def match_of(texts: Iterable[str], *, variables: bool, wildcards: bool = True, f
     return _quickest(frozenset(exact), tuple(prefixes), patterns, templates)
 
 
+def list_variables(texts: Iterable[str]) -> set[str]:
+    """Returns the condition keys that the texts use as variables."""
+    contents = (content for text in texts for content in _VARIABLE.findall(text))
+    return {_variable(content, folded=False).key for content in contents if content not in _ESCAPED}
+
+
 def _quickest(
     exact: frozenset[str],
     prefixes: tuple[str, ...],

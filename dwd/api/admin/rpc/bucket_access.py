@@ -51,7 +51,10 @@ class BucketAccessServicer(Servicer, access_pb2_grpc.BucketAccessServicer):
             deadline=self._context.deadline(),
         )
         return pb.ExplainAccessReply(
-            allowed=decision.allowed, reason=decision.reason.value, statement=decision.statement
+            allowed=decision.allowed,
+            reason=decision.reason.value,
+            statement=decision.statement,
+            absent_keys=decision.absent_keys,
         )
 
     async def ShowAccess(self, request: pb.ShowAccessRequest, context: Context) -> pb.ShowAccessReply:

@@ -19,6 +19,8 @@ from dwd.meta.core.control.iam import entities
 from dwd.meta.core.control.iam.entities import DOCUMENT, Entity, Verb, edit_of
 from dwd.net.http.tls import require_certificates
 from dwd.net.rpc.guard import peer_of
+from dwd.objects.access.document import read_policy
+from dwd.objects.access.facts import list_absent_keys
 from dwd.objects.access.principals import ROLE, user_arn
 from dwd.objects.iam import oidc
 from dwd.objects.iam.issuer import SECONDS_DEFAULT, SECONDS_LIMIT, SECONDS_MIN, sealing_key
@@ -26,6 +28,7 @@ from dwd.objects.iam.key_use import last_uses
 from dwd.objects.iam.policies import BUILT_IN, document_of
 from dwd.pb.admin.v1 import admin_pb2, iam_pb2_grpc
 from dwd.pb.admin.v1 import iam_pb2 as pb
+from dwd.runtime.turns import in_turns
 
 M = TypeVar("M")
 CLAIMS_MAX = 50
@@ -35,10 +38,11 @@ PROVIDER_CHARACTERS_MAX = 128 * KIB
 
 class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
     async def PutIamPolicy(self, request: pb.PutIamPolicyRequest, context: Context) -> pb.IamPolicy:
-        await iam.put(
-            self._context, Entity.POLICY, request.name, {DOCUMENT: await iam.checked_policy(request.document)}
-        )
-        return self._policy(request.name)
+        document = await iam.checked_policy(request.document, self._context)
+        await iam.put(self._context, Entity.POLICY, request.name, {DOCUMENT: document})
+        reply = self._policy(request.name)
+        reply.absent_keys.extend(list_absent_keys((await in_turns(read_policy(document.encode(), None))).keys))
+        return reply
 
     async def GetIamPolicy(self, request: pb.IamName, context: Context) -> pb.IamPolicy:
         await (self._refresh() if request.name in BUILT_IN else iam.current(self._context, Entity.POLICY, request.name))

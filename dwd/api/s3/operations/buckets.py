@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 from dwd.api.s3.core.access_lists import read_acl_headers
 from dwd.api.s3.core.bucket_access import ownership_of_headers
 from dwd.api.s3.core.listing import buckets_document, read_buckets_query
-from dwd.api.s3.core.tagging import BUCKET_TAGS_MAX, encode_tags, tags_of
+from dwd.api.s3.core.tagging import BUCKET_TAGS_MAX, decode_tags, encode_tags, tags_of
 from dwd.api.s3.exchange import XML_TYPE, Exchange, Reply, xml_reply
 from dwd.api.s3.operations.bucket_documents import TAGGING, TAGGING_BYTES_MAX
 from dwd.base.errors import AlreadyExists, InvalidArgument
@@ -60,9 +62,11 @@ async def handle_put(exchange: Exchange) -> Reply:
     ownership, acl = ownership_of_headers(exchange.head.headers), read_acl_headers(exchange.head.headers)
     locks = exchange.head.headers.get("x-amz-bucket-object-lock-enabled", "").lower() == "true"
     then = (*(_LOCKING if locks else ()), *((Action.PUT_BUCKET_TAGGING,) if tags else ()))
+    facts = replace(exchange.caller.facts, location=location, bucket_tags=decode_tags(tags))
+    caller = replace(exchange.caller, facts=facts)
     try:
         await exchange.objects.create_bucket(
-            exchange.caller, bucket, ownership=ownership, acl=acl, then=then, deadline=exchange.deadline()
+            caller, bucket, ownership=ownership, acl=acl, then=then, deadline=exchange.deadline()
         )
     except AlreadyExists as error:
         if exchange.objects.is_minio_compatible(bucket):  # MinIO's buckets belong to all who may create them

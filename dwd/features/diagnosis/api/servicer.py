@@ -48,6 +48,7 @@ _SOURCES: Mapping[Source, Callable[[FeatureContext], Awaitable[sources.Addition]
     Source.WORKERS: sources.workers,
     Source.CONTROL: sources.control,
     Source.GOALS: sources.goals,
+    Source.POLICIES: sources.read_policies,
 }
 JOBS_MAX = 100
 EVENTS_MAX = 50

@@ -38,6 +38,8 @@ from dwd.features.diagnosis.core.facts import (
 from dwd.features.diagnosis.core.machine import Machine
 from dwd.meta.core.control.job_rows import JobState
 from dwd.meta.core.control.rows import NodeRow, Standing
+from dwd.objects.access.facts import list_absent_keys
+from dwd.objects.iam.stored_policies import read_stored_policies
 from dwd.pb.admin.v1 import admin_pb2
 from dwd.runtime.concurrency import fan_out, for_each_concurrent
 from dwd.runtime.workers import WorkerState
@@ -240,6 +242,12 @@ async def goals(context: FeatureContext) -> Addition:
         ]
         await asyncio.sleep(0)
     return lambda facts: replace(facts, missed_goals=tuple(missed))
+
+
+async def read_policies(context: FeatureContext) -> Addition:
+    stored = read_stored_policies(context.meta.view)
+    absent = {(kind, name): keys async for kind, name, policy in stored if (keys := list_absent_keys(policy.keys))}
+    return lambda facts: replace(facts, absent_keys=absent)
 
 
 def _with_silent(context: FeatureContext, facts: Facts, source: Source, heard: set[str]) -> Mapping[str, str]:

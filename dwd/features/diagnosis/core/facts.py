@@ -21,6 +21,7 @@ class Source(StrEnum):
     WORKERS = "workers"
     CONTROL = "control"
     GOALS = "goals"
+    POLICIES = "policies"
 
 
 @frozen
@@ -143,6 +144,8 @@ class Facts:
     workers: tuple[Worker, ...] = ()
     buckets: tuple[Bucket, ...] = ()
     missed_goals: tuple[MissedGoal, ...] = ()
+    absent_keys: Mapping[tuple[str, str], list[str]] = field(default_factory=dict)
+    """Condition keys that no request has, by the kind and name of what holds the policy."""
     jobs: tuple[Job, ...] = ()
     staged_layout_ms: int = 0
     """Since when a layout waits for an operator; 0 where none does."""

@@ -135,7 +135,8 @@ async def test_a_policy_that_cannot_be_is_refused_with_its_reason(door: Door) ->
     await door.alice("PUT", "/bkt")
     unknown = await door.allow("bkt", Principal={"AWS": "arn:aws:iam:::user/mallory"})
     assert (text(unknown, "Code"), text(unknown, "Principal")) == ("MalformedPolicy", "mallory")
-    assert text(await door.allow("bkt", Action="s3:Frobnicate"), "Message") == "Policy has invalid action"
+    message = text(await door.allow("bkt", Action="s3:Frobnicate"), "Message")
+    assert message == "Policy has invalid action: 's3:Frobnicate' (line 1)"
     public = await door.allow("bkt")
     assert (public.status, "BlockPublicPolicy" in text(public, "Message")) == (403, True)
     assert text(await door.alice("GET", "/bkt?policy"), "Code") == "NoSuchBucketPolicy"

@@ -222,6 +222,7 @@ FIRING = [
     ("certificate", "critical", "node x: the certificate has expired", certificate("node", -30)),
     ("certificate", "warning", "operator x", certificate("operator", 1)),
     ("certificate", "warning", "s3 listener of n2", listener(**SOON)),
+    ("policy-keys", "warning", "aws:sourcevpc", replace(SOUND, absent_keys={("policy", "p"): ["aws:sourcevpc"]})),
     ("plain-http", "warning", "0.0.0.0:443 does not use TLS", listener(encrypted=False)),
     (
         "sql-sandbox",
@@ -291,6 +292,7 @@ QUIET = [
     ("layout-not-applied", sound(staged_layout_ms=NOW - 1_000)),
     ("certificate", certificate("node", 1, days=2)),
     ("certificate", certificate("operator", -60)),
+    ("policy-keys", SOUND),
     ("plain-http", listener(encrypted=False, loopback=True)),
     ("sql-sandbox", sandbox("own-user", "empty-root", "no-network")),  # as under dwd.service
     ("sql-sandbox", sandbox("landlock", "low-priority")),

@@ -1,10 +1,10 @@
-"""Checks that certificates are not about to expire, and that clients connect with TLS."""
+"""Checks that certificates are not about to expire, that policies can take effect, and that clients use TLS."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 
-from dwd.base.units import time_left
+from dwd.base.units import first_few, time_left
 from dwd.features.diagnosis.core.check import DoctorFinding, check, critical, warning
 from dwd.features.diagnosis.core.facts import Certificate, Facts, Source
 from dwd.net.pki.renewal import WARN, Alarm, Life, alarm_of
@@ -64,4 +64,16 @@ def plain_http(facts: Facts) -> Iterator[DoctorFinding]:
                 )
 
 
-CHECKS = (certificate, plain_http)
+@check(
+    "policy-keys",
+    "A policy uses a condition key that no request has",
+    "The condition always gives the same result, so a Deny may never apply, or apply to everyone.",
+    Source.POLICIES,
+)
+def check_policy_keys(facts: Facts) -> Iterator[DoctorFinding]:
+    for (kind, name), keys in facts.absent_keys.items():
+        command = f"dwctl {'access' if kind == 'bucket' else kind} show {name}"
+        yield warning(f"{kind} {name}", f"no request has {first_few(keys)}", command)
+
+
+CHECKS = (certificate, check_policy_keys, plain_http)

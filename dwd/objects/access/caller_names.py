@@ -1,0 +1,76 @@
+"""Matches conditions on who the caller is, in each form that a policy may use.
+
+GetCallerIdentity reports one account, and `ROLE:SESSION` as the ID of a session. Policies may also treat each user as
+an account, and `role/ROLE` as the ID of all its sessions. The form of a policy's value decides what it is compared
+with, so that a pattern written for one form never matches the other by accident.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable
+
+from dwd.objects.access.context import Context
+from dwd.objects.access.principals import ACCOUNT, ROLE
+from dwd.objects.access.texts import Match
+
+_ACCOUNT_KEYS = frozenset({"aws:principalaccount", "aws:resourceaccount", "s3:resourceaccount"})
+_ARN = re.compile(r"(arn:[^:$]*:[^:$]*:[^:$]*:)([^:$]*):(.*)", re.DOTALL)
+_PATH = re.compile(r"^(user/|role/)[^$]*/(?=[^/*?]+$)")
+_WHOLE_ACCOUNT = re.compile(r"(?:user|role|assumed-role)?[/*]+")
+_USER_ID = re.compile(r"\$\{\s*aws:userid\b", re.IGNORECASE)
+
+Compile = Callable[[tuple[str, ...]], Match]
+
+
+def compile_match(key: str, given: tuple[str, ...], compile_values: Compile, *, restricts: bool) -> Match:
+    """Compiles the values of a string or ARN condition. `restricts` says that a match takes access away."""
+    if key in _ACCOUNT_KEYS and ACCOUNT in given:
+        compile_values(given)  # refuses malformed values
+        return lambda _value, _context: True
+    if key == "aws:userid":
+        return _compile_user_ids(given, compile_values)
+    if key in {"aws:principalarn", "aws:federatedprovider"}:
+        arns = (*given, *(_drop_account(text, restricts=restricts) for text in given))
+        return _compile_arns(tuple(dict.fromkeys(arns)), compile_values)
+    return compile_values(add_role_ids(given) if restricts else given)
+
+
+def add_role_ids(texts: tuple[str, ...]) -> tuple[str, ...]:
+    """Lets ${aws:userid} also stand for `role/ROLE`, as in release 1.2, so that what it protected stays protected."""
+    return (*texts, *(_USER_ID.sub("${aws:PrincipalAccount", text) for text in texts if _USER_ID.search(text)))
+
+
+def _compile_user_ids(given: tuple[str, ...], compile_values: Compile) -> Match:
+    matches, matches_session = compile_values(given), compile_values(tuple(text for text in given if ":" in text))
+
+    def match(user_id: str, context: Context) -> bool:
+        role, is_session, _ = user_id.partition(":")
+        return matches(ROLE + role if is_session else user_id, context) or matches_session(user_id, context)
+
+    return match
+
+
+def _compile_arns(given: tuple[str, ...], compile_values: Compile) -> Match:
+    matches = compile_values(given)
+    if not (session_arns := tuple(text for text in given if "assumed-role/" in text)):
+        return matches
+    matches_session = compile_values(session_arns)
+    return lambda arn, context: (
+        matches(arn, context)
+        or any(
+            matches_session(f"arn:aws:sts:::assumed-role/{user_id.replace(':', '/', 1)}", context)
+            for user_id in context.values("aws:userid")
+            if ":" in user_id
+        )
+    )
+
+
+def _drop_account(arn: str, *, restricts: bool) -> str:
+    """Drops the account and path, as Principal does. Access for all of another account goes to nobody here."""
+    if (parts := _ARN.fullmatch(arn)) is None:
+        return arn
+    start, account, resource = parts.groups()
+    if not restricts and account != ACCOUNT and _WHOLE_ACCOUNT.fullmatch(resource):
+        return arn
+    return f"{start}:" + _PATH.sub(r"\1", resource)

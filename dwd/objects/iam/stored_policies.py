@@ -1,0 +1,33 @@
+"""Walks through the stored policies, for checks that concern all of them."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Iterator
+
+from dwd.base.errors import InvalidArgument
+from dwd.meta.core.control.iam.entities import DOCUMENT, Entity
+from dwd.meta.view import ControlView
+from dwd.objects.access.document import read_policy
+from dwd.objects.access.policy import Policy
+from dwd.objects.access.stored_format import POLICY
+from dwd.runtime.turns import in_turns
+
+
+async def read_stored_policies(view: ControlView) -> AsyncIterator[tuple[str, str, Policy]]:
+    """Yields the kind (policy, key or bucket), the name and the policy. Skips unreadable ones, which deny all."""
+    for kind, name, document in _list_documents(view):
+        await asyncio.sleep(0)
+        try:
+            policy = await in_turns(read_policy(document, name if kind == "bucket" else None))
+        except InvalidArgument:
+            continue
+        yield kind, name, policy
+
+
+def _list_documents(view: ControlView) -> Iterator[tuple[str, str, bytes]]:
+    for kind, entity in (("policy", Entity.POLICY), ("key", Entity.KEY)):
+        for name in view.iam_names(entity, DOCUMENT):
+            yield kind, name, view.iam(entity, name).get(DOCUMENT, "").encode()
+    for name in view.buckets_with(POLICY):
+        yield "bucket", name, view.documents(name).get(POLICY, b"")

@@ -1,0 +1,69 @@
+"""Authorizes the parts and the completion of a multipart upload.
+
+Clients name the encryption only when they begin an upload, and the upload keeps the result but not the headers. So a
+later request is allowed if policies allow some set of headers that gives the upload's encryption.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from dwd.meta.core.control.rows import BucketRow
+from dwd.meta.core.shard.queries import GetUpload
+from dwd.objects.access.actions import Action
+from dwd.objects.access.facts import NOT_CREATING, NOTHING_SAID, Said
+from dwd.objects.at_rest import bucket_encryption, object_encryption
+from dwd.objects.authorisation import visit
+from dwd.objects.context import Context
+from dwd.objects.encryption import Encryption, EncryptionMode
+from dwd.objects.values import Caller
+
+KEY_IDS_MAX = 32
+"""The most spellings of a key's ID that one request tries."""
+_ALGORITHM = "s3:x-amz-server-side-encryption"
+_KEY_ID, _CUSTOMER = f"{_ALGORITHM}-aws-kms-key-id", f"{_ALGORITHM}-customer-algorithm"
+_NO_HEADERS: Said = {_ALGORITHM: (), _KEY_ID: (), _CUSTOMER: ()}
+
+
+async def authorize_part(
+    context: Context, caller: Caller, bucket: str, key: str, upload_id: str, *, completes: bool = False, deadline: float
+) -> BucketRow:
+    """Returns the bucket. Reads the upload only if a policy asks for encryption. Raises PermissionDenied."""
+    access = await visit(context, caller, bucket, deadline=deadline)
+    operation, policies = NOTHING_SAID if completes else NOT_CREATING, access.list_policies()
+    if all(policy.keys.isdisjoint(_NO_HEADERS) for policy in policies):
+        access.require(Action.PUT_OBJECT, key, said=operation)
+        return access.row
+    conditions = (condition for policy in policies for rule in policy.statements for condition in rule.conditions)
+    key_ids = [text for condition in conditions if condition.key == _KEY_ID for text in condition.given]
+    upload = (await context.meta.read(GetUpload(bucket=bucket, key=key, upload=upload_id), deadline=deadline)).upload
+    if upload is None:  # whoever may begin an upload may learn that it has ended, or repeat its completion
+        possible = [Encryption(mode=mode) for mode in EncryptionMode]
+    else:
+        possible = [object_encryption(upload.sealing)]
+    requests = [
+        {**operation, **_NO_HEADERS, **headers}
+        for encryption in possible
+        for headers in _list_headers(encryption, bucket_encryption(access.row), key_ids)
+    ]
+    if not any(access.decide(Action.PUT_OBJECT, key, said=said).allowed for said in requests[1:]):
+        access.require(Action.PUT_OBJECT, key, said=requests[0])
+    return access.row
+
+
+def _list_headers(encryption: Encryption, default: Encryption, key_ids: list[str]) -> Iterator[Said]:
+    """Yields the ways to ask for the encryption. `key_ids` show how the policies spell the ARNs of keys."""
+    if encryption.mode is EncryptionMode.CLUSTER:
+        yield {_ALGORITHM: ("AES256",)}
+    elif encryption.mode is EncryptionMode.CUSTOMER_KEY:
+        yield {_CUSTOMER: ("AES256",)}
+    elif encryption.mode is EncryptionMode.NAMED_KEY:
+        if name := encryption.named_key:
+            arns = (text for text in key_ids if "/" in text or text.startswith("arn:"))
+            key_ids = [name, *(text[: max(text.rfind("/"), text.rfind(":")) + 1] + name for text in arns)]
+        for key_id in list(dict.fromkeys(key_ids))[:KEY_IDS_MAX]:
+            yield {_ALGORITHM: ("aws:kms",), _KEY_ID: (key_id,)}
+        if name in {"", default.named_key}:
+            yield {_ALGORITHM: ("aws:kms",)}
+    if encryption.mode is EncryptionMode.NONE or encryption == default:
+        yield NOTHING_SAID
