@@ -137,6 +137,7 @@ class IamPolicy(_message.Message):
     USERS_FIELD_NUMBER: _builtins.int
     GROUPS_FIELD_NUMBER: _builtins.int
     ROLES_FIELD_NUMBER: _builtins.int
+    ABSENT_KEYS_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     document: _builtins.str
     """The policy in JSON, as it was submitted."""
@@ -149,6 +150,10 @@ class IamPolicy(_message.Message):
     def groups(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
     def roles(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def absent_keys(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """When it is saved: condition keys that it uses, but that no request has."""
+
     def __init__(
         self,
         *,
@@ -158,10 +163,11 @@ class IamPolicy(_message.Message):
         users: _abc.Iterable[_builtins.str] | None = ...,
         groups: _abc.Iterable[_builtins.str] | None = ...,
         roles: _abc.Iterable[_builtins.str] | None = ...,
+        absent_keys: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["built_in", b"built_in", "document", b"document", "groups", b"groups", "name", b"name", "roles", b"roles", "users", b"users"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["absent_keys", b"absent_keys", "built_in", b"built_in", "document", b"document", "groups", b"groups", "name", b"name", "roles", b"roles", "users", b"users"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
