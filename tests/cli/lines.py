@@ -58,7 +58,11 @@ UPGRADE |= {"UpgradePassage.release": "1.1.0", "UpgradePassage.stage": "done", "
 UPGRADE |= {"UpgradePassage.reason": "", "UpgradePassage.seconds": {"leaving": 5.2, "switching": 1.6}}
 MIGRATION: dict[str, Any] = {"MigrationInfo.kind": "online", "MigrationInfo.state": "running"}
 MIGRATION |= {"MigrationInfo.irreversible": "the old index is dropped", "ListMigrationsReply.release": "1.1.0"}
-MOVE = {"ListRemoteBucketsReply.buckets": ["photos"], "CheckDocumentReply.problem": ""}
+MOVE = {
+    "ListRemoteBucketsReply.buckets": ["photos"],
+    "CheckDocumentReply.problem": "",
+    "RemoteBucketPolicy.document": "",
+}
 
 
 @dataclass(frozen=True)

@@ -12,7 +12,7 @@ from dwd.api.admin.context import AdminContext
 from dwd.api.admin.points import REMOTE_CHECKS
 from dwd.api.admin.storage_classes import check_unused, forget_tiers
 from dwd.api.admin.version_wait import propose
-from dwd.base.errors import InvalidArgument, NotFound
+from dwd.base.errors import DwError, InvalidArgument, NotFound
 from dwd.base.frozen import frozen
 from dwd.meta.core.control.commands import RemoveRemote, SetRemote, SetSetting
 from dwd.meta.core.control.queries import ListRemotes
@@ -20,9 +20,11 @@ from dwd.meta.core.control.rows import KeySource, RemoteRow
 from dwd.net.http.tls import client_context
 from dwd.net.keys.remote_keys import encrypt_remote_keys
 from dwd.objects.s3client.core.address import AWS_REGION, check_endpoint
+from dwd.objects.s3client.core.requests import Request
 from dwd.objects.transfer.remote_features import settings_of
 
 _REGION = re.compile(r"[a-z0-9-]{1,32}")
+_BUCKET = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,254}")
 _KEY = re.compile(r"[!-~]{1,128}")
 _TOKEN = re.compile(r"[!-~]{1,4096}")
 """Printable and without spaces: what stands in a header."""
@@ -105,6 +107,20 @@ async def find_remote(context: AdminContext, name: str) -> RemoteRow:
     raise NotFound(
         "meta.no_such_remote", f"remote {name[:64]!r} not found", hint="run `dwctl remote list` to list remotes"
     )
+
+
+async def fetch_policy(context: AdminContext, name: str, bucket: str) -> str:
+    """Returns the policy of a remote's bucket, or nothing. Raises InvalidArgument, NotFound and the server's errors."""
+    if not _BUCKET.fullmatch(bucket):
+        raise InvalidArgument("remote.bucket", f"{bucket[:64]!r} is not a valid bucket name")
+    executor = (await context.remotes.bucket(name, bucket)).executor
+    try:
+        answer = await executor.ask(Request(method="GET", query=(("policy", ""),)))
+    except DwError as error:
+        if error.fields.get("s3_code") == "NoSuchBucketPolicy":
+            return ""
+        raise
+    return answer.document.decode(errors="replace")
 
 
 async def remove_remote(context: AdminContext, name: str, *, by: str) -> None:

@@ -331,6 +331,7 @@ BUILT_IN_SERVICES = (
         proto="remotes",
         build="dwd.api.admin.rpc.remotes:RemotesServicer",
         access={
+            "GetRemoteBucketPolicy": READ,
             "ListMirrors": READ,
             "ListRemoteBuckets": READ,
             "ListRemotes": READ,

@@ -40,6 +40,11 @@ class RemotesServicer(Servicer, remotes_pb2_grpc.RemotesServicer):
     ) -> pb.ListRemoteBucketsReply:
         return pb.ListRemoteBucketsReply(buckets=await self._context.remotes.bucket_names(request.name))
 
+    async def GetRemoteBucketPolicy(
+        self, request: pb.GetRemoteBucketPolicyRequest, context: Context
+    ) -> pb.RemoteBucketPolicy:
+        return pb.RemoteBucketPolicy(document=await remotes.fetch_policy(self._context, request.name, request.bucket))
+
     async def ListMirrors(self, request: pb.ListMirrorsRequest, context: Context) -> pb.ListMirrorsReply:
         now = self._context.clock.unix_ms()
         return pb.ListMirrorsReply(mirrors=[mirror_info(one, now) for one in mirrors(self._context.meta.view)])

@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 from google.api import annotations_pb2 as google_dot_api_dot_annotations__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1a\x64wd/admin/v1/remotes.proto\x12\x0c\x64wd.admin.v1\x1a\x1cgoogle/api/annotations.proto\"\xcb\x01\n\x10SetRemoteRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x10\n\x08\x65ndpoint\x18\x02 \x01(\t\x12\x0e\n\x06region\x18\x03 \x01(\t\x12\x14\n\x0cvirtual_host\x18\x04 \x01(\x08\x12\x11\n\tauthority\x18\x05 \x01(\x0c\x12\x0e\n\x06source\x18\x06 \x01(\t\x12\x0f\n\x07profile\x18\x07 \x01(\t\x12\x12\n\naccess_key\x18\x08 \x01(\t\x12\x12\n\nsecret_key\x18\t \x01(\t\x12\x15\n\rsession_token\x18\n \x01(\t\"\xed\x01\n\nRemoteInfo\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x10\n\x08\x65ndpoint\x18\x02 \x01(\t\x12\x0e\n\x06region\x18\x03 \x01(\t\x12\x14\n\x0cvirtual_host\x18\x04 \x01(\x08\x12\x15\n\rown_authority\x18\x05 \x01(\x08\x12\x0e\n\x06source\x18\x06 \x01(\t\x12\x0f\n\x07profile\x18\x07 \x01(\t\x12\x12\n\naccess_key\x18\x08 \x01(\t\x12\x17\n\x0f\x63hanged_unix_ms\x18\t \x01(\x03\x12\x12\n\nchanged_by\x18\n \x01(\t\x12\x0e\n\x06probed\x18\x0b \x01(\x08\x12\x10\n\x08supports\x18\x0c \x03(\t\"\x14\n\x12ListRemotesRequest\"=\n\x10ListRemotesReply\x12)\n\x07remotes\x18\x01 \x03(\x0b\x32\x18.dwd.admin.v1.RemoteInfo\"(\n\x18ListRemoteBucketsRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\")\n\x16ListRemoteBucketsReply\x12\x0f\n\x07\x62uckets\x18\x01 \x03(\t\"#\n\x13RemoveRemoteRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\"\x13\n\x11RemoveRemoteReply\"\x14\n\x12ListMirrorsRequest\"\x9b\x02\n\nMirrorInfo\x12\x0b\n\x03job\x18\x01 \x01(\t\x12\r\n\x05state\x18\x02 \x01(\t\x12\x0e\n\x06source\x18\x03 \x01(\t\x12\x0e\n\x06target\x18\x04 \x01(\t\x12\x15\n\revery_seconds\x18\x05 \x01(\x03\x12\x18\n\x0blag_seconds\x18\x06 \x01(\x01H\x00\x88\x01\x01\x12\x14\n\x0cnext_unix_ms\x18\x07 \x01(\x03\x12\x0f\n\x07objects\x18\x08 \x01(\x03\x12\r\n\x05\x62ytes\x18\t \x01(\x03\x12\x0e\n\x06\x63opied\x18\n \x01(\x03\x12\x14\n\x0c\x63opied_bytes\x18\x0b \x01(\x03\x12\x0f\n\x07\x64\x65leted\x18\x0c \x01(\x03\x12\x10\n\x08troubles\x18\r \x01(\x03\x12\x11\n\twaits_for\x18\x0e \x01(\tB\x0e\n\x0c_lag_seconds\"=\n\x10ListMirrorsReply\x12)\n\x07mirrors\x18\x01 \x03(\x0b\x32\x18.dwd.admin.v1.MirrorInfo2\xc7\x04\n\x07Remotes\x12h\n\tSetRemote\x12\x1e.dwd.admin.v1.SetRemoteRequest\x1a\x18.dwd.admin.v1.RemoteInfo\"!\x82\xd3\xe4\x93\x02\x1b\x1a\x16/api/v1/remotes/{name}:\x01*\x12h\n\x0bListRemotes\x12 .dwd.admin.v1.ListRemotesRequest\x1a\x1e.dwd.admin.v1.ListRemotesReply\"\x17\x82\xd3\xe4\x93\x02\x11\x12\x0f/api/v1/remotes\x12r\n\x0cRemoveRemote\x12!.dwd.admin.v1.RemoveRemoteRequest\x1a\x1f.dwd.admin.v1.RemoveRemoteReply\"\x1e\x82\xd3\xe4\x93\x02\x18*\x16/api/v1/remotes/{name}\x12\x89\x01\n\x11ListRemoteBuckets\x12&.dwd.admin.v1.ListRemoteBucketsRequest\x1a$.dwd.admin.v1.ListRemoteBucketsReply\"&\x82\xd3\xe4\x93\x02 \x12\x1e/api/v1/remotes/{name}/buckets\x12h\n\x0bListMirrors\x12 .dwd.admin.v1.ListMirrorsRequest\x1a\x1e.dwd.admin.v1.ListMirrorsReply\"\x17\x82\xd3\xe4\x93\x02\x11\x12\x0f/api/v1/mirrorsb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1a\x64wd/admin/v1/remotes.proto\x12\x0c\x64wd.admin.v1\x1a\x1cgoogle/api/annotations.proto\"\xcb\x01\n\x10SetRemoteRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x10\n\x08\x65ndpoint\x18\x02 \x01(\t\x12\x0e\n\x06region\x18\x03 \x01(\t\x12\x14\n\x0cvirtual_host\x18\x04 \x01(\x08\x12\x11\n\tauthority\x18\x05 \x01(\x0c\x12\x0e\n\x06source\x18\x06 \x01(\t\x12\x0f\n\x07profile\x18\x07 \x01(\t\x12\x12\n\naccess_key\x18\x08 \x01(\t\x12\x12\n\nsecret_key\x18\t \x01(\t\x12\x15\n\rsession_token\x18\n \x01(\t\"\xed\x01\n\nRemoteInfo\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x10\n\x08\x65ndpoint\x18\x02 \x01(\t\x12\x0e\n\x06region\x18\x03 \x01(\t\x12\x14\n\x0cvirtual_host\x18\x04 \x01(\x08\x12\x15\n\rown_authority\x18\x05 \x01(\x08\x12\x0e\n\x06source\x18\x06 \x01(\t\x12\x0f\n\x07profile\x18\x07 \x01(\t\x12\x12\n\naccess_key\x18\x08 \x01(\t\x12\x17\n\x0f\x63hanged_unix_ms\x18\t \x01(\x03\x12\x12\n\nchanged_by\x18\n \x01(\t\x12\x0e\n\x06probed\x18\x0b \x01(\x08\x12\x10\n\x08supports\x18\x0c \x03(\t\"\x14\n\x12ListRemotesRequest\"=\n\x10ListRemotesReply\x12)\n\x07remotes\x18\x01 \x03(\x0b\x32\x18.dwd.admin.v1.RemoteInfo\"(\n\x18ListRemoteBucketsRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\")\n\x16ListRemoteBucketsReply\x12\x0f\n\x07\x62uckets\x18\x01 \x03(\t\"<\n\x1cGetRemoteBucketPolicyRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0e\n\x06\x62ucket\x18\x02 \x01(\t\"&\n\x12RemoteBucketPolicy\x12\x10\n\x08\x64ocument\x18\x01 \x01(\t\"#\n\x13RemoveRemoteRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\"\x13\n\x11RemoveRemoteReply\"\x14\n\x12ListMirrorsRequest\"\x9b\x02\n\nMirrorInfo\x12\x0b\n\x03job\x18\x01 \x01(\t\x12\r\n\x05state\x18\x02 \x01(\t\x12\x0e\n\x06source\x18\x03 \x01(\t\x12\x0e\n\x06target\x18\x04 \x01(\t\x12\x15\n\revery_seconds\x18\x05 \x01(\x03\x12\x18\n\x0blag_seconds\x18\x06 \x01(\x01H\x00\x88\x01\x01\x12\x14\n\x0cnext_unix_ms\x18\x07 \x01(\x03\x12\x0f\n\x07objects\x18\x08 \x01(\x03\x12\r\n\x05\x62ytes\x18\t \x01(\x03\x12\x0e\n\x06\x63opied\x18\n \x01(\x03\x12\x14\n\x0c\x63opied_bytes\x18\x0b \x01(\x03\x12\x0f\n\x07\x64\x65leted\x18\x0c \x01(\x03\x12\x10\n\x08troubles\x18\r \x01(\x03\x12\x11\n\twaits_for\x18\x0e \x01(\tB\x0e\n\x0c_lag_seconds\"=\n\x10ListMirrorsReply\x12)\n\x07mirrors\x18\x01 \x03(\x0b\x32\x18.dwd.admin.v1.MirrorInfo2\xe7\x05\n\x07Remotes\x12h\n\tSetRemote\x12\x1e.dwd.admin.v1.SetRemoteRequest\x1a\x18.dwd.admin.v1.RemoteInfo\"!\x82\xd3\xe4\x93\x02\x1b\x1a\x16/api/v1/remotes/{name}:\x01*\x12h\n\x0bListRemotes\x12 .dwd.admin.v1.ListRemotesRequest\x1a\x1e.dwd.admin.v1.ListRemotesReply\"\x17\x82\xd3\xe4\x93\x02\x11\x12\x0f/api/v1/remotes\x12r\n\x0cRemoveRemote\x12!.dwd.admin.v1.RemoveRemoteRequest\x1a\x1f.dwd.admin.v1.RemoveRemoteReply\"\x1e\x82\xd3\xe4\x93\x02\x18*\x16/api/v1/remotes/{name}\x12\x89\x01\n\x11ListRemoteBuckets\x12&.dwd.admin.v1.ListRemoteBucketsRequest\x1a$.dwd.admin.v1.ListRemoteBucketsReply\"&\x82\xd3\xe4\x93\x02 \x12\x1e/api/v1/remotes/{name}/buckets\x12\x9d\x01\n\x15GetRemoteBucketPolicy\x12*.dwd.admin.v1.GetRemoteBucketPolicyRequest\x1a .dwd.admin.v1.RemoteBucketPolicy\"6\x82\xd3\xe4\x93\x02\x30\x12./api/v1/remotes/{name}/buckets/{bucket}/policy\x12h\n\x0bListMirrors\x12 .dwd.admin.v1.ListMirrorsRequest\x1a\x1e.dwd.admin.v1.ListMirrorsReply\"\x17\x82\xd3\xe4\x93\x02\x11\x12\x0f/api/v1/mirrorsb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -40,6 +40,8 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_REMOTES'].methods_by_name['RemoveRemote']._serialized_options = b'\202\323\344\223\002\030*\026/api/v1/remotes/{name}'
   _globals['_REMOTES'].methods_by_name['ListRemoteBuckets']._loaded_options = None
   _globals['_REMOTES'].methods_by_name['ListRemoteBuckets']._serialized_options = b'\202\323\344\223\002 \022\036/api/v1/remotes/{name}/buckets'
+  _globals['_REMOTES'].methods_by_name['GetRemoteBucketPolicy']._loaded_options = None
+  _globals['_REMOTES'].methods_by_name['GetRemoteBucketPolicy']._serialized_options = b'\202\323\344\223\0020\022./api/v1/remotes/{name}/buckets/{bucket}/policy'
   _globals['_REMOTES'].methods_by_name['ListMirrors']._loaded_options = None
   _globals['_REMOTES'].methods_by_name['ListMirrors']._serialized_options = b'\202\323\344\223\002\021\022\017/api/v1/mirrors'
   _globals['_SETREMOTEREQUEST']._serialized_start=75
@@ -54,16 +56,20 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_LISTREMOTEBUCKETSREQUEST']._serialized_end=645
   _globals['_LISTREMOTEBUCKETSREPLY']._serialized_start=647
   _globals['_LISTREMOTEBUCKETSREPLY']._serialized_end=688
-  _globals['_REMOVEREMOTEREQUEST']._serialized_start=690
-  _globals['_REMOVEREMOTEREQUEST']._serialized_end=725
-  _globals['_REMOVEREMOTEREPLY']._serialized_start=727
-  _globals['_REMOVEREMOTEREPLY']._serialized_end=746
-  _globals['_LISTMIRRORSREQUEST']._serialized_start=748
-  _globals['_LISTMIRRORSREQUEST']._serialized_end=768
-  _globals['_MIRRORINFO']._serialized_start=771
-  _globals['_MIRRORINFO']._serialized_end=1054
-  _globals['_LISTMIRRORSREPLY']._serialized_start=1056
-  _globals['_LISTMIRRORSREPLY']._serialized_end=1117
-  _globals['_REMOTES']._serialized_start=1120
-  _globals['_REMOTES']._serialized_end=1703
+  _globals['_GETREMOTEBUCKETPOLICYREQUEST']._serialized_start=690
+  _globals['_GETREMOTEBUCKETPOLICYREQUEST']._serialized_end=750
+  _globals['_REMOTEBUCKETPOLICY']._serialized_start=752
+  _globals['_REMOTEBUCKETPOLICY']._serialized_end=790
+  _globals['_REMOVEREMOTEREQUEST']._serialized_start=792
+  _globals['_REMOVEREMOTEREQUEST']._serialized_end=827
+  _globals['_REMOVEREMOTEREPLY']._serialized_start=829
+  _globals['_REMOVEREMOTEREPLY']._serialized_end=848
+  _globals['_LISTMIRRORSREQUEST']._serialized_start=850
+  _globals['_LISTMIRRORSREQUEST']._serialized_end=870
+  _globals['_MIRRORINFO']._serialized_start=873
+  _globals['_MIRRORINFO']._serialized_end=1156
+  _globals['_LISTMIRRORSREPLY']._serialized_start=1158
+  _globals['_LISTMIRRORSREPLY']._serialized_end=1219
+  _globals['_REMOTES']._serialized_start=1222
+  _globals['_REMOTES']._serialized_end=1965
 # @@protoc_insertion_point(module_scope)

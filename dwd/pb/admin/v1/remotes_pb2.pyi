@@ -202,6 +202,48 @@ class ListRemoteBucketsReply(_message.Message):
 Global___ListRemoteBucketsReply: _TypeAlias = ListRemoteBucketsReply  # noqa: Y015
 
 @_typing.final
+class GetRemoteBucketPolicyRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAME_FIELD_NUMBER: _builtins.int
+    BUCKET_FIELD_NUMBER: _builtins.int
+    name: _builtins.str
+    bucket: _builtins.str
+    def __init__(
+        self,
+        *,
+        name: _builtins.str = ...,
+        bucket: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "name", b"name"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___GetRemoteBucketPolicyRequest: _TypeAlias = GetRemoteBucketPolicyRequest  # noqa: Y015
+
+@_typing.final
+class RemoteBucketPolicy(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    DOCUMENT_FIELD_NUMBER: _builtins.int
+    document: _builtins.str
+    """Empty if the bucket has no policy."""
+    def __init__(
+        self,
+        *,
+        document: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["document", b"document"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RemoteBucketPolicy: _TypeAlias = RemoteBucketPolicy  # noqa: Y015
+
+@_typing.final
 class RemoveRemoteRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 

@@ -55,6 +55,11 @@ class RemotesStub:
                 request_serializer=dwd_dot_admin_dot_v1_dot_remotes__pb2.ListRemoteBucketsRequest.SerializeToString,
                 response_deserializer=dwd_dot_admin_dot_v1_dot_remotes__pb2.ListRemoteBucketsReply.FromString,
                 _registered_method=True)
+        self.GetRemoteBucketPolicy = channel.unary_unary(
+                '/dwd.admin.v1.Remotes/GetRemoteBucketPolicy',
+                request_serializer=dwd_dot_admin_dot_v1_dot_remotes__pb2.GetRemoteBucketPolicyRequest.SerializeToString,
+                response_deserializer=dwd_dot_admin_dot_v1_dot_remotes__pb2.RemoteBucketPolicy.FromString,
+                _registered_method=True)
         self.ListMirrors = channel.unary_unary(
                 '/dwd.admin.v1.Remotes/ListMirrors',
                 request_serializer=dwd_dot_admin_dot_v1_dot_remotes__pb2.ListMirrorsRequest.SerializeToString,
@@ -95,6 +100,13 @@ class RemotesServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def GetRemoteBucketPolicy(self, request, context):
+        """Asks the remote for a bucket's policy. Errors: InvalidArgument, NotFound, PermissionDenied, Unavailable.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def ListMirrors(self, request, context):
         """Missing associated documentation comment in .proto file."""
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
@@ -123,6 +135,11 @@ def add_RemotesServicer_to_server(servicer, server):
                     servicer.ListRemoteBuckets,
                     request_deserializer=dwd_dot_admin_dot_v1_dot_remotes__pb2.ListRemoteBucketsRequest.FromString,
                     response_serializer=dwd_dot_admin_dot_v1_dot_remotes__pb2.ListRemoteBucketsReply.SerializeToString,
+            ),
+            'GetRemoteBucketPolicy': grpc.unary_unary_rpc_method_handler(
+                    servicer.GetRemoteBucketPolicy,
+                    request_deserializer=dwd_dot_admin_dot_v1_dot_remotes__pb2.GetRemoteBucketPolicyRequest.FromString,
+                    response_serializer=dwd_dot_admin_dot_v1_dot_remotes__pb2.RemoteBucketPolicy.SerializeToString,
             ),
             'ListMirrors': grpc.unary_unary_rpc_method_handler(
                     servicer.ListMirrors,
@@ -239,6 +256,33 @@ class Remotes:
             '/dwd.admin.v1.Remotes/ListRemoteBuckets',
             dwd_dot_admin_dot_v1_dot_remotes__pb2.ListRemoteBucketsRequest.SerializeToString,
             dwd_dot_admin_dot_v1_dot_remotes__pb2.ListRemoteBucketsReply.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def GetRemoteBucketPolicy(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/dwd.admin.v1.Remotes/GetRemoteBucketPolicy',
+            dwd_dot_admin_dot_v1_dot_remotes__pb2.GetRemoteBucketPolicyRequest.SerializeToString,
+            dwd_dot_admin_dot_v1_dot_remotes__pb2.RemoteBucketPolicy.FromString,
             options,
             channel_credentials,
             insecure,

@@ -45,6 +45,8 @@ class RemotesStub:
     """Removes a remote. Errors: NotFound, Conflict (a job uses the remote)."""
     ListRemoteBuckets: _grpc.UnaryUnaryMultiCallable[_remotes_pb2.ListRemoteBucketsRequest, _remotes_pb2.ListRemoteBucketsReply]
     """Asks the remote for its buckets. Errors: NotFound, PermissionDenied, Unavailable."""
+    GetRemoteBucketPolicy: _grpc.UnaryUnaryMultiCallable[_remotes_pb2.GetRemoteBucketPolicyRequest, _remotes_pb2.RemoteBucketPolicy]
+    """Asks the remote for a bucket's policy. Errors: InvalidArgument, NotFound, PermissionDenied, Unavailable."""
     ListMirrors: _grpc.UnaryUnaryMultiCallable[_remotes_pb2.ListMirrorsRequest, _remotes_pb2.ListMirrorsReply]
 
 @_typing.type_check_only
@@ -62,6 +64,8 @@ class RemotesAsyncStub(RemotesStub):
     """Removes a remote. Errors: NotFound, Conflict (a job uses the remote)."""
     ListRemoteBuckets: _aio.UnaryUnaryMultiCallable[_remotes_pb2.ListRemoteBucketsRequest, _remotes_pb2.ListRemoteBucketsReply]  # type: ignore[assignment]
     """Asks the remote for its buckets. Errors: NotFound, PermissionDenied, Unavailable."""
+    GetRemoteBucketPolicy: _aio.UnaryUnaryMultiCallable[_remotes_pb2.GetRemoteBucketPolicyRequest, _remotes_pb2.RemoteBucketPolicy]  # type: ignore[assignment]
+    """Asks the remote for a bucket's policy. Errors: InvalidArgument, NotFound, PermissionDenied, Unavailable."""
     ListMirrors: _aio.UnaryUnaryMultiCallable[_remotes_pb2.ListMirrorsRequest, _remotes_pb2.ListMirrorsReply]  # type: ignore[assignment]
 
 class RemotesServicer(metaclass=_abc_1.ABCMeta):
@@ -100,6 +104,14 @@ class RemotesServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_remotes_pb2.ListRemoteBucketsReply, _abc.Awaitable[_remotes_pb2.ListRemoteBucketsReply]]:
         """Asks the remote for its buckets. Errors: NotFound, PermissionDenied, Unavailable."""
+
+    @_abc_1.abstractmethod
+    def GetRemoteBucketPolicy(
+        self,
+        request: _remotes_pb2.GetRemoteBucketPolicyRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_remotes_pb2.RemoteBucketPolicy, _abc.Awaitable[_remotes_pb2.RemoteBucketPolicy]]:
+        """Asks the remote for a bucket's policy. Errors: InvalidArgument, NotFound, PermissionDenied, Unavailable."""
 
     @_abc_1.abstractmethod
     def ListMirrors(
