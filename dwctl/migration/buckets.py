@@ -9,9 +9,11 @@ from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from dwctl.migration.minio_export import BUCKET_FILES
-from dwctl.migration.minio_policies import means_the_same, translate
+from dwctl.migration.minio_lifecycle import translate_lifecycle
+from dwctl.migration.minio_policies import means_the_same, narrowings, translate
 from dwctl.migration.plan import Plan
 from dwctl.migration.source import Source
+from dwd.base.errors import DwError
 from dwd.base.units import first_few
 
 if TYPE_CHECKING:
@@ -20,8 +22,7 @@ if TYPE_CHECKING:
 
 _ENABLED = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"
 _SUSPENDED = _ENABLED.replace("Enabled", "Suspended")
-_BOOKKEEPING = re.compile(r"<ExpiryUpdatedAt>[^<]*</ExpiryUpdatedAt>|<ExpiredObjectAllVersions>false</\w+>")
-_LIFECYCLE_EXTENSIONS = ("ExpiredObjectAllVersions", "DelMarkerExpiration", "MaxNoncurrentVersions")
+_COMPATIBLE = "objects.minio_compatible"
 _TARGETS = {
     "notification.xml": ("<Event>", "its notifications; configure them again with dwd's targets"),
     "replication.xml": ("<Rule>", "its replication; see `dwctl bucket mirror` and `dwctl region`"),
@@ -32,7 +33,7 @@ class BucketPlanner:
     """Each bucket records how far its migration has come, and from which address."""
 
     def __init__(self, plan: Plan, source: Source) -> None:
-        self._plan, self._client = plan, plan.client
+        self._plan, self._client, self._remote = plan, plan.client, source.remote
         self._ours: set[str] = set()
         client = plan.client
         self._copying = [f"copying from {one}" for one in source.addresses]
@@ -68,14 +69,28 @@ class BucketPlanner:
         if lock := files.get("object-lock.xml"):
             self._document(name, "object-lock", lock, replaces=now.object_lock)
         self._document(name, "tagging", files.get("tagging.xml", ""), replaces=bool(now.tagging))
-        self._policy(name, files.get("policy.json", ""), now.policy)
-        self._lifecycle(name, _BOOKKEEPING.sub("", files.get("lifecycle.xml", "")))
+        self._policy(name, files.get("policy.json") or self._fetch_policy(name), now.policy)
+        self._lifecycle(name, files.get("lifecycle.xml", ""))
         self._quota(name, files.get("quota.json", ""), exists=found is not None)
         lost = [what for file, (sign, what) in _TARGETS.items() if sign in files.get(file, "")]
         plan.omissions += [f"bucket {name}: {what}" for what in (*lost, *sorted(files.keys() - BUCKET_FILES))]
         if name not in self._ours:
+            self._make_compatible(name, exists=found is not None)
             self._document(name, "migration", self._copying[0])
         self._document(name, "migration", self._finished[0], is_final=True)
+
+    def _make_compatible(self, name: str, *, exists: bool) -> None:
+        """Turns on the switch for MinIO's clients, unless the bucket has its own value."""
+        plan, client = self._plan, self._client
+        if not plan.can_be_compatible():
+            return
+        asked = client.settings_pb.ListClusterSettingsRequest(name=_COMPATIBLE, bucket=name)
+        values = client.ask(client.settings.ListClusterSettings, asked).settings if exists else ()
+        if all(value.source != "bucket" for value in values):
+            change = client.settings_pb.SettingWish(name=_COMPATIBLE, value="on", bucket=name)
+            request = client.settings_pb.SettingsChangeRequest(wishes=[change], reason="migration from MinIO")
+            plan.add("bucket setting", client.settings.ChangeSettings, request)
+            plan.note_once(f"buckets get {_COMPATIBLE}, so they allow every CORS origin, as MinIO does by default")
 
     def _obstacle(self, found: Bucket, now: BucketConfigurationInfo) -> str:
         """Returns why the objects must not go into a bucket that somebody else has made."""
@@ -111,6 +126,18 @@ class BucketPlanner:
         if "<ExcludedPrefixes>" in document or _element(document, "ExcludeFolders") == "true":
             self._plan.notes.append(f"bucket {name} keeps versions of all keys, without MinIO's exclusions")
 
+    def _fetch_policy(self, name: str) -> str:
+        """Asks the server, because MinIO has exported bucket policies only since August 2024."""
+        request = self._client.remotes_pb.GetRemoteBucketPolicyRequest(name=self._remote, bucket=name)
+        try:
+            return self._client.ask(self._client.remotes.GetRemoteBucketPolicy, request).document
+        except DwError as error:
+            if error.retryable:
+                raise
+            why = f"the export has no policy for it, and asking {self._remote} failed: {error.message}"
+            self._plan.notes.append(f"bucket {name} is private, because {why}")
+            return ""
+
     def _policy(self, name: str, document: str, now: str) -> None:
         plan, client = self._plan, self._client
         try:
@@ -124,11 +151,13 @@ class BucketPlanner:
         if now or not translated.document:
             return
         checked = plan.check("policy", translated.document, name)
-        if checked.problem:
-            plan.omissions.append(f"bucket {name}: its policy, so it is private: {checked.problem}")
+        if problem := translated.problem or checked.problem:
+            plan.omissions.append(f"bucket {name}: its policy, so it is private: {problem}")
             return
         if checked.public:
-            plan.notes.append(f"bucket {name} is public, as in MinIO")
+            plan.notes.append(f"bucket {name} is public, as in MinIO; users may also do what the public may")
+        limits = dict.fromkeys(["versions and ACLs need actions of their own", *narrowings(document)])
+        plan.notes.append(f"under the policy of bucket {name}, {'; '.join(limits)}")
         if translated.denies:
             plan.notes.append(f"the Deny in the policy of bucket {name} also applies to users, unlike in MinIO")
         request = client.configuration_pb.SetBucketPolicyRequest(
@@ -137,12 +166,11 @@ class BucketPlanner:
         plan.add("bucket setting", client.configuration.SetBucketPolicy, request)
 
     def _lifecycle(self, name: str, document: str) -> None:
-        unknown = [one for one in _LIFECYCLE_EXTENSIONS if f"<{one}>" in document]
-        unknown += sorted(set(re.findall(r"<StorageClass>([^<]*)<", document)) - self._classes)
-        if unknown:
-            self._plan.omissions.append(f"bucket {name}: its lifecycle rules, which use {', '.join(unknown)}")
-        else:
-            self._document(name, "lifecycle", document, is_final=True)
+        plan = self._plan
+        rules = translate_lifecycle(document, self._classes, lambda text: plan.check("lifecycle", text, name).problem)
+        plan.notes += [f"bucket {name}: {what}" for what in rules.notes]
+        plan.omissions += [f"bucket {name}: {what}" for what in rules.omissions]
+        self._document(name, "lifecycle", rules.document, is_final=True)
 
     def _quota(self, name: str, document: str, *, exists: bool) -> None:
         client = self._client

@@ -5,15 +5,17 @@ Invariant: no key gets a right that it lacks in MinIO. A user who would lose a p
 
 from __future__ import annotations
 
+import json
 import re
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator
+from dataclasses import replace
 from functools import cached_property
 from typing import TYPE_CHECKING
 
 from dwctl.credentials import now_unix_ms
 from dwctl.migration.minio_export import IamExport, Key
-from dwctl.migration.minio_policies import means_the_same, narrowings, translate
+from dwctl.migration.minio_policies import limit_key_policy, means_the_same, narrowings, translate
 from dwctl.migration.plan import Plan
 from dwd.base.errors import AlreadyExists, NotFound
 from dwd.base.units import first_few
@@ -24,6 +26,7 @@ if TYPE_CHECKING:
 
 ROOT_POLICY = "minio-root"
 _EVERYTHING = {"Statement": [{"Effect": "Allow", "Action": ["s3:*"], "Resource": ["arn:aws:s3:::*"]}]}
+RENAMED_PREFIX = "minio-"
 OWN_KEY_PREFIX = "DWAK"
 REFERENCES_MAX = 20
 """A user or a group has at most so many policies, and a user so many groups."""
@@ -58,7 +61,11 @@ class IdentityPlanner:
         groups = {name: self._group(name) for name in sorted(export.groups)}
         for user in sorted(export.users, key=lambda one: one.id):
             own = {name: here for name, here in groups.items() if user.id in export.groups[name].members}
-            self._user(user.id, keys.pop(user.id), export.of_users.get(user.id, ()), own, enabled=user.enabled)
+            if (disabled := [name for name in own if not export.groups[name].enabled]) and user.enabled:
+                why = f"MinIO refuses all members of the disabled group {first_few(disabled)}"
+                self._plan.notes.append(f"user {user.id} is disabled, because {why}")
+            enabled = user.enabled and not disabled
+            self._user(user.id, keys.pop(user.id), export.of_users.get(user.id, ()), own, enabled=enabled)
         if self._root in keys:
             self._policy(ROOT_POLICY, _EVERYTHING, is_used=True)
             self._user(self._root, keys.pop(self._root), (ROOT_POLICY,), {}, enabled=True)
@@ -70,13 +77,19 @@ class IdentityPlanner:
         if outside:
             hint = "create roles for them with `dwctl role create`"
             self._plan.omissions.append(f"the rights of {first_few(sorted(outside))}, from LDAP or OIDC; {hint}")
-        self._plan.notes += [f"under {first_few(names)}, {what}" for what, names in self._narrowed.items()]
+        self._plan.notes += [f"under {', '.join(names)}, {what}" for what, names in self._narrowed.items()]
+        if undated := sorted(key.id for key in export.service_accounts if not key.is_expiry_known):
+            self._plan.omissions.append(
+                f"any expiry of the keys {', '.join(undated)}, so they would never expire; "
+                "upgrade MinIO to a release after 2024-04-18, and export again"
+            )
         self._check_others()
 
     def _check_others(self) -> None:
         self._plan.conflicts += [f"--keep-user: there is no user {one} here" for one in self._kept - self._users.keys()]
         for name, user in self._users.items():
-            has_own_key = any(_spelled("user", key.id) == name for key in user.keys) and user.no_new_buckets
+            key_names = {_spelled("user", prefix + key.id) for key in user.keys for prefix in ("", RENAMED_PREFIX)}
+            has_own_key = name in key_names and user.no_new_buckets
             is_moved = has_own_key or (ROOT_POLICY in user.policies and any(key.enabled for key in user.keys))
             if is_moved and user.enabled and ("user", name) not in self._claimed and name not in self._kept:
                 self._plan.conflicts.append(f"user {name} is not in the export; disable it, {_or_keep(name)}")
@@ -87,15 +100,15 @@ class IdentityPlanner:
             plan.notes.append(f"policy {name} loses {first_few(translated.dropped)}, which dwd does not have")
         if not translated.document:
             return
-        if problem := plan.check("iam-policy", translated.document).problem:
+        if problem := translated.problem or plan.check("iam-policy", translated.document).problem:
             (plan.omissions if is_used else plan.notes).append(f"policy {name} cannot be honored: {problem}")
             self._lost_denials |= {name} if translated.denies else set()
             return
-        for what in dict.fromkeys(narrowings(translated.document) if is_used else ()):
-            self._narrowed[what].append(f"policy {name}")
+        if is_used:
+            self._note_narrowings(f"policy {name}", policy)
         here = self._name("policy", name)
         if here in self._policies and self._policies[here].built_in and not self._has(here, translated.document):
-            here = self._name("policy", name, prefix="minio-")
+            here = self._name("policy", name, prefix=RENAMED_PREFIX)
         if here not in self._policies:
             request = client.iam_pb.PutIamPolicyRequest(name=here, document=translated.document)
             plan.add("policy", client.iam.PutIamPolicy, request)
@@ -103,6 +116,10 @@ class IdentityPlanner:
             plan.conflicts.append(f"policy {here} exists with another document; delete it, or make both the same")
         self._policy_names[name] = here
         self._by_user_name |= {name} if "aws:user" in translated.document else set()
+
+    def _note_narrowings(self, holder: str, policy: object) -> None:
+        for what in dict.fromkeys(narrowings(json.dumps(policy))):
+            self._narrowed[what].append(holder)
 
     def _has(self, name: str, document: str) -> bool:
         client = self._client
@@ -125,9 +142,10 @@ class IdentityPlanner:
     def _user(
         self, name: str, keys: list[Key], policies: tuple[str, ...], groups: dict[str, str], *, enabled: bool
     ) -> None:
-        plan, client, here = self._plan, self._client, self._name("user", name)
+        plan, client, here = self._plan, self._client, self._name_user(name, keys)
         if here in self._kept:
-            plan.notes.append(f"user {here} is left as it is")
+            missing = ", ".join(key.id for key in keys if key.id not in self._holders)
+            plan.notes.append(f"user {here} is left as it is" + (f", without the keys {missing}" if missing else ""))
             return
         attached, found = self._carried(f"user {name}", policies), self._users.get(here)
         if len(groups) > REFERENCES_MAX:
@@ -142,6 +160,11 @@ class IdentityPlanner:
             return
         held = {*policies, *(one for group in groups for one in self._policies_of_group(group))}
         self._standing(name, here, found, held, enabled=enabled)
+        if not (found.minio_compatible or found.keys) and plan.can_be_compatible():
+            plan.add("user setting", client.stub.SetUser, client.pb.SetUserRequest(name=here, minio_compatible=True))
+        plan.note_once(
+            "unlike in MinIO, users have full access to buckets that they create, and may abort their own uploads"
+        )
         for policy in sorted(set(attached) - set(found.policies)):
             plan.add("attachment", client.iam.AttachIamPolicy, client.iam_pb.IamAttachment(name=policy, users=[here]))
         for group in sorted(set(groups.values()) - set(found.groups)):
@@ -149,7 +172,15 @@ class IdentityPlanner:
                 "membership", client.iam.SetIamGroup, client.iam_pb.SetIamGroupRequest(name=group, add_users=[here])
             )
         for key in keys:
-            self._key(key, here, is_renamed=here != name)
+            limit = key.policy and limit_key_policy(key.policy, map(self._export.policies.get, held))
+            self._key(replace(key, policy=limit), here, is_renamed=here != name)
+
+    def _name_user(self, name: str, keys: list[Key]) -> str:
+        """Avoids the name of one of the cluster's administrators, whose rights the keys must not get."""
+        here, holders = _spelled("user", name), {self._holders.get(key.id) for key in keys}
+        is_taken = here in self._users and self._users[here].admin and here not in holders | self._kept
+        was_renamed = _spelled("user", RENAMED_PREFIX + name) in holders
+        return self._name("user", name, prefix=RENAMED_PREFIX if is_taken or was_renamed else "")
 
     def _standing(self, name: str, here: str, found: admin_pb2.User, held: set[str], *, enabled: bool) -> None:
         plan, client = self._plan, self._client
@@ -179,8 +210,9 @@ class IdentityPlanner:
         if is_off:
             plan.notes.append(f"key {key.id} is disabled or expired, and is left out")
             return
-        policy = "" if key.policy is None else translate(key.policy).document
-        problem = self._problem_of_field("key.id", key.id) or self._problem_in_regions(key)
+        translated = translate(key.policy or {})
+        policy = translated.document
+        problem = translated.problem or self._problem_of_field("key.id", key.id) or self._problem_in_regions(key)
         if key.policy is not None and not problem:
             problem = plan.check("iam-policy", policy).problem if policy else "its policy allows nothing in S3"
             problem = problem or (
@@ -189,6 +221,9 @@ class IdentityPlanner:
         if problem or not (8 <= len(key.secret) <= 128 and key.secret.isprintable()):
             plan.omissions.append(f"key {key.id}: {problem or 'its secret must have 8 to 128 printable characters'}")
             return
+        if translated.dropped:
+            plan.notes.append(f"key {key.id} loses {first_few(translated.dropped)}, which dwd does not have")
+        self._note_narrowings(f"key {key.id}", key.policy or {})
         request = client.pb.CreateAccessKeyRequest(
             user=user, id=key.id, secret=key.secret, expires_unix_ms=key.expires_unix_ms, policy=policy
         )
@@ -214,7 +249,8 @@ class IdentityPlanner:
         return bool(client.ask(client.regions.ListRegions, client.regions_pb.ListRegionsRequest()).regions)
 
     def _difference(self, key: Key, found: admin_pb2.AccessKey) -> str:
-        if found.expires_unix_ms != key.expires_unix_ms or not self._has_limit(found, key.policy):
+        has_other_expiry = key.is_expiry_known and found.expires_unix_ms != key.expires_unix_ms
+        if has_other_expiry or not self._has_limit(found, key.policy):
             return "policy or expiry"
         return "" if self._has_secret(key) else "secret"
 

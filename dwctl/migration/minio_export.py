@@ -11,7 +11,7 @@ import zlib
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import field
-from datetime import datetime
+from datetime import UTC, datetime
 from pathlib import Path, PurePosixPath
 from typing import Any
 
@@ -49,6 +49,8 @@ class Key:
     enabled: bool
     expires_unix_ms: int = 0
     policy: object = None
+    is_expiry_known: bool = True
+    """MinIO has exported the expiry only since April 2024."""
 
 
 @frozen
@@ -116,8 +118,11 @@ def read_buckets(path: Path) -> dict[str, dict[str, str]]:
 
 def _service_account(name: str, found: Mapping[str, Any]) -> Key:
     ends = datetime.fromisoformat(found["expiration"]) if found.get("expiration") else None
-    policy = found.get("sessionPolicy")
-    is_limited = (found.get("claims") or {}).get("sa-policy") == "embedded-policy" or (policy or {}).get("Statement")
+    policy, claims = found.get("sessionPolicy"), found.get("claims") or {}
+    if ends is None and isinstance(claims.get("exp"), int | float) and claims["exp"] > 0:
+        ends = datetime.fromtimestamp(claims["exp"], UTC)
+    is_blank = policy is not None and not any(policy.values()) and policy.get("Statement") is None
+    is_limited = (claims.get("sa-policy") == "embedded-policy" and not is_blank) or (policy or {}).get("Statement")
     return Key(
         id=name,
         secret=_text(found["secretKey"]),
@@ -125,6 +130,7 @@ def _service_account(name: str, found: Mapping[str, Any]) -> Key:
         enabled=_is_enabled({"status": found["status"] or "on"}),
         expires_unix_ms=int(ends.timestamp() * 1_000) if ends and ends.year > 1970 else 0,
         policy=(policy or {}) if is_limited else None,
+        is_expiry_known=ends is not None,
     )
 
 

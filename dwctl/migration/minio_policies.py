@@ -1,87 +1,109 @@
 """Rewrites MinIO's policies so that they decide in dwd what they decide in MinIO.
 
-MinIO departs from AWS in these ways, and dwd does not:
+Apart from actions and conditions, MinIO departs from AWS in these ways, and dwd does not:
 
-* the resource `BUCKET/*` also covers requests for the bucket itself;
-* an action on an object also covers its versions, and ListBucket also allows listing them;
-* the rights on a bucket's policy also decide on ACLs;
+* a user's policy sees a request for a bucket as the resource `BUCKET/`;
+* a resource without wildcards also matches with a final slash;
 * a bucket policy is consulted only for requests that are not signed.
 
-Invariant: nothing is left out that could refuse a request to dwd.
+Invariant: where dwd cannot express the same, the result allows less, and `narrowings` says so.
+Source: Statement.IsAllowed, BPStatement.IsAllowed and Resource.Match in minio/pkg.
 """
 
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator
-from fnmatch import fnmatchcase
-from functools import partial
+from collections.abc import Iterable, Iterator
 from typing import Any
 
+from dwctl.migration.minio_actions import (
+    ACTIONS,
+    ON_BUCKETS,
+    ON_OBJECT_ACLS,
+    ON_OBJECTS,
+    expand_actions,
+    match_actions,
+    spell_actions,
+    translate_actions,
+)
+from dwctl.migration.minio_conditions import OF_SIGNED_REQUESTS, translate_conditions
+from dwd.base.errors import InvalidArgument
 from dwd.base.frozen import frozen
 
+Statement = dict[str, Any]
 _ARN = "arn:aws:s3:::"
-_WITH_VERSIONS = {
-    "s3:GetObject": "s3:GetObjectVersion",
-    "s3:DeleteObject": "s3:DeleteObjectVersion",
-    "s3:ListBucket": "s3:ListBucketVersions",
-    "s3:GetObjectTagging": "s3:GetObjectVersionTagging",
-    "s3:PutObjectTagging": "s3:PutObjectVersionTagging",
-    "s3:DeleteObjectTagging": "s3:DeleteObjectVersionTagging",
-}
-_REFUSED_WITH = {
-    "s3:GetBucketPolicy": ("s3:GetBucketAcl", "s3:GetObjectAcl", "s3:GetObjectVersionAcl"),
-    "s3:PutBucketPolicy": ("s3:PutBucketAcl", "s3:PutObjectAcl", "s3:PutObjectVersionAcl"),
-}
-_ONLY_IN_MINIO = frozenset(
-    {
-        "s3:ForceDeleteBucket",
-        "s3:HeadBucket",
-        "s3:ListenBucketNotification",
-        "s3:ListenNotification",
-        "s3:PutObjectFanOut",
-        "s3:ResetBucketReplicationState",
-    }
+_LISTS = ("Action", "NotAction", "Resource", "NotResource")
+_LISTINGS = frozenset({"s3:ListBucket", "s3:ListBucketVersions"})
+_OF_CALLER = OF_SIGNED_REQUESTS | {"aws:principaltype", "s3:signatureage", "s3:x-amz-content-sha256", "jwt:"}
+_ALSO_NEEDED = (
+    ("s3:PutObject", "s3:PutObjectTagging", "an upload with tags"),
+    ("s3:GetObject", "s3:GetObjectTagging", "a copy of a tagged object"),
+    ("s3:GetObjectVersionAttributes", "s3:GetObjectVersion", "reading a version's attributes"),
 )
-_OTHER_SERVICES = ("admin:", "kms:", "sts:")
 
 
 @frozen
 class Translation:
-    """`document` is empty if no statement is left. `dropped` names what has no meaning in dwd."""
+    """`document` is empty if no statement is left. `dropped` names what has no meaning in dwd.
+
+    `denies` says that it can refuse a signed request. With a `problem`, the document must not be used.
+    """
 
     document: str
     dropped: tuple[str, ...]
     denies: bool
+    problem: str = ""
 
 
 def translate(policy: Any, *, of_bucket: bool = False) -> Translation:
-    """Leaves what it does not understand as it is, for the cluster to refuse."""
-    statements: list[Any] = _listed(policy.get("Statement")) if isinstance(policy, dict) else [None]
-    if not all(isinstance(one, dict) and all(map(_is_text, _texts(one))) for one in statements):
-        return Translation(document=json.dumps(policy), dropped=(), denies=True)
-    kept, dropped = [], list[str]()
-    for statement in statements:
-        if of_bucket and not _is_for_everybody(statement):
-            dropped.append("statements for named principals, which MinIO ignores")
-        elif rewritten := _statement(statement, dropped):
-            kept.append(rewritten)
+    kept, dropped, statements = list[Statement](), list[str](), None
+    try:
+        statements = _read_statements(policy)
+        for statement in statements:
+            if of_bucket and not _is_for_everybody(statement):
+                dropped.append("statements for named principals, which MinIO ignores")
+                continue
+            dropped += sorted(action for action in statement.get("Action", ()) if not expand_actions([action]))
+            kept += _translate_statement(statement, of_bucket=of_bucket)
+        denies = any(statement["Effect"] == "Deny" for statement in kept)
+        if of_bucket:
+            kept, denies = _confine_to_anonymous(kept)
+    except InvalidArgument as error:
+        denies = statements is None or any(statement["Effect"] == "Deny" for statement in statements)
+        return Translation(document=json.dumps(policy), dropped=(), denies=denies, problem=error.message)
     document = json.dumps({"Version": "2012-10-17", "Statement": kept}, separators=(",", ":")) if kept else ""
-    denies = any(one.get("Effect") != "Allow" for one in kept)
     return Translation(document=document, dropped=tuple(dict.fromkeys(dropped)), denies=denies)
 
 
 def narrowings(document: str) -> Iterator[str]:
-    """Yields what a translated policy, which the cluster accepts, allows only in MinIO."""
-    allowing = [one for one in json.loads(document)["Statement"] if one.get("Effect") == "Allow"]
-    actions = [action for one in allowing for action in one.get("Action", ())]
-    for action, need in (("s3:PutObject", "an upload with tags"), ("s3:GetObject", "a copy of a tagged object")):
-        if _covers(actions, action) and not _covers(actions, f"{action}Tagging"):
-            yield f"{need} also needs {action}Tagging"
-    for resources in (one.get("Resource", ()) for one in allowing):
-        for bucket in (one.removeprefix(_ARN).removesuffix("/*") for one in resources if one.endswith("/*")):
-            if "/" not in bucket and _ARN + bucket not in resources:
-                yield f"{bucket}/* covers only objects, not listing"
+    """Yields what dwd may refuse under a policy, although MinIO allows it. The policy must translate."""
+    for statement in _read_statements(json.loads(document)):
+        named, allows = match_actions(statement), statement["Effect"] == "Allow"
+        for action, needed, request in _ALSO_NEEDED:
+            present, absent = (action, needed) if allows else (needed, action)
+            if present in named and absent not in named:
+                yield f"{request} also needs {needed}"
+        conditions = json.dumps(statement.get("Condition", {})).lower()
+        if "objecttag" in conditions:
+            yield "conditions on tags are evaluated as at AWS"
+        if "s3:prefix" in conditions or "s3:delimiter" in conditions:
+            yield "the list of buckets may leave out those with a condition on the prefix"
+        if not allows:
+            yield from _describe_wider_denial(statement)
+        elif named & {"s3:GetBucketPolicy", "s3:PutBucketPolicy"} and _loses_object_acls(statement):
+            yield "an object's ACL needs a right on BUCKET/*"
+
+
+def limit_key_policy(policy: Any, of_user: Iterable[Any]) -> Any:
+    """Returns a key's policy, with a Deny on listing versions if it and its user's allow that by different actions.
+
+    MinIO needs both to allow the same action, but after translation both name ListBucketVersions.
+    """
+    own = _find_sole_listings(policy)
+    if not any(_LISTINGS - listing in own for attached in of_user for listing in _find_sole_listings(attached)):
+        return policy
+    denial = {"Effect": "Deny", "Action": ["s3:ListBucketVersions"], "Resource": [f"{_ARN}*"]}
+    return {"Statement": [*_read_statements(policy), denial]}
 
 
 def means_the_same(one: str, other: str) -> bool:
@@ -89,57 +111,179 @@ def means_the_same(one: str, other: str) -> bool:
     return bool(_sorted(json.loads(one)) == _sorted(json.loads(other)))
 
 
-def _statement(given: dict[str, Any], dropped: list[str]) -> dict[str, Any] | None:
-    statement, allows = {name: value for name, value in given.items() if value}, given.get("Effect") == "Allow"
-    for name in statement.keys() & {"Action", "NotAction"}:
-        actions = _listed(statement[name])
-        foreign = [one for one in actions if one in _ONLY_IN_MINIO or one.startswith(_OTHER_SERVICES)]
-        dropped += sorted(foreign)
-        own = [one for one in actions if one not in foreign]
-        statement[name] = _with_versions(own, grants=allows and name == "Action", refuses=allows != (name == "Action"))
-    if statement.get("Action") == []:
-        return None
-    if statement.get("NotAction") == []:
-        statement["Action"] = ["s3:*", *statement.pop("NotAction")]
-    for name in statement.keys() & {"Resource", "NotResource"}:
-        statement[name] = _with_buckets(_listed(statement[name]), grants=allows == (name == "Resource"))
-    return statement
+def _describe_wider_denial(statement: Statement) -> Iterator[str]:
+    named = match_actions(statement)
+    if len(named & _LISTINGS) == 1:
+        yield "a Deny on either kind of listing refuses listing versions"
+    if "s3:ListAllMyBuckets" in named and "*" in _match_buckets(_get_patterns(statement)):
+        yield "the list of buckets is refused, where MinIO shortens it"
+    if any(action.endswith("VersionTagging") and action.replace("Version", "") not in named for action in named):
+        yield "a Deny on the tags of versions takes effect, which MinIO ignores"
 
 
-def _with_versions(actions: list[str], *, grants: bool, refuses: bool) -> list[str]:
-    """In MinIO, allowing DeleteObjectVersion alone allows nothing, and GetObjectVersion implies GetObject."""
-    if "s3:GetObjectVersion" in actions and not _covers(actions, "s3:GetObject"):
-        actions = [*actions, "s3:GetObject"]
-    if grants and not _covers(actions, "s3:DeleteObject"):
-        actions = [one for one in actions if one != "s3:DeleteObjectVersion"]
-    covers = partial(_covers, actions)
-    implied = [*_WITH_VERSIONS.items()]
-    implied += [(action, more) for action, each in _REFUSED_WITH.items() for more in each if refuses]
-    return sorted([*actions, *(more for action, more in implied if covers(action) and not covers(more))])
+def _find_sole_listings(policy: Any) -> set[frozenset[str]]:
+    try:
+        allowing = [statement for statement in _read_statements(policy) if statement["Effect"] == "Allow"]
+    except InvalidArgument:
+        return set()
+    return {listings for statement in allowing if len(listings := match_actions(statement) & _LISTINGS) == 1}
 
 
-def _covers(patterns: list[str], action: str) -> bool:
-    return any(fnmatchcase(action, pattern) for pattern in patterns)
+def _read_statements(policy: Any) -> list[Statement]:
+    """Returns them with lists for single values, and without empty elements. Raises InvalidArgument."""
+    policy = json.loads(json.dumps(policy).replace("${aws:userid}", "${aws:username}"))
+    statements = _listed(policy.get("Statement")) if isinstance(policy, dict) else [None]
+    if not all(map(_is_well_formed, statements)):
+        raise InvalidArgument("migrate.export", "a statement has an unknown form")
+    return [
+        {name: _listed(value) if name in _LISTS else value for name, value in statement.items() if value}
+        for statement in statements
+    ]
 
 
-def _with_buckets(resources: list[str], *, grants: bool) -> list[str]:
-    """A name with a wildcard before its end would also match objects of other buckets, so it grants nothing more."""
-    buckets = (one.removesuffix("/*") for one in resources if one.startswith(_ARN) and one.endswith("/*"))
-    added = (one for one in buckets if "/" not in one and not (grants and {"*", "?"} & set(one.removesuffix("*"))))
-    return sorted({*resources, *added})
+def _is_well_formed(statement: Any) -> bool:
+    if not isinstance(statement, dict) or not isinstance(conditions := statement.get("Condition") or {}, dict):
+        return False
+    return (
+        statement.get("Effect") in ("Allow", "Deny")
+        and bool(statement.get("Action") or statement.get("NotAction"))
+        and not (statement.get("Resource") and statement.get("NotResource"))
+        and all(isinstance(text, str) for name in _LISTS for text in _listed(statement.get(name)))
+        and all(isinstance(keys, dict) for keys in conditions.values())
+    )
+
+
+def _translate_statement(statement: Statement, *, of_bucket: bool) -> Iterator[Statement]:
+    if not (actions := translate_actions(statement)):
+        return
+    if not _get_patterns(statement):
+        raise InvalidArgument("migrate.export", "a statement has no resource")
+    if (conditions := translate_conditions(statement.get("Condition", {}), is_anonymous=of_bucket)) is None:
+        return
+    rest = {name: value for name, value in statement.items() if name not in {*_LISTS, "Condition"}}
+    rest |= {"Condition": conditions} if conditions else {}
+    element = "NotResource" if "NotResource" in statement else "Resource"
+    for chosen, patterns in (_split_for_bucket if of_bucket else _split_for_user)(statement, actions):
+        if chosen and (patterns or element == "NotResource"):
+            resources = {element: sorted(_ARN + name for name in patterns)} if patterns else {"Resource": [f"{_ARN}*"]}
+            yield rest | spell_actions(chosen, statement) | resources
+
+
+def _split_for_bucket(statement: Statement, actions: frozenset[str]) -> Iterator[tuple[frozenset[str], set[str]]]:
+    """An Allow gains no action or resource, because `mc anonymous set none` removes only those that it knows."""
+    patterns = _get_patterns(statement)
+    buckets = {pattern for pattern in patterns if "/" not in pattern}
+    if statement["Effect"] == "Allow":
+        actions &= match_actions(statement)
+    else:
+        yield actions & ON_OBJECT_ACLS, {f"{bucket}/*" for bucket in buckets}
+        patterns = _add_folders(patterns)
+    actions = _drop_idle(statement, actions - ON_OBJECT_ACLS, patterns)
+    cluster_actions = {"s3:CreateBucket", "s3:ListAllMyBuckets"}  # a bucket policy must not name them
+    is_inverted = "NotAction" in spell_actions(actions, statement)
+    yield actions | cluster_actions if is_inverted else actions - cluster_actions, patterns
+
+
+def _split_for_user(statement: Statement, actions: frozenset[str]) -> Iterator[tuple[frozenset[str], set[str]]]:
+    """Yields actions with their resources. Those on buckets and objects stay together if that changes nothing."""
+    objects = _add_folders(_get_patterns(statement))
+    buckets = _match_buckets(objects)
+    whole = {bucket if bucket in objects and bucket.endswith("*") else f"{bucket}/*" for bucket in buckets}
+    adds_objects = any(
+        _has_wildcard(bucket.removesuffix("*")) or ("*" in bucket and f"{bucket}/*" not in objects)
+        for bucket in buckets - objects
+    )
+    adds_buckets = any("/" not in pattern for pattern in objects - buckets)
+    if adds_objects or adds_buckets or whole != set(filter(_can_match_objects, objects)):
+        if statement["Effect"] == "Deny":
+            yield actions & ON_OBJECT_ACLS, whole
+        elif "Resource" in statement:
+            yield actions & ON_OBJECT_ACLS, {name for name in whole & objects if not _has_wildcard(name.rstrip("/*"))}
+        actions -= ON_OBJECT_ACLS
+    if adds_objects or adds_buckets:
+        yield actions & ON_BUCKETS, buckets
+        yield actions & ON_OBJECTS, set(filter(_can_match_objects, objects))
+    elif statement["Effect"] == "Allow":
+        yield actions, objects | buckets
+    else:
+        yield _drop_idle(statement, actions, objects | buckets), objects | buckets
+
+
+def _loses_object_acls(statement: Statement) -> bool:
+    kept = {
+        name for actions, names in _split_for_user(statement, ACTIONS) if actions & ON_OBJECT_ACLS for name in names
+    }
+    buckets = _match_buckets(_get_patterns(statement))
+    return "NotResource" in statement or any(kept.isdisjoint({bucket, f"{bucket}/*"}) for bucket in buckets)
+
+
+def _drop_idle(statement: Statement, actions: frozenset[str], patterns: set[str]) -> frozenset[str]:
+    """Leaves out the actions that none of the resources has, which dwd would refuse."""
+    if "NotResource" in statement or "NotAction" in spell_actions(actions, statement):
+        return actions
+    if all("/" in pattern for pattern in patterns):
+        actions -= ON_BUCKETS
+    return actions if any(map(_can_match_objects, patterns)) else actions & ON_BUCKETS
+
+
+def _match_buckets(patterns: Iterable[str]) -> set[str]:
+    """Returns patterns that match a bucket's name exactly if MinIO matches one of `patterns` with that bucket."""
+    buckets = set[str]()
+    for pattern in patterns:
+        if pattern.endswith("*") or not _has_wildcard(pattern):
+            buckets.add(pattern)
+        if (stem := pattern.rstrip("*")).endswith(("/", "?")):
+            buckets.add(stem[:-1])
+    return {bucket for bucket in buckets if bucket and "/" not in bucket}
+
+
+def _add_folders(patterns: set[str]) -> set[str]:
+    return patterns | {f"{name}/" for name in patterns if "/" in name and name[-1] != "/" and not _has_wildcard(name)}
+
+
+def _get_patterns(statement: Statement) -> set[str]:
+    return {name.removeprefix(_ARN) for name in statement.get("Resource") or statement.get("NotResource", ())}
+
+
+def _has_wildcard(pattern: str) -> bool:
+    return "*" in pattern or "?" in pattern
+
+
+def _can_match_objects(pattern: str) -> bool:
+    return "/" in pattern or "*" in pattern
+
+
+def _confine_to_anonymous(statements: list[Statement]) -> tuple[list[Statement], bool]:
+    """Returns the statements of a bucket policy, and whether a Deny among them still applies to signed requests.
+
+    `mc anonymous` cannot remove an Allow with an added condition, so one that it might edit applies to users too.
+    Every Deny then has to apply to them as well, or they would get more than the public does.
+    """
+    denials = [statement for statement in statements if statement["Effect"] == "Deny"]
+    shared = list(filter(_is_editable_by_mc, statements))
+    if shared and any(map(_depends_on_caller, denials)):
+        raise InvalidArgument("migrate.export", "a Deny depends on who signs, so users would get more than the public")
+    shared += denials if shared else []
+    for statement in statements:
+        if statement not in shared:
+            keys = statement.setdefault("Condition", {}).setdefault("StringEquals", {})
+            keys["aws:PrincipalType"] = ["Anonymous"]
+    return statements, bool(shared and denials)
+
+
+def _is_editable_by_mc(statement: Statement) -> bool:
+    keys = {key for keys in statement.get("Condition", {}).values() for key in keys}
+    return statement["Effect"] == "Allow" and keys <= {"s3:prefix"} and not _depends_on_caller(statement)
+
+
+def _depends_on_caller(statement: Statement) -> bool:
+    text = json.dumps(statement).lower()
+    return any(key in text for key in _OF_CALLER)
 
 
 def _is_for_everybody(statement: dict[str, Any]) -> bool:
     principal = statement.get("Principal")
     return "*" in _listed(principal.get("AWS") if isinstance(principal, dict) else principal)
-
-
-def _texts(statement: dict[str, Any]) -> list[Any]:
-    return [one for name in ("Action", "NotAction", "Resource", "NotResource") for one in _listed(statement.get(name))]
-
-
-def _is_text(value: object) -> bool:
-    return isinstance(value, str)
 
 
 def _listed(value: Any) -> list[Any]:

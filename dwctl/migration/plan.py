@@ -14,6 +14,9 @@ from dwd.base.units import counted
 if TYPE_CHECKING:
     from dwd.pb.admin.v1.bucket_configuration_pb2 import CheckDocumentReply
 
+MINIO_COMPATIBLE_VERSION = 20
+VERSION_SECONDS = 300.0
+
 
 @dataclass(slots=True)
 class Plan:
@@ -29,6 +32,7 @@ class Plan:
     """What is not carried. The operator has to accept these."""
     conflicts: list[str] = field(default_factory=list)
     """What the cluster already has in another form. These stop the migration."""
+    _active_version: int | None = field(default=None, init=False)
 
     def add(self, noun: str, method: Callable[..., Any], request: object, *, after: str = "") -> None:
         """With `after`, the step waits until that bucket is finished."""
@@ -40,6 +44,20 @@ class Plan:
         """Asks the cluster whether it would accept a document."""
         request = self.client.configuration_pb.BucketDocumentRequest(bucket=bucket, kind=kind, document=document)
         return self.client.ask(self.client.configuration.CheckDocument, request)
+
+    def note_once(self, note: str) -> None:
+        if note not in self.notes:
+            self.notes.append(note)
+
+    def can_be_compatible(self) -> bool:
+        """Returns whether the cluster has the switch for MinIO's clients, and notes it if not."""
+        if self._active_version is None:
+            request = self.client.upgrades_pb.ListMigrationsRequest()
+            reply = self.client.ask(self.client.upgrades.ListMigrations, request, seconds=VERSION_SECONDS)
+            self._active_version = reply.active_version
+        if self._active_version < MINIO_COMPATIBLE_VERSION:
+            self.note_once("MinIO compatibility stays off, unless you first finalize the upgrade to dwd 1.3")
+        return self._active_version >= MINIO_COMPATIBLE_VERSION
 
     def additions(self) -> Counter[str]:
         return Counter(noun for noun, _ in self.steps)

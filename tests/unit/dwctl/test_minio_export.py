@@ -9,8 +9,11 @@ from pathlib import Path
 import pytest
 
 from dwctl.migration.minio_export import read_buckets, read_iam
-from dwctl.migration.minio_policies import translate
+from dwctl.migration.minio_lifecycle import translate_lifecycle
+from dwctl.migration.minio_policies import limit_key_policy, translate
+from dwd.api.s3.core.lifecycle import read_lifecycle
 from dwd.base.errors import InvalidArgument
+from dwd.base.work import finish
 from tests.fakes.iam import policy
 from tests.fakes.minio_export import IAM, archive
 
@@ -48,7 +51,12 @@ def test_bad_export_is_refused_without_quoting_it(tmp_path: Path) -> None:
     [
         (("Deny", "DeleteObject", "b/*"), ["DeleteObject", "DeleteObjectVersion"], ["b", "b/*"]),
         (("Allow", "ListBucket", "logs*/*"), ["ListBucket", "ListBucketVersions"], ["logs*", "logs*/*"]),
-        (("Allow", "*", "*-logs/*"), ["*"], ["*-logs/*"]),
+        (("Allow", "*", "b/*"), ["*"], ["b", "b/*"]),
+        (("Allow", "*", "*"), ["*"], ["*"]),
+        (("Allow", "DeleteBucket", "*-logs/*"), ["DeleteBucket"], ["*-logs"]),
+        (("Allow", "PutObject", "*-logs/*"), ["PutObject"], ["*-logs/*"]),
+        (("Deny", "DeleteBucket", "b/**"), ["DeleteBucket"], ["b", "b/**"]),
+        (("Deny", "DeleteBucket", "b/"), ["DeleteBucket"], ["b", "b/"]),
         (("Allow", "PutObject", "*/public/*"), ["PutObject"], ["*/public/*"]),
     ],
 )
@@ -60,6 +68,62 @@ def test_policy_means_what_it_means_in_minio_and_no_more(given, actions: list[st
 
 def test_what_grants_nothing_in_minio_grants_nothing() -> None:
     assert not translate(json.loads(policy(("Allow", "DeleteObjectVersion", "b/*")))).document
+    assert not translate(json.loads(policy(("Allow", "ListBucket", "*-logs")))).document
     named = translate(json.loads(policy(("Allow", "*", "b/*"), Principal={"AWS": ["ann"]})), of_bucket=True)
     assert (named.document, len(named.dropped)) == ("", 1)
     assert translate({"Statement": [{"Effect": "Deny", "Action": 5}]}).denies
+
+
+def test_public_policy_keeps_the_form_that_mc_can_remove() -> None:
+    given = policy(("Allow", "ListBucket", "b"), ("Allow", "GetObject", "b/*"), Principal={"AWS": ["*"]})
+    statements = json.loads(translate(json.loads(given), of_bucket=True).document)["Statement"]
+    assert [(statement["Action"], statement["Resource"], len(statement)) for statement in statements] == [
+        (["s3:ListBucket"], ["arn:aws:s3:::b"], 4),
+        (["s3:GetObject"], ["arn:aws:s3:::b/*"], 4),
+    ]
+
+
+def test_key_does_not_list_versions_by_another_action_than_its_user() -> None:
+    plain, versions = (json.loads(policy(("Allow", action, "b"))) for action in ("ListBucket", "ListBucketVersions"))
+    assert translate(limit_key_policy(plain, [versions, None])).denies
+    assert limit_key_policy(plain, [plain]) == plain
+
+
+@pytest.mark.parametrize(
+    ("fields", "is_limited", "is_expiry_known"),
+    [
+        ({"sessionPolicy": {"Version": "", "Statement": None}}, False, False),
+        ({"sessionPolicy": {"Version": "2012-10-17"}, "expiration": "1970-01-01T00:00:00Z"}, True, True),
+        ({"claims": {"exp": 2_000_000_000}}, False, True),
+    ],
+)
+def test_blank_policy_inherits_and_missing_expiry_is_unknown(
+    tmp_path: Path, fields, is_limited, is_expiry_known
+) -> None:
+    account = {"secretKey": "s", "parent": "ann", "status": "on", "claims": {"sa-policy": "embedded-policy"}} | fields
+    (key,) = read_iam(archive(tmp_path / "a.zip", IAM | {"svcaccts": {"app": account}})).service_accounts
+    assert (key.policy is not None, key.is_expiry_known) == (is_limited, is_expiry_known)
+
+
+def test_odd_lifecycle_rule_costs_only_itself() -> None:
+    def find_problem(document: str) -> str:
+        try:
+            finish(read_lifecycle(document.encode()))
+        except InvalidArgument as error:
+            return error.message
+        return ""
+
+    expiry, newer = "<Expiration><Days>9</Days></Expiration>", "<NewerNoncurrentVersions>3</NewerNoncurrentVersions>"
+    given = {
+        "bare": expiry,
+        "keep": f"<NoncurrentVersionExpiration>{newer}</NoncurrentVersionExpiration>",
+        "tier": f"<Prefix>a/</Prefix>{expiry}<Transition><Days>1</Days><StorageClass>COLD</StorageClass></Transition>",
+        "markers": "<DelMarkerExpiration><Days>1</Days></DelMarkerExpiration>",
+        "unknown": f"<Filter><Suffix>x</Suffix></Filter>{expiry}",
+    }
+    content = "".join(f"<Rule><ID>{name}</ID><Status>Enabled</Status>{rule}</Rule>" for name, rule in given.items())
+    result = translate_lifecycle(f"<LifecycleConfiguration>{content}</LifecycleConfiguration>", (), find_problem)
+    rules = finish(read_lifecycle(result.document.encode()))
+    kept = [(rule.id, rule.filter.prefix, rule.noncurrent_kept) for rule in rules]
+    assert kept == [("bare", "", 0), ("keep", "", 3), ("tier", "a/", 0)]
+    assert all(name in line for name, line in zip(("tier", "markers", "unknown"), result.omissions, strict=True))

@@ -1,0 +1,86 @@
+"""Says which of dwd's actions a statement of MinIO decides.
+
+MinIO checks fewer actions than AWS. An action on an object also covers its versions, and the rights on a bucket's
+policy also cover ACLs and the settings that MinIO lacks.
+
+Source: authorizeRequest and the S3 handlers in minio/minio, and ActionSet.Match in minio/pkg.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Set
+from fnmatch import fnmatchcase
+from typing import Any
+
+
+def _name_actions(verbs: str, nouns: str) -> frozenset[str]:
+    return frozenset(f"s3:{verb}{noun}" for verb in verbs.split() for noun in nouns.split())
+
+
+_LIKE_POLICY = """
+    AccelerateConfiguration BucketAcl BucketLogging BucketOwnershipControls BucketPublicAccessBlock
+    BucketRequestPayment BucketWebsite ObjectAcl ObjectVersionAcl
+"""
+_SETTINGS = """
+    BucketCors BucketNotification BucketObjectLockConfiguration BucketPolicy BucketTagging BucketVersioning
+    EncryptionConfiguration InventoryConfiguration LifecycleConfiguration ReplicationConfiguration
+"""
+DECIDED_BY = {
+    **{f"s3:{verb}ObjectVersion": f"s3:{verb}Object" for verb in ("Get", "Delete")},
+    **{f"s3:{verb}ObjectVersionTagging": f"s3:{verb}ObjectTagging" for verb in ("Get", "Put", "Delete")},
+    **{action: f"s3:{verb}BucketPolicy" for verb in ("Get", "Put") for action in _name_actions(verb, _LIKE_POLICY)},
+    "s3:DeleteBucketWebsite": "s3:PutBucketPolicy",
+    "s3:ListBucketVersions": "s3:ListBucket",
+}
+"""For an action of dwd, the other action that MinIO checks for the same request."""
+ON_OBJECT_ACLS = _name_actions("Get Put", "ObjectAcl ObjectVersionAcl")
+ON_OBJECTS = (
+    _name_actions("Get Put Delete", "Object ObjectTagging ObjectVersionTagging")
+    | _name_actions("Get Put", "ObjectLegalHold ObjectRetention")
+    | _name_actions("GetObject", "Attributes Version VersionAttributes VersionForReplication")
+    | _name_actions("Replicate", "Delete Object Tags")
+    | {"s3:AbortMultipartUpload", "s3:BypassGovernanceRetention", "s3:DeleteObjectVersion"}
+    | {"s3:ListMultipartUploadParts", "s3:RestoreObject"}
+)
+ON_BUCKETS = (
+    (_name_actions("Get Put", _SETTINGS + _LIKE_POLICY) - ON_OBJECT_ACLS)
+    | _name_actions("Delete", "Bucket BucketPolicy BucketWebsite")
+    | _name_actions("List", "AllMyBuckets Bucket BucketMultipartUploads BucketVersions")
+    | {"s3:CreateBucket", "s3:GetBucketLocation", "s3:GetBucketPolicyStatus"}
+)
+ACTIONS = ON_BUCKETS | ON_OBJECTS | ON_OBJECT_ACLS
+
+
+def expand_actions(patterns: Iterable[str]) -> frozenset[str]:
+    return frozenset(action for pattern in patterns for action in ACTIONS if fnmatchcase(action, pattern))
+
+
+def match_actions(statement: Mapping[str, Any]) -> frozenset[str]:
+    """Returns the actions that a statement names in MinIO, where GetObjectVersion also names GetObject."""
+    named, excepted = (
+        expand_actions([*patterns, "s3:GetObject"] if "s3:GetObjectVersion" in patterns else patterns)
+        for patterns in (statement.get("Action", ["s3:*"]), statement.get("NotAction", []))
+    )
+    return named - excepted
+
+
+def translate_actions(statement: Mapping[str, Any]) -> frozenset[str]:
+    """Returns the actions that the statement must name in dwd. A Deny also keeps those that MinIO never checks."""
+    named = match_actions(statement)
+    decided = frozenset(action for action in ACTIONS if DECIDED_BY.get(action, action) in named)
+    if statement["Effect"] != "Allow":
+        kept = named if "Action" in statement else named & {"s3:DeleteObjectVersion", "s3:ListBucketVersions"}
+        deletes_cors = any(fnmatchcase("s3:DeleteBucketCors", pattern) for pattern in statement.get("Action", ()))
+        return decided | (kept - ON_OBJECT_ACLS) | ({"s3:PutBucketCors"} if deletes_cors else set())
+    if "s3:GetObjectVersion" not in named:
+        decided -= {"s3:GetObjectVersionAttributes"}
+    return decided | (named & {"s3:ListBucketVersions"})
+
+
+def spell_actions(actions: Set[str], statement: Mapping[str, Any]) -> dict[str, list[str]]:
+    """Returns the Action or NotAction that names exactly `actions`. It keeps the statement's wildcards if they fit."""
+    patterns = statement.get("Action", ["s3:*"])
+    if expand_actions(patterns) == ACTIONS and 0 < len(ACTIONS - actions) < len(actions):
+        return {"NotAction": sorted(ACTIONS - actions)}
+    fitting = [pattern for pattern in patterns if frozenset() < expand_actions([pattern]) <= actions]
+    return {"Action": sorted({*fitting, *(actions - expand_actions(fitting))})}
