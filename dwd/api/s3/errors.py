@@ -63,6 +63,7 @@ BY_CODE = {
     "objects.acl_not_supported": S3Error("AccessControlListNotSupported", 400),
     "objects.bucket_exists": S3Error("BucketAlreadyExists", 409),
     "objects.bucket_not_empty": S3Error("BucketNotEmpty", 409),
+    "meta.buckets": S3Error("TooManyBuckets", 400),
     "objects.bucket_owned_by_you": S3Error("BucketAlreadyOwnedByYou", 409),
     "objects.checksum_mismatch": S3Error("BadDigest", 400),
     "objects.checksum_not_combinable": S3Error("InvalidRequest", 400),
