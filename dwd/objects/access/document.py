@@ -174,8 +174,8 @@ def _read_statement(given: dict[str, object], number: int, bucket: str | None, *
         )
     listed, other_actions = _either(given, "Action")
     names = dict.fromkeys(_texts(listed, "action"))
-    named = [_read_action(text, bucket, denied=not (allows or other_actions)) for text in names]
-    actions = frozenset[Action]().union(*named)
+    named = {text: _read_action(text, bucket, denied=not (allows or other_actions)) for text in names}
+    actions = frozenset[Action]().union(*named.values())
     is_idle = not (actions or other_actions)  # its resources and conditions are those of other services
     wanted, other_resources = _either(given, "Resource")
     arns, may_skip = _texts(wanted, "resource"), bucket is None and allows != other_resources
@@ -202,7 +202,7 @@ def _read_statement(given: dict[str, object], number: int, bucket: str | None, *
         other_resources=other_resources,
         conditions=conditions,
         keys=keys,
-        is_extended=not all(named) or len(resources) < len(arns) or _LOCATION in keys,
+        is_extended=not all(named.values()) or len(resources) < len(arns) or _LOCATION in keys,
     )
 
 
@@ -249,18 +249,21 @@ def _read_conditions(given: object, *, variables: bool, allows: bool) -> Iterato
             yield read_condition(name, key, _texts(values, "condition value"), variables=variables, allows=allows)
 
 
-def _refuse_idle(named: list[frozenset[Action]], resources: tuple[str, ...], conditions: tuple[Condition, ...]) -> None:
+def _refuse_idle(
+    named: dict[str, frozenset[Action]], resources: tuple[str, ...], conditions: tuple[Condition, ...]
+) -> None:
     """Each action that is named must have one of the resources, and be able to meet each condition: a denial that never
     takes effect would be a hole.
     """
     buckets = not resources or any("/" not in text for text in resources)
     objects = not resources or any("/" in text or "*" in text for text in resources)
-    for actions in named:
+    for name, actions in named.items():
         if not any(objects if action.on_objects else buckets for action in actions):
             raise malformed(
                 PolicyRule.RESOURCE,
                 "Action does not apply to any resource(s) in statement",
                 hint="use arn:aws:s3:::BUCKET/* for objects and arn:aws:s3:::BUCKET for the bucket",
+                action=name[:128],
             )
         for condition in conditions:
             if not goes_with(condition.key, actions):
