@@ -1263,7 +1263,7 @@ COMMENTS = {
     'dwd.admin.v1.Remotes.GetRemoteBucketPolicy': "Asks the remote for a bucket's policy. Errors: InvalidArgument, NotFound, PermissionDenied, Unavailable.",
     'dwd.admin.v1.Remotes.ListRemoteBuckets': 'Asks the remote for its buckets. Errors: NotFound, PermissionDenied, Unavailable.',
     'dwd.admin.v1.Remotes.RemoveRemote': 'Removes a remote. Errors: NotFound, Conflict (a job uses the remote).',
-    'dwd.admin.v1.Remotes.SetRemote': 'Adds or updates a remote. Without an endpoint, an existing remote keeps its endpoint and gets the new credentials. Errors: InvalidArgument, Busy (too many remotes), Conflict (the version of the control group is too old, or the endpoint would change while it stores blocks of a storage class).',
+    'dwd.admin.v1.Remotes.SetRemote': 'Adds or updates a remote. Without an endpoint, an existing remote keeps its endpoint and gets the new credentials. Errors: InvalidArgument, Conflict (too many remotes, or the version of the control group is too old, or the endpoint would change while it stores blocks of a storage class).',
     'dwd.admin.v1.RenewOperatorRequest.certificate_request': "A certificate signing request in PEM format, for the same key as the caller's certificate.",
     'dwd.admin.v1.Repair.decoded': 'True if fragments were reconstructed by decoding, false if they were copied unchanged.',
     'dwd.admin.v1.Repair.margin': 'The number of further failures that the block could tolerate before the repair.',
