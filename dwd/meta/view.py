@@ -231,10 +231,13 @@ class ControlView:
         return self._read(read.deleting_buckets)
 
     def named_key(self, name: str) -> NamedKeyRow | None:
+        return self.named_keys().get(name)
+
+    def named_keys(self) -> Mapping[str, NamedKeyRow]:
         version = self._versions[Part.BUCKETS]
         if self._named_keys is None or self._named_keys[0] != version:
             self._named_keys = (version, {row.name: row for row in self._read(keys.named_keys)})
-        return self._named_keys[1].get(name)
+        return self._named_keys[1]
 
     def operators(self) -> OperatorsAnswer:
         """The same object until one changes."""

@@ -75,6 +75,7 @@ from dwd.objects.context import Context
 from dwd.objects.service import ObjectService
 from dwd.objects.tiering.remote_tiers import RemoteTiers
 from dwd.objects.transfer.remotes import Remotes
+from dwd.objects.vault.worker import VaultWorker
 from dwd.raft.host.host import Host
 from dwd.raft.rpc.admin_client import create_replica, drop_replica
 from dwd.raft.rpc.clocks import GrpcClocks
@@ -318,6 +319,7 @@ class Background:
         context, meta = self.node_context, self.metadata.client
         self._run(*lifecycle_workers(meta, self.catalogue, self.store, self.tiers, context.clock, context.passes))
         self._run(*notification_workers(context, meta, self.tasks), pace=PACE_FULL, wakes_on=WATCHED)
+        self._run(VaultWorker(meta, context.keyring, context.clock), pace=PACE_FULL, wakes_on=frozenset({Part.BUCKETS}))
 
     def _start_block_workers(self) -> None:
         clock, view = self.node_context.clock, self.metadata.client.view

@@ -23,6 +23,7 @@ from dwd.objects.memory_budgets import MemoryBudgets
 from dwd.objects.put_batcher import PutBatcher
 from dwd.objects.quotas import Quotas
 from dwd.objects.tiering.remote_tiers import RemoteTiers
+from dwd.objects.vault.logins import SharedLogins
 from dwd.runtime.tasks import Tasks
 from dwd.runtime.threads import started_pool
 
@@ -51,6 +52,7 @@ def block_store(
 @asynccontextmanager
 async def open_objects(process: ProcessContext, meta: MetaClient, store: ErasureBlockStore) -> AsyncIterator[Context]:
     """Put together what the object API of this node works with: requests and jobs share its memory."""
+    get_token = SharedLogins(meta, process.keyring, process.clock).get_token
     hashing = started_pool(HASH_THREADS, "dwd-hash")
     try:
         async with Tasks("objects", _read_failed) as tasks:
@@ -58,7 +60,9 @@ async def open_objects(process: ProcessContext, meta: MetaClient, store: Erasure
                 Context(
                     meta=meta,
                     blocks=store,
-                    keys=ObjectKeys(process.keyring, meta.view, VaultKeys(process.keyring, process.clock, tasks)),
+                    keys=ObjectKeys(
+                        process.keyring, meta.view, VaultKeys(process.keyring, process.clock, tasks, get_token)
+                    ),
                     clock=process.clock,
                     hashing=hashing,
                     tasks=tasks,

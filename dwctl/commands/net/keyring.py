@@ -79,18 +79,21 @@ def vault(
     namespace: Annotated[str, typer.Option(help="The Vault namespace.")] = "",
     ca_file: Annotated[str | None, typer.Option(help="The CA of Vault's certificate, in PEM.")] = None,
     cache: Annotated[str, typer.Option(help="How long nodes may use the key without asking Vault.")] = "5m",
+    auth_mount: Annotated[str, typer.Option(help="Where AppRole is mounted, if not at approle.")] = "",
 ) -> None:
     """Keep a named key in Vault: create it there, move it there, or update its credentials."""
     request = client.keys_pb.PutVaultKeyRequest(
         name=name, endpoint=address, key=key, role_id=role_id, namespace=namespace, authority=read_public(ca_file)
     )
+    request.auth_mount = auth_mount
     request.cache_seconds = min(max(1, int(parse_duration(cache))), 2**31)
     with blaming(secret_file):
         request.secret = read_secret(secret_file)
     known = client.ask(client.keys.KeyringStatus, client.keys_pb.KeyringStatusRequest()).named_keys
     done = next(("updated" if one.vault else "moved" for one in known if one.name == name), "created")
     made = client.change(client.keys.PutVaultKey, request, seconds=VAULT_SECONDS)
-    sink.value(as_document(made), f"key {name} {done}; its objects need {made.vault}")
+    warning = f"\nwarning: {made.token_warning}" if made.token_warning else ""
+    sink.value(as_document(made), f"key {name} {done}; its objects need {made.vault}{warning}")
 
 
 @app.command(epilog="Example: dwctl keyring enable payroll")

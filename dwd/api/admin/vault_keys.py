@@ -11,7 +11,7 @@ from dwd.api.admin.context import AdminContext
 from dwd.base.errors import Conflict, InvalidArgument, Unavailable
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.json_form import to_json
-from dwd.base.units import DAY_SECONDS, KIB
+from dwd.base.units import DAY_SECONDS, KIB, time_left
 from dwd.meta.core.command_versions import too_early
 from dwd.meta.core.control.commands import CreateNamedKey, RewrapBoxes
 from dwd.meta.core.control.rows import BoxChange, BoxKind, NamedKeyRow
@@ -19,6 +19,7 @@ from dwd.net.http.egress import is_secure
 from dwd.net.http.tls import require_certificates
 from dwd.net.keys import vault
 from dwd.net.keys.data_keys import NAMED_PURPOSE, OpenedKeys, new_key
+from dwd.objects.vault.logins import SharedLogins
 
 CACHE_SECONDS_MIN, CACHE_SECONDS_DEFAULT, CACHE_SECONDS_MAX = 5, 300, DAY_SECONDS
 AUTHORITY_CHARACTERS_MAX = 32 * KIB
@@ -31,12 +32,17 @@ async def put_vault_key(context: AdminContext, name: str, transit: vault.Transit
     """Creates the key, or wraps the existing one again. Raises InvalidArgument, Conflict."""
     if context.meta.version(CONTROL_GROUP) < vault.VERSION:
         raise too_early("keeping keys in Vault", vault.VERSION)
+    if transit.auth_mount != vault.AUTH_MOUNT and context.meta.version(CONTROL_GROUP) < vault.AUTH_MOUNT_VERSION:
+        raise too_early("another mount of AppRole", vault.AUTH_MOUNT_VERSION)
     _check(transit, cache_seconds := cache_seconds or CACHE_SECONDS_DEFAULT)
     await context.meta.refresh_view(deadline=context.deadline())
     row = context.meta.view.named_key(name)
+    logins = SharedLogins(context.meta, context.keyring(), context.clock)
     try:
-        key = new_key() if row is None else await _material(context, row, transit)
-        wrapped = await vault.wrap(transit, key, cache_seconds=cache_seconds)
+        if transit.role_id:
+            await logins.log_in(transit)
+        key = new_key() if row is None else await _material(context, row, transit, logins.get_token)
+        wrapped = await vault.wrap(transit, key, cache_seconds=cache_seconds, tokens=logins.get_token)
     except Unavailable as error:  # a client would repeat the call
         hint = "check the address and the credentials, whose policy must allow encrypt and decrypt"
         raise InvalidArgument("vault.unusable", error.message, hint=hint) from None
@@ -49,16 +55,32 @@ async def put_vault_key(context: AdminContext, name: str, transit: vault.Transit
         raise Conflict("vault.key_changed", f"named key {name} was changed meanwhile", hint="run the command again")
 
 
-async def _material(context: AdminContext, row: NamedKeyRow, transit: vault.Transit) -> bytes:
+async def describe_expiry(transit: vault.Transit) -> str:
+    """Returns a warning if renewing cannot keep the operator's token alive."""
+    if transit.role_id:
+        return ""
+    try:
+        lease = await vault.renew_token(transit, transit.secret)
+    except Unavailable:
+        return "the token cannot be looked up, so it may expire without notice: give it Vault's policy `default`"
+    if lease.is_final:
+        return f"the token expires in {time_left(lease.seconds)}: use a periodic token or an AppRole"
+    is_limited = lease.seconds and not lease.is_periodic
+    return "the token expires at its maximum TTL, unless its role makes it periodic" if is_limited else ""
+
+
+async def _material(
+    context: AdminContext, row: NamedKeyRow, transit: vault.Transit, tokens: vault.TokenSource
+) -> bytes:
     """Tries the new connection first, because the old credentials may have expired."""
     if not vault.is_in_vault(row.sealed_key):
         return context.keyring().for_purpose(NAMED_PURPOSE).open(row.sealed_key, context=row.name.encode())
     old = vault.open_vault_key(context.keyring(), row.name, row.sealed_key)
     try:
-        return await vault.unwrap(replace(old, transit=transit))
+        return await vault.unwrap(replace(old, transit=transit), tokens)
     except Unavailable as error:
         try:
-            return await vault.unwrap(old)
+            return await vault.unwrap(old, tokens)
         except Unavailable:
             raise error from None
 
@@ -72,6 +94,8 @@ def _check(transit: vault.Transit, cache_seconds: int) -> None:
     require(is_origin, "the address of Vault must be an HTTPS origin", "use the form https://vault.example.com:8200")
     paths = transit.mount, transit.key, transit.namespace or "root"
     require(all(map(_PATH.fullmatch, paths)), "invalid transit key or namespace", "use the form MOUNT/NAME")
+    require(_PATH.fullmatch(transit.auth_mount), "invalid mount of AppRole", "see `vault auth list`")
+    require(transit.role_id or transit.auth_mount == vault.AUTH_MOUNT, "a token needs no mount", "pass --role-id")
     words = transit.secret, transit.role_id or "none"
     require(all(map(_WORD.fullmatch, words)), "the token or secret ID is missing or invalid", "check the file")
     require(len(transit.authority) <= AUTHORITY_CHARACTERS_MAX, "the CA file is too large", "pass only Vault's CA")

@@ -48,6 +48,9 @@ class RollbackGuard:
         if version < vault.VERSION and (keys := await self._keys_in_vault()):
             message = f"earlier releases cannot read the objects of named keys in Vault: {first_few(keys)}"
             raise SafetyRefused(IRREVERSIBLE, message, hint="stay on this release")
+        if version < vault.AUTH_MOUNT_VERSION and (keys := self._list_keys_with_auth_mount()):
+            message = f"earlier releases cannot log in to Vault for the named keys {first_few(keys)}"
+            raise SafetyRefused(IRREVERSIBLE, message, hint="run `dwctl keyring vault` without --auth-mount")
         if version >= RENEWAL_VERSION:
             return lines
         if barred := [why async for why in self._unreadable()]:
@@ -72,6 +75,14 @@ class RollbackGuard:
     async def _list_extended_policies(self) -> list[str]:
         stored = read_stored_policies(self.dr.meta.view)
         return [f"{kind} {name}" async for kind, name, policy in stored if policy.is_extended]
+
+    def _list_keys_with_auth_mount(self) -> list[str]:
+        return [
+            name
+            for name, row in self.dr.meta.view.named_keys().items()
+            if vault.is_in_vault(row.sealed_key)
+            and vault.open_vault_key(self.dr.ring, name, row.sealed_key).transit.auth_mount != vault.AUTH_MOUNT
+        ]
 
     def _of_iam(self) -> list[str]:
         view = self.dr.meta.view

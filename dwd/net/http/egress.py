@@ -167,16 +167,22 @@ async def fetch_json(
     bytes_max: int,
 ) -> tuple[int, dict[str, Any] | None]:
     """Sends GET, or POST with a body. Returns the status, and the response if it is a JSON object within the limit."""
-    method, received = "GET" if body is None else "POST", bytearray()
+    method = "GET" if body is None else "POST"
     async with requested(method, url, body, headers=headers, reach=reach, authority=authority, seconds=seconds) as got:
-        async for piece in got.content.iter_any():
-            received += piece
-            if len(received) > bytes_max:
-                return got.status, None
+        return got.status, await receive_json(got, bytes_max)
+
+
+async def receive_json(response: aiohttp.ClientResponse, bytes_max: int) -> dict[str, Any] | None:
+    """Returns the body if it is a JSON object within the limit."""
+    received = bytearray()
+    async for piece in response.content.iter_any():
+        received += piece
+        if len(received) > bytes_max:
+            return None
     with suppress(ValueError, RecursionError):
         if isinstance(document := json.loads(received), dict):
-            return got.status, document
-    return got.status, None
+            return document
+    return None
 
 
 def is_secure(url: str) -> bool:

@@ -6,7 +6,7 @@ So the cluster alone cannot open such a key. A process keeps it in memory for `c
 
 Invariant: a key is used only if it matches the fingerprint that was taken when it was wrapped.
 
-Source: Vault's HTTP API, "Transit secrets engine" and "AppRole auth method".
+Source: Vault's HTTP API, "Transit secrets engine", "AppRole auth method" and "Token auth method".
 """
 
 from __future__ import annotations
@@ -16,18 +16,20 @@ import base64
 import hmac
 import json
 import math
-from collections.abc import Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 from http import HTTPStatus
 from typing import Any
+
+from yarl import URL
 
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError, Unavailable
 from dwd.base.frozen import frozen
 from dwd.base.json_form import from_json
 from dwd.base.units import KIB
-from dwd.net.http.egress import PRIVATE, EgressPolicy, fetch_json
+from dwd.net.http.egress import PRIVATE, EgressPolicy, is_secure, receive_json, requested
 from dwd.net.keys.data_keys import NAMED_PURPOSE, WrappingKey
 from dwd.net.keys.keyring import KEY_BYTES, Keyring
 from dwd.runtime.observability import metrics
@@ -35,9 +37,12 @@ from dwd.runtime.observability.metrics import Audience
 from dwd.runtime.tasks import Tasks
 
 VERSION = 19
+AUTH_MOUNT, AUTH_MOUNT_VERSION = "approle", 20
 KMS_UNAVAILABLE = "objects.kms_unavailable"
 CALL_SECONDS = 3.0
 RETRY_SECONDS = 2.0
+LAG_SECONDS = (0.1, 0.4, 1.5)
+"""The waits for a standby that has not yet seen a new token."""
 WANTED_SECONDS = 900.0
 """Background work cannot wait for a key, and may try again later than it is cached. So it is kept fresh this long."""
 ANSWER_BYTES_MAX = 64 * KIB
@@ -64,6 +69,20 @@ class Transit:
     role_id: str = ""
     namespace: str = ""
     authority: str = ""
+    auth_mount: str = AUTH_MOUNT
+
+
+TokenSource = Callable[[Transit, str], Awaitable[str]]
+"""Returns the token to use. The second argument is a token that Vault has just rejected, or empty."""
+
+
+@frozen
+class TokenLease:
+    """`seconds` is 0 for a token that never expires. A final lease cannot be extended."""
+
+    seconds: int
+    is_final: bool
+    is_periodic: bool
 
 
 @frozen
@@ -83,21 +102,52 @@ def open_vault_key(ring: Keyring, name: str, box: bytes) -> VaultKey:
     return from_json(VaultKey, ring.for_purpose(NAMED_PURPOSE).open(box, context=name.encode()))
 
 
-async def wrap(transit: Transit, key: bytes, *, cache_seconds: int) -> VaultKey:
+async def wrap(transit: Transit, key: bytes, *, cache_seconds: int, tokens: TokenSource | None = None) -> VaultKey:
     """Encrypts a key, and proves that Vault gives it back. Raises Unavailable."""
-    ciphertext = await _transit(transit, "encrypt", {"plaintext": base64.b64encode(key).decode()}, "ciphertext")
+    ciphertext = await _transit(transit, "encrypt", {"plaintext": base64.b64encode(key).decode()}, "ciphertext", tokens)
     made = VaultKey(transit=transit, ciphertext=ciphertext, fingerprint=_fingerprint(key), cache_seconds=cache_seconds)
-    _ = await unwrap(made)
+    _ = await unwrap(made, tokens)
     return made
 
 
-async def unwrap(wrapped: VaultKey) -> bytes:
+async def unwrap(wrapped: VaultKey, tokens: TokenSource | None = None) -> bytes:
     """Raises Unavailable."""
-    plaintext = await _transit(wrapped.transit, "decrypt", {"ciphertext": wrapped.ciphertext}, "plaintext")
+    plaintext = await _transit(wrapped.transit, "decrypt", {"ciphertext": wrapped.ciphertext}, "plaintext", tokens)
     with suppress(ValueError):
         if len(key := base64.b64decode(plaintext)) == KEY_BYTES and _fingerprint(key) == wrapped.fingerprint:
             return key
     raise _failure(wrapped.transit, "it returned a different key")
+
+
+async def log_in(transit: Transit) -> tuple[str, int]:
+    """Returns a new token of the AppRole, and the seconds for which it is sure to work. Raises Unavailable."""
+    path = f"auth/{transit.auth_mount}/login"
+    auth = await _call(transit, path, {"role_id": transit.role_id, "secret_id": transit.secret}, "", "auth")
+    seconds = 0 if auth.get("num_uses") else _read_seconds(auth, "lease_duration")
+    return _read_text(transit, path, auth, "client_token"), seconds
+
+
+def is_refusal(error: Unavailable) -> bool:
+    """Tells a login that Vault has refused from one that it could not answer."""
+    return error.fields.get("status") in _LOGIN_MEANINGS
+
+
+async def renew_token(transit: Transit, token: str) -> TokenLease:
+    """Renews a token once half of its time has passed. Raises Unavailable."""
+    facts = await _call(transit, "auth/token/lookup-self", None, token, "data")
+    seconds, granted = _read_seconds(facts, "ttl"), _read_seconds(facts, "creation_ttl")
+    is_final = seconds > 0 and not facts.get("renewable")
+    if not is_final and 0 < seconds <= granted / 2:
+        seconds = _read_seconds(await _call(transit, "auth/token/renew-self", {}, token, "auth"), "lease_duration")
+        is_final = seconds < granted
+    is_periodic = bool(facts.get("period")) and not facts.get("explicit_max_ttl")
+    return TokenLease(seconds=seconds, is_final=is_final, is_periodic=is_periodic)
+
+
+async def revoke_token(transit: Transit, token: str) -> None:
+    """Ignores failures: the token may have expired, and a batch token cannot be revoked."""
+    with suppress(Unavailable):
+        _ = await _call(transit, "auth/token/revoke-self", {}, token, "data")
 
 
 @dataclass(slots=True)
@@ -117,8 +167,8 @@ class _Cached:
 class VaultKeys:
     """The keys that one process has unwrapped. A key in use is fetched again after half of its time."""
 
-    def __init__(self, ring: Keyring, clock: Clock, tasks: Tasks) -> None:
-        self._ring, self._clock, self._tasks = ring, clock, tasks
+    def __init__(self, ring: Keyring, clock: Clock, tasks: Tasks, tokens: TokenSource | None = None) -> None:
+        self._ring, self._clock, self._tasks, self._tokens = ring, clock, tasks, tokens
         self._loop = asyncio.get_running_loop()
         self._cached: dict[str, _Cached] = {}
 
@@ -162,7 +212,7 @@ class VaultKeys:
 
     async def _fetch(self, cached: _Cached) -> None:
         try:
-            cached.key, cached.failure = WrappingKey(await unwrap(cached.wrapped)), ""
+            cached.key, cached.failure = WrappingKey(await unwrap(cached.wrapped, self._tokens)), ""
         except Unavailable as error:
             cached.failure, cached.tried_at = error.message, self._clock.monotonic()
         else:
@@ -180,41 +230,93 @@ class VaultKeys:
             self._start_fetch(cached)
 
 
-async def _transit(transit: Transit, operation: str, body: Mapping[str, str], wanted: str) -> str:
-    token = transit.secret
-    if transit.role_id:
-        login = {"role_id": transit.role_id, "secret_id": transit.secret}
-        token = await _call(transit, "auth/approle/login", login, "", ("auth", "client_token"))
-    return await _call(transit, f"{transit.mount}/{operation}/{transit.key}", body, token, ("data", wanted))
+async def _transit(
+    transit: Transit, operation: str, body: Mapping[str, str], wanted: str, tokens: TokenSource | None
+) -> str:
+    path, tokens = f"{transit.mount}/{operation}/{transit.key}", tokens or _get_unshared_token
+    token = await tokens(transit, "")
+    for _ in range(2):  # the first replacement may come from another process, and have expired too
+        try:
+            return _read_text(transit, path, await _call(transit, path, body, token, "data"), wanted)
+        except Unavailable as error:
+            if error.fields.get("status") != HTTPStatus.FORBIDDEN or (newer := await tokens(transit, token)) == token:
+                raise
+            token = newer
+    return _read_text(transit, path, await _call(transit, path, body, token, "data"), wanted)
 
 
-async def _call(transit: Transit, path: str, body: Mapping[str, str], token: str, wanted: tuple[str, str]) -> str:
-    """Returns one field of the response. Vault's own error text is left out, because S3 clients see the message."""
+async def _get_unshared_token(transit: Transit, rejected: str) -> str:
+    return rejected or ((await log_in(transit))[0] if transit.role_id else transit.secret)
+
+
+async def _call(
+    transit: Transit, path: str, body: Mapping[str, str] | None, token: str, wanted: str
+) -> Mapping[str, Any]:
+    """Returns one section of the response. Vault's own error text is left out, because S3 clients see the message."""
+    url = f"{transit.address}/v1/{path}"
+    status, location, document = await _send(transit, url, body, token)
+    if status == HTTPStatus.TEMPORARY_REDIRECT and _may_follow(url, location):
+        status, _, document = await _send(transit, url := location, body, token)
+    for seconds in LAG_SECONDS:
+        if status == HTTPStatus.PRECONDITION_FAILED:
+            await asyncio.sleep(seconds)
+            status, _, document = await _send(transit, url, body, token)
+    if status not in {HTTPStatus.OK, HTTPStatus.NO_CONTENT}:
+        meanings = _MEANINGS if token else _MEANINGS | _LOGIN_MEANINGS
+        raise _failure(transit, f"it returned status {status} for {path}{meanings.get(status, '')}", status)
+    return section if isinstance(section := document.get(wanted), dict) else {}
+
+
+async def _send(
+    transit: Transit, url: str, body: Mapping[str, str] | None, token: str
+) -> tuple[int, str, Mapping[str, Any]]:
+    """Returns the status, the Location header and the document."""
     headers = {"Content-Type": "application/json", "X-Vault-Token": token, "X-Vault-Namespace": transit.namespace}
     try:
-        status, document = await fetch_json(
-            f"{transit.address}/v1/{path}",
-            json.dumps(body).encode(),
+        async with requested(
+            "GET" if body is None else "POST",
+            url,
+            None if body is None else json.dumps(body).encode(),
             headers={name: value for name, value in headers.items() if value},
             reach=_REACH,
             authority=transit.authority.encode(),
             seconds=CALL_SECONDS,
-            bytes_max=ANSWER_BYTES_MAX,
-        )
+        ) as response:
+            document = await receive_json(response, ANSWER_BYTES_MAX)
+            return response.status, response.headers.get("Location", ""), document or {}
     except DwError as error:
         raise _failure(transit, error.message) from None
-    if status != HTTPStatus.OK:
-        raise _failure(transit, f"it returned status {status} for {path}{_MEANINGS.get(status, '')}")
-    section: Any = (document or {}).get(wanted[0])
-    if not isinstance(section, dict) or not isinstance(text := section.get(wanted[1]), str) or not text.isprintable():
-        raise _failure(transit, f"its response to {path} has no {wanted[1]}")
+
+
+def _may_follow(url: str, location: str) -> bool:
+    """The credentials go only to the same path, and never from HTTPS to HTTP."""
+    if not is_secure(location):
+        return False
+    origin, target = URL(url), URL(location)
+    return target.path_qs == origin.path_qs and target.scheme in {"https", origin.scheme}
+
+
+def _read_text(transit: Transit, path: str, section: Mapping[str, Any], name: str) -> str:
+    if not isinstance(text := section.get(name), str) or not text or not text.isprintable():
+        raise _failure(transit, f"its response to {path} has no {name}")
     return text
 
 
+def _read_seconds(section: Mapping[str, Any], name: str) -> int:
+    return seconds if isinstance(seconds := section.get(name), int) and 0 < seconds < 2**32 else 0
+
+
+_LOGIN_MEANINGS = {
+    400: " (the role ID or secret ID is not valid)",
+    403: " (AppRole is not mounted there, or the role is locked:"
+    " `vault write -f sys/locked-users/MOUNT_ACCESSOR/unlock/ROLE_ID` unlocks it)",
+}
 _MEANINGS = {
+    307: " (only one redirect is followed, to the same path over HTTPS)",
     400: " (the key, its version or the credentials are not valid)",
     403: " (the token has expired, or its policy does not allow this)",
     404: " (no such mount)",
+    412: " (this standby is behind)",
     503: " (it is sealed)",
 }
 
@@ -223,5 +325,5 @@ def _fingerprint(key: bytes) -> str:
     return hmac.digest(key, b"dwd vault key 1", "sha256").hex()
 
 
-def _failure(transit: Transit, why: str) -> Unavailable:
-    return Unavailable(KMS_UNAVAILABLE, f"Vault at {transit.address} cannot be used: {why}")
+def _failure(transit: Transit, why: str, status: int = 0) -> Unavailable:
+    return Unavailable(KMS_UNAVAILABLE, f"Vault at {transit.address} cannot be used: {why}", status=status)

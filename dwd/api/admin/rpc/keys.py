@@ -6,7 +6,7 @@ from dwd.api.admin import keys
 from dwd.api.admin.context import OPERATOR, AdminContext
 from dwd.api.admin.points import KEY_WARNINGS
 from dwd.api.admin.rpc.base import Context, Servicer
-from dwd.api.admin.vault_keys import put_vault_key
+from dwd.api.admin.vault_keys import describe_expiry, put_vault_key
 from dwd.base.ids import stamp_ms
 from dwd.meta.core.control.queries import ListNamedKeys
 from dwd.meta.core.control.rows import NamedKeyRow, Standing
@@ -46,9 +46,13 @@ class KeysServicer(Servicer, keys_pb2_grpc.KeysServicer):
             role_id=request.role_id,
             namespace=request.namespace.strip("/"),
             authority=request.authority,
+            auth_mount=request.auth_mount.strip("/").removeprefix("auth/") or vault.AUTH_MOUNT,
         )
         await put_vault_key(self._context, request.name, transit, request.cache_seconds)
-        return _named_key(self._context, await keys.find_named_key(self._context, request.name))
+        reply = _named_key(self._context, await keys.find_named_key(self._context, request.name))
+        if warning := await describe_expiry(transit):
+            reply.token_warning = warning
+        return reply
 
     async def SetNamedKey(self, request: pb.SetNamedKeyRequest, context: Context) -> pb.NamedKey:
         reply = _named_key(

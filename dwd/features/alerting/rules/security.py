@@ -1,4 +1,4 @@
-"""Rules about certificates, and about callers who cannot prove who they are."""
+"""Rules about certificates and Vault, and about callers who cannot prove who they are."""
 
 from __future__ import annotations
 
@@ -89,6 +89,34 @@ RULES = (
         command="dwctl operator show {operator}",
         mitigation="Ask the operator to run `dwctl operator renew`, or revoke the operator.",
         runbook="docs/how-to/access.md#add-an-operator",
+    ),
+    Rule(
+        name="VaultUnavailable",
+        condition=Threshold(level("dwd.keys.vault.unavailable", NODE), Is.AT_LEAST, 1, "Named keys: {value}"),
+        severity=Severity.CRITICAL,
+        for_seconds=MINUTE,
+        clear_seconds=MINUTE,
+        summary="{node} cannot fetch named keys from Vault",
+        meaning="Vault is sealed or unreachable, or refuses the credentials.",
+        impact="The objects of these keys cannot be read or written once the cached keys expire.",
+        diagnosis="Check the last error of the worker `keys.vault`.",
+        command="dwctl worker list --node {node}",
+        mitigation="Unseal Vault, or replace the credentials with `dwctl keyring vault`.",
+        runbook="docs/how-to/encryption.md#keep-a-named-key-in-vault",
+    ),
+    Rule(
+        name="VaultTokenExpiring",
+        condition=Threshold(level("dwd.keys.vault.expiring"), Is.AT_LEAST, 1, "Named keys: {value}"),
+        severity=Severity.WARNING,
+        for_seconds=MINUTE,
+        clear_seconds=MINUTE,
+        summary="A Vault token expires soon",
+        meaning="The token of a named key expires within a week, and Vault does not extend it.",
+        impact="After expiry, the objects of this key cannot be read or written.",
+        diagnosis="Check which named keys are in Vault.",
+        command="dwctl keyring list",
+        mitigation="Pass a periodic token or an AppRole to `dwctl keyring vault`.",
+        runbook="docs/how-to/encryption.md#keep-a-named-key-in-vault",
     ),
     Rule(
         name="SignInsRefused",

@@ -127,6 +127,7 @@ RECORDS: Mapping[str, Saved | LeftOut] = {
     **dict.fromkeys(("incident.open", "incident.closed", "incident.story", "incident.count"), _EVIDENCE),
     **dict.fromkeys(("review.head", "review.page", "class.certificate"), _EVIDENCE),
     **dict.fromkeys(("trail-key", "trail-group", "audit.foreign_root"), _TRAIL),
+    "vault.login": _DERIVED,
     "key.used": _HISTORY,
     "audit.shortage": _DERIVED,
     "notifying.room": _DERIVED,

@@ -110,6 +110,7 @@ class NamedKey(_message.Message):
     CREATED_UNIX_MS_FIELD_NUMBER: _builtins.int
     WARNING_FIELD_NUMBER: _builtins.int
     VAULT_FIELD_NUMBER: _builtins.int
+    TOKEN_WARNING_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     enabled: _builtins.bool
     created_unix_ms: _builtins.int
@@ -119,6 +120,8 @@ class NamedKey(_message.Message):
     """
     vault: _builtins.str
     """The address and the path of the transit key, if Vault protects this key."""
+    token_warning: _builtins.str
+    """Set in the response to PutVaultKey if the token will expire."""
     def __init__(
         self,
         *,
@@ -127,15 +130,20 @@ class NamedKey(_message.Message):
         created_unix_ms: _builtins.int = ...,
         warning: _builtins.str | None = ...,
         vault: _builtins.str | None = ...,
+        token_warning: _builtins.str | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_vault", b"_vault", "_warning", b"_warning", "vault", b"vault", "warning", b"warning"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_token_warning", b"_token_warning", "_vault", b"_vault", "_warning", b"_warning", "token_warning", b"token_warning", "vault", b"vault", "warning", b"warning"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_vault", b"_vault", "_warning", b"_warning", "created_unix_ms", b"created_unix_ms", "enabled", b"enabled", "name", b"name", "vault", b"vault", "warning", b"warning"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_token_warning", b"_token_warning", "_vault", b"_vault", "_warning", b"_warning", "created_unix_ms", b"created_unix_ms", "enabled", b"enabled", "name", b"name", "token_warning", b"token_warning", "vault", b"vault", "warning", b"warning"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__token_warning: _TypeAlias = _typing.Literal["token_warning"]  # noqa: Y015
+    _WhichOneofArgType__token_warning: _TypeAlias = _typing.Literal["_token_warning", b"_token_warning"]  # noqa: Y015
     _WhichOneofReturnType__vault: _TypeAlias = _typing.Literal["vault"]  # noqa: Y015
     _WhichOneofArgType__vault: _TypeAlias = _typing.Literal["_vault", b"_vault"]  # noqa: Y015
     _WhichOneofReturnType__warning: _TypeAlias = _typing.Literal["warning"]  # noqa: Y015
     _WhichOneofArgType__warning: _TypeAlias = _typing.Literal["_warning", b"_warning"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__token_warning) -> _WhichOneofReturnType__token_warning | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__vault) -> _WhichOneofReturnType__vault | None: ...
     @_typing.overload
@@ -155,6 +163,7 @@ class PutVaultKeyRequest(_message.Message):
     NAMESPACE_FIELD_NUMBER: _builtins.int
     AUTHORITY_FIELD_NUMBER: _builtins.int
     CACHE_SECONDS_FIELD_NUMBER: _builtins.int
+    AUTH_MOUNT_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     endpoint: _builtins.str
     """The address of Vault or OpenBao, such as https://vault.example.com:8200."""
@@ -168,6 +177,8 @@ class PutVaultKeyRequest(_message.Message):
     """CA certificates in PEM, if the system's do not cover Vault."""
     cache_seconds: _builtins.int
     """How long a process keeps the unwrapped key. 0 means 300."""
+    auth_mount: _builtins.str
+    """Where AppRole is mounted. Empty means "approle"."""
     def __init__(
         self,
         *,
@@ -179,10 +190,11 @@ class PutVaultKeyRequest(_message.Message):
         namespace: _builtins.str = ...,
         authority: _builtins.str = ...,
         cache_seconds: _builtins.int = ...,
+        auth_mount: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["authority", b"authority", "cache_seconds", b"cache_seconds", "endpoint", b"endpoint", "key", b"key", "name", b"name", "namespace", b"namespace", "role_id", b"role_id", "secret", b"secret"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["auth_mount", b"auth_mount", "authority", b"authority", "cache_seconds", b"cache_seconds", "endpoint", b"endpoint", "key", b"key", "name", b"name", "namespace", b"namespace", "role_id", b"role_id", "secret", b"secret"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -214,6 +214,7 @@ FIRING = [
     ("metadata-copy", "warning", "/d: full", with_copy(1, has_copy=True, errors=("/d: full",))),
     ("paused-worker", "critical", "n2", sound(workers=(Worker(node="n2", name="blocks.repair", paused=True),))),
     ("paused-worker", "warning", "n2", sound(workers=(Worker(node="n2", name="blocks.gc", paused=True, error="x"),))),
+    ("vault", "critical", "sealed", sound(workers=(Worker(node="n2", name="keys.vault", error="sealed"),))),
     ("failing-worker", "warning", "blocks.gc: EIO", sound(workers=(Worker(node="n2", name="blocks.gc", error="EIO"),))),
     ("stuck-job", "warning", "paused for 2 h", job(2 * HOUR, paused=True)),
     ("stuck-job", "advice", "waiting for n3", job(2 * HOUR, blocker="n3")),
@@ -326,7 +327,7 @@ def test_check_is_quiet_when_its_fault_only_seems_to_be_there(name: str, facts: 
 
 def test_check_does_not_pass_when_its_facts_are_missing() -> None:
     assert states(sound(missing={Source.WORKERS: "n2"})) == dict.fromkeys(
-        ("paused-worker", "failing-worker"), "incomplete"
+        ("paused-worker", "failing-worker", "vault"), "incomplete"
     )
 
 

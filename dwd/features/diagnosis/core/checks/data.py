@@ -8,6 +8,7 @@ from dwd.base.units import counted, format_duration
 from dwd.features.diagnosis.core.check import DoctorFinding, advice, check, critical, warning
 from dwd.features.diagnosis.core.facts import Facts, Source
 
+VAULT_WORKER = "keys.vault"
 REPAIRING = frozenset({"blocks.repair", "blocks.walk"})
 FORGOTTEN_MS = 3_600_000
 """What waits for an operator so long has probably been forgotten."""
@@ -72,7 +73,7 @@ def paused_worker(facts: Facts) -> Iterator[DoctorFinding]:
 )
 def failing_worker(facts: Facts) -> Iterator[DoctorFinding]:
     for worker in facts.workers:
-        if worker.error and not worker.paused:
+        if worker.error and not worker.paused and worker.name != VAULT_WORKER:
             yield warning(worker.node, f"{worker.name}: {worker.error}", f"dwctl worker list --node {worker.node}")
 
 
@@ -106,4 +107,16 @@ def layout_not_applied(facts: Facts) -> Iterator[DoctorFinding]:
         )
 
 
-CHECKS = (no_redundancy, survival_goal, paused_worker, failing_worker, stuck_job, layout_not_applied)
+@check(
+    "vault",
+    "A named key cannot be fetched from Vault",
+    "Its objects cannot be read or written once the cached key expires.",
+    Source.WORKERS,
+)
+def vault(facts: Facts) -> Iterator[DoctorFinding]:
+    for worker in facts.workers:
+        if worker.name == VAULT_WORKER and worker.error and not worker.paused:
+            yield critical(worker.node, worker.error, "dwctl keyring list # unseal Vault, or replace the credentials")
+
+
+CHECKS = (no_redundancy, survival_goal, paused_worker, failing_worker, stuck_job, layout_not_applied, vault)

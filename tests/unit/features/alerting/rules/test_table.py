@@ -22,6 +22,7 @@ PROOFS = (
     "tests/unit/features/audit/retention/test_anchors.py",
     "tests/unit/features/audit/recording/test_quota.py",
     "tests/unit/features/audit/siem/test_exporter.py",
+    "tests/unit/objects/test_vault_logins.py",
 )
 SAMPLES = {"group": "3", "depth": "content", "job_id": "j7", "region": "us"}
 

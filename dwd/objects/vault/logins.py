@@ -1,0 +1,163 @@
+"""Shares one Vault token for each AppRole among all processes of the cluster, in a record of the control group.
+
+Vault locks a role after five failed logins, and forgets them only after 15 minutes without another. So one process logs
+in at a time, and all learn of a refusal.
+
+Hazard: while the control group cannot be written, each process logs in by itself, so that objects stay readable.
+Source: Vault's manual, "User lockout".
+"""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+from collections import defaultdict
+from collections.abc import Iterable
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+
+from dwd.base.clock import Clock
+from dwd.base.errors import Conflict, DwError, Unavailable
+from dwd.base.frozen import frozen
+from dwd.meta.client import MetaClient
+from dwd.meta.core.control.records.commands import ABSENT
+from dwd.meta.records import Records
+from dwd.net.keys import vault
+from dwd.net.keys.keyring import Keyring
+from dwd.net.keys.vault import Transit
+
+KIND = "vault.login"
+REFUSAL_SECONDS = 16 * 60
+REFUSALS_MAX = 3
+"""After so many secret IDs of one role were refused, only the one that last worked is tried."""
+CLAIM_SECONDS, POLL_SECONDS = 15, 0.2
+REUSE_SECONDS = 30
+"""A token is not replaced sooner, because Vault answers alike for an expired token and for a missing right."""
+
+
+@frozen
+class LoginState:
+    """The token is the record's secret. `accepted` and `refused` hold digests of secret IDs."""
+
+    claimed_unix_ms: int = 0
+    issued_unix_ms: int = 0
+    reuse_seconds: int = 0
+    accepted: str = ""
+    refused: tuple[str, ...] = ()
+    refused_unix_ms: int = 0
+    refusal: str = ""
+    failed_unix_ms: int = 0
+    failure: str = ""
+    """Why Vault gave no answer to the last login."""
+
+
+@dataclass(slots=True)
+class _Role:
+    state: LoginState = field(default_factory=LoginState)
+    token: str = field(default="", repr=False)
+    revision: int = ABSENT
+    lock: asyncio.Lock = field(default_factory=asyncio.Lock)
+
+
+class SharedLogins:
+    def __init__(self, meta: MetaClient, ring: Keyring, clock: Clock) -> None:
+        self._meta, self._clock = meta, clock
+        self._records = Records(KIND, LoginState, meta=meta, clock=clock, ring=ring)
+        self._roles = defaultdict[str, _Role](_Role)
+
+    async def get_token(self, transit: Transit, rejected: str = "") -> str:
+        """Serves as a `vault.TokenSource`. Raises Unavailable."""
+        if not transit.role_id:
+            return transit.secret
+        role = self._roles[_name_role(transit)]
+        async with role.lock:
+            while role.token in {"", rejected}:
+                await self._read(transit, role)
+                is_new = self._is_within(role.state.issued_unix_ms, role.state.reuse_seconds)
+                if role.token and (role.token != rejected or is_new):
+                    break
+                self._require_login_allowed(transit, role.state)
+                if await self._try_login(transit, role):
+                    break
+            return role.token
+
+    async def log_in(self, transit: Transit) -> None:
+        """Tries an operator's secret ID at once, whatever was refused before. Raises Unavailable."""
+        role = self._roles[_name_role(transit)]
+        async with role.lock:
+            await self._read(transit, role)
+            while not await self._try_login(transit, role):
+                await self._read(transit, role)
+
+    async def remove_unused(self, used: Iterable[Transit]) -> None:
+        """Forgets the tokens of other roles, which then expire."""
+        names = set(map(_name_role, used))
+        for kept in self._records.known(self._meta.view):
+            changed_unix_ms = max(kept.value.claimed_unix_ms, kept.value.issued_unix_ms, kept.value.refused_unix_ms)
+            if kept.name not in names and not self._is_within(changed_unix_ms, REFUSAL_SECONDS):
+                _ = await self._records.remove(kept.name, expected=kept.revision)
+
+    def _require_login_allowed(self, transit: Transit, state: LoginState) -> None:
+        refused, secret = self._list_refused(state), _digest(transit.secret)
+        if secret in refused or (len(refused) >= REFUSALS_MAX and secret != state.accepted):
+            pause = f"logins pause for {REFUSAL_SECONDS // 60} minutes, or until `dwctl keyring vault` succeeds"
+            raise Unavailable(vault.KMS_UNAVAILABLE, f"{state.refusal}; {pause}")
+        if self._is_within(state.failed_unix_ms, vault.RETRY_SECONDS):
+            raise Unavailable(vault.KMS_UNAVAILABLE, state.failure)
+
+    async def _try_login(self, transit: Transit, role: _Role) -> bool:
+        """Returns False, after a short wait, if another process is logging in."""
+        state, secret, now = replace(role.state, claimed_unix_ms=0), _digest(transit.secret), self._clock.unix_ms
+        is_claimed = self._is_within(role.state.claimed_unix_ms, CLAIM_SECONDS)
+        if is_claimed or not await self._write(transit, role, replace(state, claimed_unix_ms=now())):
+            await asyncio.sleep(POLL_SECONDS)
+            return False
+        others = tuple(digest for digest in self._list_refused(state) if digest != secret)[-REFUSALS_MAX:]
+        try:
+            token, seconds = await vault.log_in(transit)
+        except Unavailable as error:
+            if vault.is_refusal(error):
+                role.state = replace(state, refused=(*others, secret), refused_unix_ms=now(), refusal=error.message)
+            else:
+                role.state = replace(state, failed_unix_ms=now(), failure=error.message)
+            _ = await self._write(transit, role, role.state)
+            raise
+        replaced, role.token, reuse = role.token, token, min(REUSE_SECONDS, seconds // 2)
+        role.state = replace(state, issued_unix_ms=now(), reuse_seconds=reuse, accepted=secret, refused=others)
+        _ = await self._write(transit, role, role.state)
+        if replaced:
+            await vault.revoke_token(transit, replaced)
+        return True
+
+    async def _read(self, transit: Transit, role: _Role) -> None:
+        """An unchanged record does not replace what this process has learned but could not write."""
+        with suppress(DwError):
+            if (kept := await self._records.find(_name_role(transit))) is None:
+                role.revision = ABSENT
+            elif kept.revision != role.revision:
+                role.state, role.revision = kept.value, kept.revision
+                role.token = self._records.secret(kept).decode()
+
+    async def _write(self, transit: Transit, role: _Role, state: LoginState) -> bool:
+        """Returns False only if another process has written first."""
+        name, token = _name_role(transit), role.token.encode() or None
+        try:
+            role.revision = await self._records.put(name, state, expected=role.revision, secret=token)
+        except DwError as error:
+            return not (isinstance(error, Conflict) and error.code == "meta.record_changed")
+        return True
+
+    def _list_refused(self, state: LoginState) -> tuple[str, ...]:
+        return state.refused if self._is_within(state.refused_unix_ms, REFUSAL_SECONDS) else ()
+
+    def _is_within(self, unix_ms: int, seconds: float) -> bool:
+        """A time far in the future comes from a wrong clock, and does not count."""
+        return abs(self._clock.unix_ms() - unix_ms) < seconds * 1_000
+
+
+def _name_role(transit: Transit) -> str:
+    return _digest(f"{transit.address} {transit.namespace} {transit.auth_mount} {transit.role_id}")
+
+
+def _digest(text: str) -> str:
+    return hashlib.sha256(text.encode()).hexdigest()[:32]
