@@ -9,11 +9,13 @@ Source: AWS IAM "Condition operators", "Multivalued context keys".
 
 from __future__ import annotations
 
+import hashlib
 import operator
 import re
 from collections.abc import Callable
 from enum import Enum
 
+from dwd.base.errors import PermissionDenied
 from dwd.base.frozen import frozen
 from dwd.objects.access.caller_names import compile_match
 from dwd.objects.access.context import Context
@@ -22,6 +24,8 @@ from dwd.objects.access.policy_errors import PolicyRule, malformed
 from dwd.objects.access.texts import Match, match_of
 from dwd.objects.access.values import read_address, read_date, read_network, read_number
 
+GROUPS, GROUPS_KEPT_FOR = "jwt:groups", "groups-kept-for"
+"""A session that lacks some of its groups has the second as a claim: the digests of the conditions it can answer."""
 _ARN_PARTS = 6
 _ARN = re.compile(r"((?>\$\{[^{}]*+\}|[^:])*+):" * (_ARN_PARTS - 1) + "(.*)", re.DOTALL)
 """Its parts; a colon inside of a variable does not end one."""
@@ -47,7 +51,15 @@ class Condition:
     negated: bool = False
     match: Match
 
+    def compute_digest(self) -> str:
+        return hashlib.sha256(ascii((self.operator, self.given)).encode()).hexdigest()[:16]
+
     def holds(self, context: Context) -> bool:
+        """Raises PermissionDenied if the answer may depend on groups that the session has not kept."""
+        kept_for = self.key == GROUPS and context.values(f"jwt:{GROUPS_KEPT_FOR}")
+        if kept_for and self.compute_digest() not in kept_for:
+            message = "A policy needs groups that did not fit into this session. Request a new one."
+            raise PermissionDenied("s3.expired_token", message)
         found = context.values(self.key)
         if self.operator == "Null":
             return self.match("false" if found else "true", context)

@@ -36,6 +36,7 @@ from dwd.objects.access.document import read_policy
 from dwd.objects.access.patterns import Pattern, parts_of
 from dwd.objects.access.principals import role_named
 from dwd.objects.authentication import Credential
+from dwd.objects.iam import session_groups
 from dwd.objects.iam.claims import read_claim
 from dwd.objects.iam.oidc import Claims, Provider, TokenVerifier
 from dwd.objects.iam.placeholder_role import is_placeholder_role
@@ -53,6 +54,7 @@ class SessionIssuer:
     def __init__(self, meta: MetaClient, keyring: Keyring, clock: Clock) -> None:
         self._meta, self._keyring, self._clock = meta, keyring, clock
         self._verifier = TokenVerifier(clock)
+        self._groups = session_groups.GroupSelector(meta.view)
         self._sealing: AccessKey | None = None
         self._choosing = asyncio.Lock()
 
@@ -83,7 +85,13 @@ class SessionIssuer:
         if not is_usable or not meets(claims, json.loads(role[CLAIMS])):
             raise _not_trusted(request)
         kept = tuple((claim, values) for claim in sorted(keys.CLAIMS) if (values := read_claim(claims, claim)))
-        return await self._issue(replace(await self._session(request, name, role), provider=provider, claims=kept))
+        session = replace(await self._session(request, name, role), provider=provider, claims=kept)
+        try:
+            return await self._issue(session)
+        except InvalidArgument as error:
+            if error.code != "sts.too_large" or self._meta.version(CONTROL_GROUP) < session_groups.VERSION:
+                raise
+        return await self._issue(await self._groups.reduce(session))
 
     async def _role(self, request: SessionRequest) -> tuple[str, Attributes]:
         if not (name := role_named(request.role_arn)):

@@ -26,12 +26,15 @@ from dwd.base.json_form import from_json, to_json
 from dwd.base.units import MIB
 from dwd.meta.core.control.iam.entities import GENERATION, Attributes
 from dwd.net.keys.access_keys import ID_CHARS, AccessKey
+from dwd.objects.access.conditions import GROUPS_KEPT_FOR
 
 SESSION_PREFIX = "DWST"
 """Begins the access key id of every session, and of nothing else."""
 TOKEN_CHARACTERS_MAX = 8_000
 """Proxies commonly accept header lines of 8 KiB."""
 _FORMAT = b"\x01"
+_REDUCED_FORMAT = b"\x02"
+"""Marks a session that lacks some of its groups, so that dwd 1.2 refuses it."""
 _SALT_BYTES = 16
 _PLAIN_BYTES_MAX = MIB
 """More than a request to STS can carry."""
@@ -92,7 +95,8 @@ def digest_of(secret: str, key: Attributes) -> str:
 
 def seal(session: Session, access_key: str, sealing: AccessKey) -> str:
     """Raises InvalidArgument sts.too_large."""
-    head = _FORMAT + sealing.id.encode() + os.urandom(_SALT_BYTES)
+    token_format = _REDUCED_FORMAT if GROUPS_KEPT_FOR in dict(session.claims) else _FORMAT
+    head = token_format + sealing.id.encode() + os.urandom(_SALT_BYTES)
     sealed = _cipher(sealing.secret, head, access_key).encrypt(_NONCE, zlib.compress(to_json(session)), None)
     token = base64.urlsafe_b64encode(head + sealed).decode()
     if len(token) > TOKEN_CHARACTERS_MAX:
@@ -124,7 +128,7 @@ def _decoded(token: str) -> bytes:
         raw = base64.b64decode(token, altchars=b"-_", validate=True) if len(token) <= TOKEN_CHARACTERS_MAX else b""
     except ValueError:
         raise invalid_token() from None
-    if len(raw) <= _HEAD_BYTES or not raw.startswith(_FORMAT):
+    if len(raw) <= _HEAD_BYTES or not raw.startswith((_FORMAT, _REDUCED_FORMAT)):
         raise invalid_token()
     return raw
 

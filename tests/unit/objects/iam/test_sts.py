@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import io
+import uuid
 from collections.abc import AsyncIterator
 from pathlib import Path
 
@@ -226,3 +227,20 @@ async def test_claims_count_as_providers_issue_them(world: World, provider: Prov
         ({}, DENIED),
     ):
         assert await exchange(world, provider.token(**claims, **proof)) == outcome
+
+
+async def test_no_deny_is_missed_when_the_groups_do_not_fit_a_session(world: World, provider: Provider) -> None:
+    groups, owner = [str(uuid.uuid4()) for _ in range(400)], await world.key("owner")
+    assume = {**ROLE, "WebIdentityToken": provider.token(groups=groups)}
+    session = await Client(world, "", "").session(WEB, **assume)
+    assert await session.get("one/a/k") == OK
+    for operator, given, outcome in (
+        ("StringEquals", groups[200], DENIED),
+        ("StringEquals", "other", OK),
+        ("ForAnyValue:StringNotEquals", groups[:2], DENIED),
+    ):
+        document = policy(("Deny", "GetObject", "one/*"), Principal="*", Condition={operator: {"jwt:groups": given}})
+        await owner.call("put_bucket_policy", Bucket="one", Policy=document)
+        assert await session.get("one/a/k") == "ExpiredToken"
+        session = await Client(world, "", "").session(WEB, **assume)
+        assert await session.get("one/a/k") == outcome

@@ -1,0 +1,61 @@
+"""Chooses the groups that a session keeps when all of them do not fit into its token.
+
+Invariant: each condition on `jwt:groups` gives the same result for the kept groups as for all. The session lists the
+conditions for which that is known, and any other refuses the request (`Condition.holds`).
+"""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import replace
+
+from dwd.meta.core.control.state import Part
+from dwd.meta.view import ControlView
+from dwd.objects.access.conditions import GROUPS, GROUPS_KEPT_FOR, Condition
+from dwd.objects.access.context import Context
+from dwd.objects.access.document import read_policy
+from dwd.objects.access.policy import Policy
+from dwd.objects.iam.sessions import Session
+from dwd.objects.iam.stored_policies import read_stored_policies
+from dwd.runtime.turns import in_turns
+
+VERSION = 20
+
+
+class GroupSelector:
+    def __init__(self, view: ControlView) -> None:
+        self._view, self._revision = view, -1
+        self._conditions: dict[str, Condition] = {}
+        self._reading = asyncio.Lock()
+
+    async def reduce(self, session: Session) -> Session:
+        """Keeps, for each condition, one group that matches and one that does not."""
+        conditions, claims = await self._read_conditions(), dict(session.claims)
+        if session.policy:
+            conditions = conditions | _find_conditions(await in_turns(read_policy(session.policy.encode(), None)))
+        groups, context = tuple(dict.fromkeys(claims.get("groups", ()))), Context(lambda _: ())
+        kept = set(groups[:2])  # a single group would give the variable ${jwt:groups} a value
+        for condition in conditions.values():
+            kept.update({condition.match(group, context): group for group in groups}.values())
+            await asyncio.sleep(0)
+        claims |= {"groups": tuple(sorted(kept)), GROUPS_KEPT_FOR: ("", *conditions)}  # never empty
+        return replace(session, claims=tuple(claims.items()))
+
+    async def _read_conditions(self) -> dict[str, Condition]:
+        async with self._reading:
+            if (revision := self._view.revision((Part.USERS, Part.BUCKETS))) != self._revision:
+                conditions: dict[str, Condition] = {}
+                async for _, _, policy in read_stored_policies(self._view):
+                    conditions |= _find_conditions(policy)
+                self._conditions, self._revision = conditions, revision
+            return self._conditions
+
+
+def _find_conditions(policy: Policy) -> dict[str, Condition]:
+    """Leaves out conditions with variables, because what they match depends on the request."""
+    return {
+        condition.compute_digest(): condition
+        for statement in policy.statements
+        for condition in statement.conditions
+        if condition.key == GROUPS and not any("${" in text for text in condition.given)
+    }
