@@ -11,7 +11,7 @@ from dwctl.output import Output, confirm
 from dwctl.session import Client, YesFlag, as_document
 from dwctl.tables import table
 from dwd.base.errors import InvalidArgument
-from dwd.base.user_files import read_keys
+from dwd.base.user_files import read_keys, read_secret
 
 app = typer.Typer(no_args_is_help=True)
 NameArgument = Annotated[str, typer.Argument(help="Your name for the provider.")]
@@ -44,17 +44,23 @@ def sign_on(
     client: Client,
     sink: Output,
     name: NameArgument,
-    client_id: Annotated[str, typer.Option(help="The ID of a public client at the provider.")] = "",
+    client_id: Annotated[str, typer.Option(help="The ID of the client at the provider.")] = "",
     role: Annotated[
         list[str] | None, typer.Option(metavar="ROLE:CLAIM=PATTERN", help="Who gets an operator role; repeatable.")
     ] = None,
     scope: Annotated[list[str] | None, typer.Option(help="A further scope to request, such as groups.")] = None,
     off: Annotated[bool, typer.Option("--off", help="Disable single sign-on through this provider.")] = False,
+    secret_file: Annotated[
+        str | None, typer.Option(help="File with the client secret, if the provider needs one; - reads standard input.")
+    ] = None,
 ) -> None:
     """Let operators sign in through a provider. A change signs out everybody who came through it."""
-    if off == bool(client_id or role or scope) or not (off or (client_id and role)):
+    if off == bool(client_id or role or scope or secret_file) or not (off or (client_id and role)):
         raise InvalidArgument("dwctl.usage", "either --client-id with --role, or --off is required", hint="see --help")
     request = client.iam_pb.SignOn(name=name, client_id=client_id, rules=role, scopes=scope)
+    if secret_file is not None:
+        with blaming(secret_file):
+            request.client_secret = read_secret(secret_file)
     made = client.change(client.iam.SetSignOn, request)
     enabled = f"operators can sign in through {name}\nregister this redirect URI: CONSOLE/ui/sign-in/oidc/{name}"
     sink.value(as_document(made), f"operators cannot sign in through {name}" if off else enabled)

@@ -6,6 +6,8 @@ and they end, with their tokens, when any region deletes the provider or changes
 
 from __future__ import annotations
 
+from dataclasses import field, replace
+
 import structlog
 
 from dwd.api.admin import iam
@@ -14,16 +16,20 @@ from dwd.api.admin.tokens import ROLES, list_tokens, revoke_token, state_of
 from dwd.api.admin.version_wait import propose
 from dwd.base.errors import InvalidArgument, NotFound, PermissionDenied
 from dwd.base.frozen import frozen
+from dwd.base.ids import CONTROL_GROUP
 from dwd.base.validation.names import NAME_CHARACTERS_MAX
+from dwd.meta.core.command_versions import too_early
 from dwd.meta.core.control.api_tokens import SIGN_ON_RECORDS, SINGLE_SIGN_ON
 from dwd.meta.core.control.commands import CreateApiToken
 from dwd.meta.core.control.iam.entities import AUTHORITY, ISSUER, KEYS, Entity
 from dwd.meta.core.control.rows import ApiTokenRow, TokenRole
 from dwd.meta.records import Records
 from dwd.net.keys.api_tokens import new_api_token
+from dwd.objects.iam.claims import explain_missing, read_claim
 from dwd.objects.iam.issuer import meets
 from dwd.objects.iam.oidc import Claims, Provider
 
+SECRET_VERSION, SECRET_CHARACTERS_MAX = 20, 4_096
 SIGNED_IN_SECONDS = 8 * 3_600
 TOKENS_PER_PERSON_MAX = 16
 RULES_MAX, RULE_CHARACTERS_MAX, SUBJECT_CHARACTERS_MAX = 50, 512, 255
@@ -46,6 +52,7 @@ class SignOnProvider:
     name: str
     settings: SignOn
     provider: Provider
+    client_secret: str = field(default="", repr=False, compare=False)
 
 
 class SingleSignOn:
@@ -65,16 +72,25 @@ class SingleSignOn:
         return found
 
     def provider(self, name: str) -> SignOnProvider:
-        """An empty name stands for the only one. Raises NotFound."""
+        """An empty name stands for the only one. The result has the client secret. Raises NotFound."""
         known = self.providers()
         if found := known.get(name or (next(iter(known)) if len(known) == 1 else "")):
+            for kept in self._records.known(self._context.meta.view):
+                if kept.name == found.name and kept.sealed and kept.value == found.settings:
+                    return replace(found, client_secret=self._open_secret_records().secret(kept).decode())
             return found
         hint = f"choose a provider: {', '.join(known)}" if known else "an admin can enable it: `dwctl oidc sign-on`"
         raise NotFound("sign_on.no_provider", "single sign-on is not enabled for that provider", hint=hint)
 
-    async def enable(self, name: str, client_id: str, rules: list[str], scopes: list[str], *, by: str) -> None:
-        """New settings sign out everybody who came through the provider. Raises InvalidArgument, NotFound."""
+    async def enable(
+        self, name: str, client_id: str, rules: list[str], scopes: list[str], *, by: str, client_secret: str = ""
+    ) -> None:
+        """New settings, but not a new secret, sign out the provider's people. Raises InvalidArgument, NotFound."""
         _check(client_id, rules, scopes)
+        if len(client_secret) > SECRET_CHARACTERS_MAX or not client_secret.isprintable():
+            raise InvalidArgument("sign_on.arguments", "the client secret is invalid", hint="check the file")
+        if client_secret and self._context.meta.version(CONTROL_GROUP) < SECRET_VERSION:
+            raise too_early("single sign-on with a client secret", SECRET_VERSION)
         attributes = await iam.current(self._context, Entity.PROVIDER, name)
         if attributes.get(KEYS):
             message = f"provider {name} has fixed keys and is never contacted"
@@ -82,7 +98,8 @@ class SingleSignOn:
         settings = SignOn(issuer=attributes[ISSUER], client_id=client_id, rules=tuple(rules), scopes=tuple(scopes))
         if (old := await self._records.find(name)) is None or old.value != settings:
             await self.disable(name, by=by)
-            _ = await self._records.put(name, settings)
+        records = self._open_secret_records() if client_secret else self._records
+        _ = await records.put(name, settings, secret=client_secret.encode())
         await self._context.meta.refresh_view(deadline=self._context.deadline())
 
     async def disable(self, name: str, *, by: str) -> None:
@@ -119,19 +136,27 @@ class SingleSignOn:
         _log.warning("operator signed in", id=made.id, role=role.name.lower(), person=person)
         return token, made.word
 
+    def _open_secret_records(self) -> Records[SignOn]:
+        context = self._context
+        return Records(SIGN_ON_RECORDS, SignOn, meta=context.meta, clock=context.clock, ring=context.keyring())
+
     async def _active_tokens(self) -> list[ApiTokenRow]:
         now_ms = self._context.clock.unix_ms()
         return [row for row in await list_tokens(self._context) if state_of(row, now_ms) == "active"]
 
 
+def list_missing_claims(claims: Claims, rules: tuple[str, ...]) -> list[str]:
+    """Returns the claims that the rules name and that have no value."""
+    return sorted({claim for _, claim, _ in map(_parts, rules) if not read_claim(claims, claim)})
+
+
 def _role_of(claims: Claims, rules: tuple[str, ...]) -> TokenRole:
-    """An email address counts only if the provider has verified it."""
-    trusted = claims if claims.get("email_verified") in (True, "true") else {**claims, "email": None}
-    matched = {role for role, claim, pattern in map(_parts, rules) if meets(trusted, {claim: [pattern]})}
+    matched = {role for role, claim, pattern in map(_parts, rules) if meets(claims, {claim: [pattern]})}
     if best := next((role for role in RANKED_ROLES if role in matched), None):
         return ROLES[best]
     hint = "ask an admin to compare `dwctl oidc list` with the claims in your ID token"
-    raise PermissionDenied("sign_on.no_role", f"{_shown_name(claims)} has no operator role", hint=hint)
+    reasons = "".join(f"; {explain_missing(claims, name)}" for name in list_missing_claims(claims, rules))
+    raise PermissionDenied("sign_on.no_role", f"{_shown_name(claims)} has no operator role{reasons}", hint=hint)
 
 
 def _shown_name(claims: Claims) -> str:

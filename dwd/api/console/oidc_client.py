@@ -1,8 +1,8 @@
-"""Asks an OIDC provider who is signing in, as a public client with PKCE. It keeps nothing between the steps.
+"""Asks an OIDC provider who is signing in, with PKCE. It keeps nothing between the steps.
 
 Whoever signs in holds one random `verifier`, in a cookie or in dwctl. State, nonce and challenge are derived from it.
 
-Source: OpenID Connect Core 1.0, section 3.1; RFC 7636; RFC 8628; RFC 9700.
+Source: OpenID Connect Core 1.0, sections 3.1, 5.3 and 9; RFC 7636; RFC 8628; RFC 9700.
 """
 
 from __future__ import annotations
@@ -13,15 +13,17 @@ import hmac
 from collections.abc import Callable, Mapping
 from http import HTTPStatus
 from typing import Any
-from urllib.parse import urlencode
+from urllib.parse import quote_plus, urlencode
 
+import structlog
 from yarl import URL
 
-from dwd.api.admin.single_sign_on import SignOnProvider
+from dwd.api.admin.single_sign_on import SignOnProvider, list_missing_claims
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError, Unauthenticated, Unavailable
 from dwd.net.http.egress import is_secure
 from dwd.objects.iam import oidc
+from dwd.objects.iam.claims import EMAIL_CLAIMS, read_claim
 
 SCOPES = ("openid", "profile", "email")
 DEVICE_GRANT = "urn:ietf:params:oauth:grant-type:device_code"
@@ -30,6 +32,7 @@ RECENT_SECONDS = 120
 """Under a framework with automatic logoff, the person must have proved who they are this recently."""
 DISCOVERY_SECONDS = 60.0
 AGAIN = "sign in again"
+_log = structlog.get_logger("dwd.admin")
 
 
 class OidcClient:
@@ -58,7 +61,7 @@ class OidcClient:
         if answer.get("iss", through.provider.issuer) != through.provider.issuer:
             raise _refused("the response comes from another provider")
         if "code" not in answer:
-            raise _refused(f"the provider refused the sign-in: {_error_of(answer)}")
+            raise _refused(f"the provider refused the sign-in: {_describe_error(through, answer)}")
         grant = {"grant_type": "authorization_code", "code": answer["code"], "redirect_uri": redirect_uri}
         claims = await self._claims(through, await self._tokens(through, verifier, grant))
         if not _equal(claims.get("nonce"), _derived(verifier, "nonce")):
@@ -69,15 +72,16 @@ class OidcClient:
         """Returns the provider's device authorization response."""
         url = await self._endpoint(through, "device_authorization_endpoint")
         status, answer = await self._post(through, url, self._request(through, verifier))
+        answer = {"verification_uri": answer.get("verification_url"), **answer}  # Google's name for it
         texts = [answer.get(name) for name in ("device_code", "user_code", "verification_uri")]
         if status != HTTPStatus.OK or not all(isinstance(one, str) and one for one in texts):
-            raise _unusable(through, f"it refused the device flow: {_error_of(answer)}")
+            raise _unusable(through, f"it refused the device flow: {_describe_error(through, answer)}")
         return answer
 
     async def poll_device(self, through: SignOnProvider, verifier: str, device_code: str) -> oidc.Claims | str:
         """Returns one of WAITING until the person has signed in."""
         tokens = await self._tokens(through, verifier, {"grant_type": DEVICE_GRANT, "device_code": device_code})
-        return error if (error := _error_of(tokens)) in WAITING else await self._claims(through, tokens)
+        return error if (error := str(tokens.get("error"))) in WAITING else await self._claims(through, tokens)
 
     def _request(self, through: SignOnProvider, verifier: str) -> dict[str, str]:
         return {
@@ -97,7 +101,7 @@ class OidcClient:
 
     async def _claims(self, through: SignOnProvider, tokens: Mapping[str, Any]) -> oidc.Claims:
         if not isinstance(token := tokens.get("id_token"), str):
-            raise _refused(f"the provider issued no ID token: {_error_of(tokens)}")
+            raise _refused(f"the provider issued no ID token: {_describe_error(through, tokens)}")
         try:
             claims = await self._verifier.verify(through.provider, token)
         except Unavailable:
@@ -110,22 +114,54 @@ class OidcClient:
         if self._must_be_recent() and not (isinstance(proved_at, int | float) and proved_at >= oldest):
             message = "a compliance framework requires a new authentication, but the ID token has no recent auth_time"
             raise Unauthenticated("sign_on.not_recent", message, hint=f"sign out at the provider, and {AGAIN}")
+        if list_missing_claims(claims, through.settings.rules):
+            return await self._add_user_info(through, claims, tokens.get("access_token"))
         return claims
 
-    async def _endpoint(self, through: SignOnProvider, name: str) -> str:
+    async def _add_user_info(self, through: SignOnProvider, claims: oidc.Claims, access_token: object) -> oidc.Claims:
+        """Adds what the ID token lacks. An address and its proof come from the same source.
+
+        Claims only ever add rights, so a sign-in goes on without them if the provider fails.
+        """
+        url = (await self._discover(through)).get("userinfo_endpoint")
+        if not isinstance(url, str) or not isinstance(access_token, str):
+            return claims
+        try:
+            _, user_info = await oidc.ask(through.provider, url, authorization=f"Bearer {access_token}")
+        except Unavailable as error:
+            _log.warning("cannot read userinfo", provider=through.name, error=error.fields["why"])
+            return claims
+        if user_info.get("sub") != claims["sub"]:
+            raise _refused("the provider's userinfo describes another person")
+        source = claims if read_claim(claims, "email") or "email" not in user_info else user_info
+        merged = {name: value for name, value in {**user_info, **claims}.items() if name not in EMAIL_CLAIMS}
+        return merged | {name: source[name] for name in EMAIL_CLAIMS if name in source} | {"nonce": claims.get("nonce")}
+
+    async def _discover(self, through: SignOnProvider) -> Mapping[str, Any]:
         known, now = self._discovered, self._clock.monotonic()
         if known is None or known[0] != through.provider or now - known[1] > DISCOVERY_SECONDS:
             try:
                 known = self._discovered = through.provider, now, await oidc.discover(through.provider)
             except Unavailable as error:
                 raise _unusable(through, str(error.fields["why"])) from None
-        if not isinstance(url := known[2].get(name), str) or not is_secure(url):
+        return known[2]
+
+    async def _endpoint(self, through: SignOnProvider, name: str) -> str:
+        if not isinstance(url := (await self._discover(through)).get(name), str) or not is_secure(url):
             raise _unusable(through, f"it has no {name} with HTTPS")
         return url
 
     async def _post(self, through: SignOnProvider, url: str, form: Mapping[str, str]) -> tuple[int, Mapping[str, Any]]:
+        authorization = ""
+        if secret := through.client_secret:
+            methods = (await self._discover(through)).get("token_endpoint_auth_methods_supported")
+            if isinstance(methods, list) and "client_secret_post" in methods:
+                form = {**form, "client_secret": secret}
+            else:
+                pair = f"{quote_plus(through.settings.client_id)}:{quote_plus(secret)}"
+                authorization = f"Basic {base64.b64encode(pair.encode()).decode()}"
         try:
-            return await oidc.ask(through.provider, url, urlencode(form, errors="replace").encode())
+            return await oidc.ask(through.provider, url, urlencode(form, errors="replace").encode(), authorization)
         except Unavailable as error:
             raise _unusable(through, str(error.fields["why"])) from None
 
@@ -140,8 +176,11 @@ def _equal(given: object, expected: str) -> bool:
     return isinstance(given, str) and hmac.compare_digest(given.encode(errors="replace"), expected.encode())
 
 
-def _error_of(answer: Mapping[str, Any]) -> str:
-    return str(answer.get("error", "no reason given"))[:64]
+def _describe_error(through: SignOnProvider, answer: Mapping[str, Any]) -> str:
+    text = ": ".join(str(answer[name]) for name in ("error", "error_description") if answer.get(name))
+    if through.client_secret:
+        text = text.replace(through.client_secret, "***")
+    return "".join(letter if letter.isprintable() else " " for letter in text[:400]) or "no reason given"
 
 
 def _refused(why: str) -> Unauthenticated:

@@ -143,15 +143,18 @@ async def discover(provider: Provider) -> Mapping[str, Any]:
     return discovered
 
 
-async def ask(provider: Provider, url: str, form: bytes | None = None) -> tuple[int, Mapping[str, Any]]:
+async def ask(
+    provider: Provider, url: str, form: bytes | None = None, authorization: str = ""
+) -> tuple[int, Mapping[str, Any]]:
     """Returns the status and the document of a response. Raises Unavailable sts.provider, with the field `why`."""
     if not is_secure(url):
         raise _unusable(provider, "it does not offer its keys over HTTPS")
+    headers = {"Content-Type": "application/x-www-form-urlencoded" if form else "", "Authorization": authorization}
     try:
         status, document = await fetch_json(
             url,
             form,
-            headers={"Content-Type": "application/x-www-form-urlencoded"} if form else None,
+            headers={name: value for name, value in headers.items() if value},
             reach=_REACH,
             authority=provider.authority.encode(),
             seconds=FETCH_SECONDS,

@@ -144,7 +144,14 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
     async def SetSignOn(self, request: pb.SignOn, context: Context) -> pb.OidcProvider:
         sign_on, name, by = SingleSignOn(self._context), request.name, str(peer_of(context))
         if request.client_id or request.rules:
-            await sign_on.enable(name, request.client_id, list(request.rules), list(request.scopes), by=by)
+            await sign_on.enable(
+                name,
+                request.client_id,
+                list(request.rules),
+                list(request.scopes),
+                by=by,
+                client_secret=request.client_secret,
+            )
         else:
             _ = await iam.current(self._context, Entity.PROVIDER, name)
             await sign_on.disable(name, by=by)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import base64
 from collections.abc import AsyncIterator
 from typing import Any
 
@@ -12,7 +13,7 @@ from yarl import URL
 
 from dwd.api.admin import single_sign_on
 from dwd.api.admin.single_sign_on import SignOn, SignOnProvider
-from dwd.api.console.oidc_client import OidcClient
+from dwd.api.console.oidc_client import OidcClient, _describe_error
 from dwd.base.errors import PermissionDenied, Unauthenticated, Unavailable
 from dwd.objects.iam import oidc
 from tests.fakes.iam import Provider
@@ -23,18 +24,31 @@ class SigningIn(Provider):
     """Source: OpenID Connect Core 1.0, section 3.1. `changes` go into the ID token."""
 
     status, is_strict = 200, False
+    secret, methods, user_info = "", None, None
 
     async def serve(self, request: web.Request) -> web.Response:
+        if request.path == "/userinfo" and request.headers["Authorization"] == "Bearer access":
+            return web.json_response(self.user_info)
+        if request.path == "/device":
+            return web.json_response({"device_code": "d", "user_code": "u", "verification_url": "there"})
         if request.path == "/token":
-            return web.json_response({"id_token": self.token(**self.changes)}, status=self.status)
+            self.credentials = (await request.post()).get("client_secret"), request.headers.get("Authorization")
+            return web.json_response(
+                {"id_token": self.token(**self.changes), "access_token": "access"}, status=self.status
+            )
         endpoints = {"authorization_endpoint": "/auth", "token_endpoint": "/token", "jwks_uri": "/keys"}
+        endpoints |= {"userinfo_endpoint": "/userinfo", "device_authorization_endpoint": "/device"}
         document = {name: self.issuer + path for name, path in endpoints.items()}
+        document["token_endpoint_auth_methods_supported"] = self.methods
         return web.json_response({"issuer": self.issuer, "keys": [self.public], **document})
 
     async def sign_in(self, *, cookie: str = "verifier", answer: Any = None, **changes: Any) -> oidc.Claims:
-        settings = SignOn(issuer=self.issuer, client_id="dwd", rules=())
-        through = SignOnProvider(
-            name="p", settings=settings, provider=oidc.Provider(issuer=self.issuer, audiences=("dwd",))
+        settings = SignOn(issuer=self.issuer, client_id="dwd", rules=("admin:groups=storage",))
+        self.through = through = SignOnProvider(
+            name="p",
+            client_secret=self.secret,
+            settings=settings,
+            provider=oidc.Provider(issuer=self.issuer, audiences=("dwd",)),
         )
         client = OidcClient(CLOCK, lambda: self.is_strict)
         asked = URL(await client.authorization_url(through, "verifier", "back")).query
@@ -85,3 +99,26 @@ def test_highest_role_wins_and_an_unverified_email_gets_none() -> None:
     assert single_sign_on._role_of(claims, rules).name == "AUDITOR"
     with pytest.raises(PermissionDenied):
         single_sign_on._role_of({**claims, "groups": []}, rules)
+
+
+async def test_secret_is_sent_as_the_provider_asks_and_never_shown(provider: SigningIn) -> None:
+    provider.secret = "a+b"
+    await provider.sign_in()
+    assert provider.credentials == (None, "Basic " + base64.b64encode(b"dwd:a%2Bb").decode())
+    provider.methods = ["client_secret_post"]
+    await provider.sign_in()
+    assert provider.credentials == ("a+b", None)
+    assert (await OidcClient(CLOCK, bool).begin_device(provider.through, "v"))["verification_uri"] == "there"
+    refusal = {"error": "invalid_client", "error_description": "a+b\nis old"}
+    assert _describe_error(provider.through, refusal) == "invalid_client: *** is old"
+
+
+async def test_userinfo_adds_claims_of_the_same_person_but_verifies_no_other_address(provider: SigningIn) -> None:
+    provider.user_info = {"sub": "app:etl", "groups": ["storage"], "email_verified": True}
+    claims = await provider.sign_in(email="a@example.com", _claim_names={"roles": "src1"})
+    assert claims["groups"] == ["storage"]
+    with pytest.raises(PermissionDenied, match=r"is not verified.*left out the claim roles.*no claim team"):
+        single_sign_on._role_of(claims, ("admin:email=*", "admin:roles=*", "admin:team=*"))
+    provider.user_info["sub"] = "other"
+    with pytest.raises(Unauthenticated, match="another person"):
+        await provider.sign_in()
