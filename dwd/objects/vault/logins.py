@@ -12,8 +12,8 @@ from __future__ import annotations
 import asyncio
 import hashlib
 from collections import defaultdict
-from collections.abc import Iterable
-from contextlib import suppress
+from collections.abc import AsyncIterator, Iterable
+from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, field, replace
 
 from dwd.base.clock import Clock
@@ -30,7 +30,7 @@ KIND = "vault.login"
 REFUSAL_SECONDS = 16 * 60
 REFUSALS_MAX = 3
 """After so many secret IDs of one role were refused, only the one that last worked is tried."""
-CLAIM_SECONDS, POLL_SECONDS = 15, 0.2
+CLAIM_SECONDS, POLL_SECONDS, WAIT_SECONDS = 15, 0.2, 60
 REUSE_SECONDS = 30
 """A token is not replaced sooner, because Vault answers alike for an expired token and for a missing right."""
 
@@ -69,8 +69,7 @@ class SharedLogins:
         """Serves as a `vault.TokenSource`. Raises Unavailable."""
         if not transit.role_id:
             return transit.secret
-        role = self._roles[_name_role(transit)]
-        async with role.lock:
+        async with self._lock_role(transit) as role:
             while role.token in {"", rejected}:
                 await self._read(transit, role)
                 is_new = self._is_within(role.state.issued_unix_ms, role.state.reuse_seconds)
@@ -83,8 +82,7 @@ class SharedLogins:
 
     async def log_in(self, transit: Transit) -> None:
         """Tries an operator's secret ID at once, whatever was refused before. Raises Unavailable."""
-        role = self._roles[_name_role(transit)]
-        async with role.lock:
+        async with self._lock_role(transit) as role:
             await self._read(transit, role)
             while not await self._try_login(transit, role):
                 await self._read(transit, role)
@@ -96,6 +94,15 @@ class SharedLogins:
             changed_unix_ms = max(kept.value.claimed_unix_ms, kept.value.issued_unix_ms, kept.value.refused_unix_ms)
             if kept.name not in names and not self._is_within(changed_unix_ms, REFUSAL_SECONDS):
                 _ = await self._records.remove(kept.name, expected=kept.revision)
+
+    @asynccontextmanager
+    async def _lock_role(self, transit: Transit) -> AsyncIterator[_Role]:
+        role = self._roles[_name_role(transit)]
+        try:
+            async with asyncio.timeout(WAIT_SECONDS), role.lock:
+                yield role
+        except TimeoutError:
+            raise Unavailable(vault.KMS_UNAVAILABLE, f"the login to Vault at {transit.address} timed out") from None
 
     def _require_login_allowed(self, transit: Transit, state: LoginState) -> None:
         refused, secret = self._list_refused(state), _digest(transit.secret)

@@ -287,6 +287,7 @@ QUIET = [
     ("backup-late", sound(backups=())),
     ("metadata-copy", with_copy(1, has_copy=True)),
     ("paused-worker", sound(workers=(Worker(node="n2", name="blocks.repair"),))),
+    ("vault", sound(workers=(Worker(node="n2", name="keys.vault"),))),
     ("failing-worker", sound(workers=(Worker(node="n2", name="blocks.repair"),))),
     ("stuck-job", job(9 * HOUR)),
     ("stuck-job", job(HOUR // 2, paused=True, blocker="n3")),
