@@ -34,6 +34,7 @@ from dwd.net.keys.keyring import Keyring
 from dwd.objects.access import keys
 from dwd.objects.access.document import read_policy
 from dwd.objects.access.patterns import Pattern, parts_of
+from dwd.objects.access.policy import EXTENDED_VERSION
 from dwd.objects.access.principals import role_named
 from dwd.objects.authentication import Credential
 from dwd.objects.iam import session_groups
@@ -112,7 +113,9 @@ class SessionIssuer:
         if len(policy := request.policy.strip()) > POLICY_CHARACTERS_MAX:
             raise InvalidArgument("sts.validation", f"Policy must have at most {POLICY_CHARACTERS_MAX} characters.")
         if request.policy:
-            _ = await in_turns(read_policy(policy.encode(), None))
+            parsed = await in_turns(read_policy(policy.encode(), None))
+            if parsed.is_extended and self._meta.version(CONTROL_GROUP) < EXTENDED_VERSION:
+                raise too_early("this session policy", EXTENDED_VERSION)
         return Session(
             secret=secrets.token_hex(20),
             expires_unix_ms=(self._clock.unix_ms() // 1_000 + seconds) * 1_000,
