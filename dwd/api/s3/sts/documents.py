@@ -13,12 +13,11 @@ from dwd.api.s3.core.head import QUERY_PAIRS_MAX, RequestHead
 from dwd.api.s3.errors import S3Error, s3_error
 from dwd.base.errors import DwError, InvalidArgument
 from dwd.base.numbers import parse_number
+from dwd.objects.access.principals import ACCOUNT
 from dwd.objects.iam.sessions import Issued, Session, SessionRequest
 from dwd.objects.s3protocol.dates import iso_date
 from dwd.objects.s3protocol.xml_write import DECLARATION, element
 
-ACCOUNT = "000000000000"
-"""SDKs and tools expect twelve digits. Policies may name any account."""
 WEB_IDENTITY = "AssumeRoleWithWebIdentity"
 _SESSION = ("DurationSeconds", "Policy", "RoleArn", "RoleSessionName")
 _PARAMETERS = {
