@@ -564,6 +564,28 @@ groups:
       description: dwctl renews an operator's certificate automatically when it is used. This operator has not used dwctl for a long time. After expiry, the operator and any scripts that use this identity are locked out.
       command: dwctl operator show {{ $labels.operator }}
       runbook: docs/how-to/access.md#add-an-operator
+  - alert: VaultUnavailable
+    expr: max by (cluster, node) (dwd_keys_vault_unavailable) >= 1
+    for: 1m
+    keep_firing_for: 1m
+    labels:
+      severity: critical
+    annotations:
+      summary: '{{ $labels.node }} cannot fetch named keys from Vault'
+      description: Vault is sealed or unreachable, or refuses the credentials. The objects of these keys cannot be read or written once the cached keys expire.
+      command: dwctl worker list --node {{ $labels.node }}
+      runbook: docs/how-to/encryption.md#keep-a-named-key-in-vault
+  - alert: VaultTokenExpiring
+    expr: max by (cluster) (dwd_keys_vault_expiring) >= 1
+    for: 1m
+    keep_firing_for: 1m
+    labels:
+      severity: warning
+    annotations:
+      summary: A Vault token expires soon
+      description: The token of a named key expires within a week, and Vault does not extend it. After expiry, the objects of this key cannot be read or written.
+      command: dwctl keyring list
+      runbook: docs/how-to/encryption.md#keep-a-named-key-in-vault
   - alert: SignInsRefused
     expr: sum by (cluster, door) (((dwd_authentication_refused_total unless dwd_authentication_refused_total offset 5m) and on (cluster, node) dwd_process_uptime_seconds offset 5m) or increase(dwd_authentication_refused_total[5m])) >= 100
     for: 2m
