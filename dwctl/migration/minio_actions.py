@@ -80,7 +80,8 @@ def translate_actions(statement: Mapping[str, Any]) -> frozenset[str]:
 def spell_actions(actions: Set[str], statement: Mapping[str, Any]) -> dict[str, list[str]]:
     """Returns the Action or NotAction that names exactly `actions`. It keeps the statement's wildcards if they fit."""
     patterns = statement.get("Action", ["s3:*"])
-    if expand_actions(patterns) == ACTIONS and 0 < len(ACTIONS - actions) < len(actions):
+    can_invert = "Principal" not in statement  # `mc anonymous` loses the NotAction of a bucket policy
+    if can_invert and expand_actions(patterns) == ACTIONS and 0 < len(ACTIONS - actions) < len(actions):
         return {"NotAction": sorted(ACTIONS - actions)}
     fitting = [pattern for pattern in patterns if frozenset() < expand_actions([pattern]) <= actions]
     return {"Action": sorted({*fitting, *(actions - expand_actions(fitting))})}

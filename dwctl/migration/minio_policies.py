@@ -113,6 +113,8 @@ def means_the_same(one: str, other: str) -> bool:
 
 def _describe_wider_denial(statement: Statement) -> Iterator[str]:
     named = match_actions(statement)
+    if named & ON_OBJECT_ACLS:
+        yield "a Deny on objects also covers their ACLs"
     if len(named & _LISTINGS) == 1:
         yield "a Deny on either kind of listing refuses listing versions"
     if "s3:ListAllMyBuckets" in named and "*" in _match_buckets(_get_patterns(statement)):
@@ -178,10 +180,10 @@ def _split_for_bucket(statement: Statement, actions: frozenset[str]) -> Iterator
     else:
         yield actions & ON_OBJECT_ACLS, {f"{bucket}/*" for bucket in buckets}
         patterns = _add_folders(patterns)
-    actions = _drop_idle(statement, actions - ON_OBJECT_ACLS, patterns)
-    cluster_actions = {"s3:CreateBucket", "s3:ListAllMyBuckets"}  # a bucket policy must not name them
-    is_inverted = "NotAction" in spell_actions(actions, statement)
-    yield actions | cluster_actions if is_inverted else actions - cluster_actions, patterns
+    yield (
+        _drop_idle(statement, actions - ON_OBJECT_ACLS - {"s3:CreateBucket", "s3:ListAllMyBuckets"}, patterns),
+        patterns,
+    )
 
 
 def _split_for_user(statement: Statement, actions: frozenset[str]) -> Iterator[tuple[frozenset[str], set[str]]]:
@@ -218,12 +220,13 @@ def _loses_object_acls(statement: Statement) -> bool:
 
 
 def _drop_idle(statement: Statement, actions: frozenset[str], patterns: set[str]) -> frozenset[str]:
-    """Leaves out the actions that none of the resources has, which dwd would refuse."""
-    if "NotResource" in statement or "NotAction" in spell_actions(actions, statement):
-        return actions
-    if all("/" in pattern for pattern in patterns):
+    """Leaves out the actions that none of the resources has, which dwd would refuse. A Deny keeps its wildcards."""
+    if "Resource" in statement and all("/" in pattern for pattern in patterns):
         actions -= ON_BUCKETS
-    return actions if any(map(_can_match_objects, patterns)) else actions & ON_BUCKETS
+    if "Resource" in statement and not any(map(_can_match_objects, patterns)):
+        actions &= ON_BUCKETS
+    written = statement.get("Action", ()) if statement["Effect"] == "Deny" and "NotAction" not in statement else ()
+    return actions | expand_actions(pattern for pattern in written if expand_actions([pattern]) & actions)
 
 
 def _match_buckets(patterns: Iterable[str]) -> set[str]:

@@ -14,6 +14,7 @@ from dwctl.migration.minio_policies import limit_key_policy, translate
 from dwd.api.s3.core.lifecycle import read_lifecycle
 from dwd.base.errors import InvalidArgument
 from dwd.base.work import finish
+from dwd.objects.access.document import read_policy
 from tests.fakes.iam import policy
 from tests.fakes.minio_export import IAM, archive
 
@@ -52,6 +53,7 @@ def test_bad_export_is_refused_without_quoting_it(tmp_path: Path) -> None:
         (("Deny", "DeleteObject", "b/*"), ["DeleteObject", "DeleteObjectVersion"], ["b", "b/*"]),
         (("Allow", "ListBucket", "logs*/*"), ["ListBucket", "ListBucketVersions"], ["logs*", "logs*/*"]),
         (("Allow", "*", "b/*"), ["*"], ["b", "b/*"]),
+        (("Deny", "Put*", "b/secret/*"), ["Put*"], ["b/secret/*"]),
         (("Allow", "*", "*"), ["*"], ["*"]),
         (("Allow", "DeleteBucket", "*-logs/*"), ["DeleteBucket"], ["*-logs"]),
         (("Allow", "PutObject", "*-logs/*"), ["PutObject"], ["*-logs/*"]),
@@ -81,6 +83,14 @@ def test_public_policy_keeps_the_form_that_mc_can_remove() -> None:
         (["s3:ListBucket"], ["arn:aws:s3:::b"], 4),
         (["s3:GetObject"], ["arn:aws:s3:::b/*"], 4),
     ]
+
+
+@pytest.mark.parametrize("effect", ["Allow", "Deny"])
+def test_bucket_policy_has_no_element_that_mc_would_lose(effect: str) -> None:
+    given = policy((effect, "*", "b"), (effect, "*", "b*"), (effect, "*", "b/a/*"), Principal="*")
+    document = translate(json.loads(given), of_bucket=True).document
+    assert finish(read_policy(document.encode(), "b")).statements
+    assert "NotAction" not in document
 
 
 def test_key_does_not_list_versions_by_another_action_than_its_user() -> None:
