@@ -134,7 +134,7 @@ def _find_sole_listings(policy: Any) -> set[frozenset[str]]:
 def _read_statements(policy: Any) -> list[Statement]:
     """Returns them with lists for single values, and without empty elements. Raises InvalidArgument."""
     policy = json.loads(json.dumps(policy).replace("${aws:userid}", "${aws:username}"))
-    statements = _listed(policy.get("Statement")) if isinstance(policy, dict) else [None]
+    statements: list[Any] = _listed(policy.get("Statement")) if isinstance(policy, dict) else [None]
     if not all(map(_is_well_formed, statements)):
         raise InvalidArgument("migrate.export", "a statement has an unknown form")
     return [
