@@ -18,7 +18,7 @@ from dataclasses import dataclass, field
 from http.client import HTTPConnection
 from itertools import product
 from pathlib import Path
-from random import Random  # noqa: TID251  (always seeded)
+from random import Random  # noqa: TID251 - seeded, in a test
 from typing import Any
 
 import pytest
@@ -166,9 +166,10 @@ def generate_identities(minio: SingleMinIO, rng: Random) -> dict[str, list[str]]
             holders[user].append(f"policy {group}")
     for parent in (*users, minio.s3["access_key"]):
         key = f"of-{parent}"
-        (minio.folder / "key.json").write_text(generate_policy(rng) if rng.random() < 0.8 else "{}")
-        minio.mc("admin", "user", "svcacct", "add", "old", parent, "--access-key", key, "--secret-key", SECRET)
-        minio.mc("admin", "user", "svcacct", "edit", "old", key, "--policy", "key.json")
+        if is_limited := rng.random() < 0.8:
+            (minio.folder / "key.json").write_text(generate_policy(rng))
+        options = (f"--access-key={key}", f"--secret-key={SECRET}", "--policy=key.json")
+        minio.mc("admin", "user", "svcacct", "add", "old", parent, *(options if is_limited else options[:2]))
         holders[key] = [f"key {key}", *holders.get(parent, ())]
     minio.mc("admin", "group", "disable", "old", "former")
     minio.mc("admin", "user", "disable", "old", users[-2])
