@@ -62,6 +62,7 @@ MOVE = {
     "ListRemoteBucketsReply.buckets": ["photos"],
     "CheckDocumentReply.problem": "",
     "RemoteBucketPolicy.document": "",
+    "ListMigrationsReply.active_version": 20,
 }
 
 
