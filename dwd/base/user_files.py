@@ -39,6 +39,8 @@ _CREDENTIALS = re.compile(
     re.IGNORECASE | re.MULTILINE | re.VERBOSE,
 )
 """Recognizes the CSV, JSON, profile and environment files in which AWS and MinIO hand out keys."""
+_KEY_PAIR = re.compile(r'"?[A-Za-z0-9]{20}"?[,;:\s]+"?[A-Za-z0-9+/]{40}"?,?')
+"""An ID and a secret of the lengths that AWS and MinIO generate."""
 
 Source = Path | str
 """A file. The string "-" stands for standard input; a Path never does."""
@@ -69,11 +71,11 @@ def read_keys(source: Source, *, required: bool = False) -> bytes:
     return text.encode()
 
 
-def read_secret(source: Source, *, whole: bool = False) -> str:
+def read_secret(source: Source, *, whole: bool = False, key_id: str = "") -> str:
     """Returns the first line without the spaces around it, or the `whole` text without its last line ends.
 
     It is never blank. A line is returned as soon as it is typed. A credentials file is refused, because its first
-    line is a heading that anyone could guess.
+    line is a heading that anyone could guess. So is a line that also has the ID of the key.
     """
     if whole:
         secret = read_text(source).rstrip("\n")
@@ -87,6 +89,9 @@ def read_secret(source: Source, *, whole: bool = False) -> str:
         if _CREDENTIALS.search(text + rest.decode(errors="replace")):
             raise OSError(errno.EINVAL, "it is a credentials file with field names; put only the secret into a file")
         secret = text.partition("\n")[0].strip()
+        has_id = key_id in re.split(r'[",;\t]+', secret) and (secret != key_id or rest.strip())
+        if _KEY_PAIR.fullmatch(secret) or (key_id and has_id):
+            raise OSError(errno.EINVAL, "it also has the ID of the key; put only the secret into a file")
     if not secret.strip():
         raise OSError(errno.ENODATA, "the file is empty" if whole else "the first line is empty")
     if "\ufffd" in secret:

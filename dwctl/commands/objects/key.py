@@ -47,7 +47,7 @@ def create(
     request = client.pb.CreateAccessKeyRequest(user=user, id=given_id)
     if secret_file is not None:
         with blaming(secret_file):
-            request.secret = read_secret(secret_file)
+            request.secret = read_secret(secret_file, key_id=given_id)
     if expires is not None:
         request.expires_unix_ms = parse_time(expires, now_unix_ms(), ahead=True)
     if policy_file is not None:

@@ -114,3 +114,13 @@ def test_credentials_file_is_not_taken_for_a_secret(tmp_path: Path, text: str, e
         read_secret(path)
     path.write_text("my_secret_key\nnote", encoding=encoding)
     assert read_secret(path) == "my_secret_key"
+
+
+@pytest.mark.parametrize("text", ["app,s3cr3t", '"kim";"app";"s3cr3t"', "app\ns3cr3t", f"{'A' * 20},{'b' * 40}"])
+def test_id_is_not_taken_for_a_part_of_the_secret(tmp_path: Path, text: str) -> None:
+    (path := tmp_path / "keys").write_text(text)
+    with pytest.raises(OSError, match="ID of the key"):
+        read_secret(path, key_id="app")
+    for secret in ("apple,pear", "app"):
+        path.write_text(f"{secret}\n")
+        assert read_secret(path, key_id="app") == secret
