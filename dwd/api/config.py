@@ -180,6 +180,9 @@ class Gateway(Section):
 class Rest(Section):
     """The REST API, at /api/v1 on the admin listener. Clients authenticate with tokens from `dwctl token create`."""
 
+    proxy_protocol: bool = Field(
+        default=False, description="Require a PROXY protocol header on each connection from [s3] trusted_proxies."
+    )
     tls_proxy: bool = Field(
         default=False,
         description=(

@@ -25,6 +25,8 @@ class RestOptions:
     """Something in front of this listener does TLS: tokens are taken from anywhere without it."""
     proxies: TrustedProxies | None = None
     """Policies see the client that these name in X-Forwarded-For."""
+    tcp_proxies: TrustedProxies | None = None
+    """Load balancers that must name the client in a PROXY header."""
     health_checkers: TrustedProxies | None = None
     """Load balancers whose connections may begin with a PROXY header."""
     public_bucket_metrics: bool = False
@@ -59,4 +61,4 @@ class RestOptions:
             peer = replace(peer, proxy_tls=True)
         elif peer.tls_version:
             return peer
-        return self.proxies.client_of(peer, headers) if self.proxies else peer
+        return self.proxies.client_of(peer, headers) if self.proxies and not self.tcp_proxies else peer

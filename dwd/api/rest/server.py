@@ -130,6 +130,7 @@ class RestServer:
             port=options.port,
             clock=self._clock,
             tls=options.tls,
+            proxies=options.tcp_proxies,
             health_checkers=options.health_checkers,
             refusal=BUSY_RESPONSE,
         )
@@ -295,9 +296,8 @@ class RestServer:
     def _is_local(self, sender: Sender, host: str) -> bool:
         """A proxy asks for others, and so does a browser that a stranger's name has led here (DNS rebinding)."""
         name = host_name(host)
-        return (
-            not self._options.tls_proxy and is_loopback(sender.address) and (name == "localhost" or is_loopback(name))
-        )
+        is_proxied = self._options.tls_proxy or self._options.tcp_proxies
+        return not is_proxied and is_loopback(sender.address) and (name == "localhost" or is_loopback(name))
 
     def _mount_request(
         self, request: web.BaseRequest, headers: dict[str, str], body: SocketBody, record: AccessRecord

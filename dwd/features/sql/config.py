@@ -16,6 +16,9 @@ class Postgres(Section):
         default=Address(host="127.0.0.1", port=7432),
         description="Address to listen on. A non-loopback address requires [tls] postgres_certificate or tls_proxy.",
     )
+    proxy_protocol: bool = Field(
+        default=False, description="Require a PROXY protocol header on each connection from [s3] trusted_proxies."
+    )
     tls_proxy: bool = Field(
         default=False,
         description=(

@@ -138,7 +138,7 @@ def relations(settings: Settings) -> Iterator[tuple[Fault, tuple[str, ...]]]:
     yield from _certificates(settings)
     yield from _sizes(settings)
     yield from _advisories(settings.advisories)
-    yield from _s3(settings.s3)
+    yield from _s3(settings)
 
 
 def supervisor_clashes(settings: Settings) -> Iterator[Fault]:
@@ -154,9 +154,11 @@ def supervisor_clashes(settings: Settings) -> Iterator[Fault]:
             )
 
 
-def _s3(told: S3) -> Iterator[tuple[Fault, tuple[str, ...]]]:
-    if told.proxy_protocol and not told.trusted_proxies:
-        yield _fault(("s3.proxy_protocol", "s3.trusted_proxies"), "requires trusted_proxies")
+def _s3(settings: Settings) -> Iterator[tuple[Fault, tuple[str, ...]]]:
+    told = settings.s3
+    for section in ("s3", "rest", "postgres"):
+        if getattr(settings, section).proxy_protocol and not told.trusted_proxies:
+            yield _fault((f"{section}.proxy_protocol", "s3.trusted_proxies"), "requires trusted_proxies")
     if told.website_domain and f".{told.domain}".endswith(f".{told.website_domain}"):
         yield _fault(("s3.website_domain", "s3.domain"), "must not be the S3 domain, or a parent of it")
 

@@ -70,6 +70,9 @@ def _options(node_context: NodeContext, tls: ReloadingTls | None) -> RestOptions
         tls=tls.context if tls else None,
         tls_proxy=settings.rest.tls_proxy,
         proxies=None if settings.s3.proxy_protocol else TrustedProxies(settings.s3.trusted_proxies),
+        tcp_proxies=TrustedProxies(settings.s3.trusted_proxies, proxy_protocol=True)
+        if settings.rest.proxy_protocol
+        else None,
         health_checkers=TrustedProxies(settings.s3.trusted_proxies) if settings.s3.proxy_protocol else None,
         public_bucket_metrics=settings.rest.public_bucket_metrics,
         gate=replace(

@@ -47,7 +47,7 @@ class Link(asyncio.Protocol):
         if self._place.left or peer is None:
             self._transport.abort()
             return
-        self.address = str(peer[0])
+        self.address = self._place.proxied.address if self._place.proxied else str(peer[0])
         self._place.cut = lambda _reason: self.abort()
         self._task = self._serve(self)
 

@@ -8,6 +8,7 @@ from typing import Protocol
 
 from dwd.base.frozen import frozen
 from dwd.features.sql.ports import Requester
+from dwd.net.http.proxies import TrustedProxies
 from dwd.net.middleware.request import Request
 
 
@@ -44,6 +45,8 @@ class PostgresOptions:
     tls: Tls | None = None
     tls_proxy: bool = False
     """Something in front of the door does TLS."""
+    tcp_proxies: TrustedProxies | None = None
+    """Load balancers that must name the client in a PROXY header."""
     connections_max: int = 100
     """It includes the room that is kept for clients who sign in or cancel."""
     idle_seconds: float = 3_600.0

@@ -52,6 +52,7 @@ class PostgresServer:
             clock=means.clock,
             tls=None if options.tls is None else options.tls.context,
             plain_too=True,
+            proxies=options.tcp_proxies,
         )
 
     async def start(self) -> int:

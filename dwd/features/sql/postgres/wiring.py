@@ -9,6 +9,7 @@ from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import replace
 from functools import partial
 
+from dwd.api.config import S3
 from dwd.api.points import session_seconds_max
 from dwd.api.rest.authentication import UNKNOWN_TOKEN, Authenticator, ControlTokens, Tokens
 from dwd.base.clock import Clock
@@ -23,6 +24,7 @@ from dwd.features.sql.postgres.sign_in import wrong_password
 from dwd.features.sql.rest.callers import token_requester
 from dwd.features.sql.wiring import query_service
 from dwd.meta.core.control.state import Part
+from dwd.net.http.proxies import TrustedProxies
 from dwd.net.http.reloading_tls import tls_for
 from dwd.net.keys.api_tokens import PREFIX
 from dwd.net.middleware.request import Request
@@ -93,11 +95,13 @@ async def serving_postgres(context: FeatureContext) -> AsyncIterator[None]:
         clock=clock,
         logoff_seconds=partial(session_seconds_max, context),
     )
+    proxies = TrustedProxies(context.get(S3).trusted_proxies, proxy_protocol=True) if section.proxy_protocol else None
     options = PostgresOptions(
         host=section.listen.host,
         port=section.listen.port,
         tls=tls,
         tls_proxy=section.tls_proxy,
+        tcp_proxies=proxies,
         connections_max=context.get(FdBudget).sql,
         idle_seconds=section.idle_minutes * 60.0,
         infer_parameter_types=section.infer_parameter_types,

@@ -7,6 +7,7 @@ import math
 import ssl
 from collections.abc import AsyncIterator, Awaitable, Callable
 from dataclasses import replace
+from ipaddress import ip_network
 from typing import Any
 
 import psycopg
@@ -25,6 +26,7 @@ from dwd.features.sql.postgres.server import PostgresServer
 from dwd.features.sql.postgres.session_handler import RUNS_MAX, SessionContext
 from dwd.features.sql.postgres.wiring import KeysAndTokens
 from dwd.meta.core.control.rows import Standing
+from dwd.net.http.proxies import TrustedProxies
 from dwd.net.http.reloading_tls import ReloadingTls
 from dwd.net.keys.api_tokens import id_of
 from dwd.net.middleware.chain import Middleware
@@ -444,3 +446,11 @@ async def test_node_that_stops_says_so(door: Door) -> None:
     wire = await door.session()
     await door.server.stop()
     assert await wire.last() == "E(57P01)"
+
+
+async def test_trusted_proxy_names_the_client(open_door: Opener) -> None:
+    door = await open_door(tls_proxy=True, tcp_proxies=TrustedProxies([ip_network("127.0.0.1")], proxy_protocol=True))
+    wire = await door.wire()
+    wire.writer.write(b"PROXY TCP4 192.0.2.7 127.0.0.1 1 2\r\n")
+    await wire.sign_in()
+    assert [request.address for request in door.requests] == ["192.0.2.7"]
