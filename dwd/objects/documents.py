@@ -8,7 +8,7 @@ from dwd.base.errors import Conflict, InvalidArgument
 from dwd.base.formats.audit.events import TEXT_BYTES_MAX
 from dwd.base.formats.classification import CLASSIFICATION
 from dwd.base.formats.classification import VERSION as CLASSIFICATION_VERSION
-from dwd.base.ids import CONTROL_GROUP
+from dwd.base.ids import CONTROL_GROUP, stamp_ms
 from dwd.base.notifications import KIND as NOTIFICATION
 from dwd.base.notifications import OFFERED_BY_FEED, OUTBOX_VERSION, decode_rules, with_legacy_names
 from dwd.base.redaction import redact_text
@@ -78,6 +78,12 @@ async def kept_document(context: Context, bucket: str, kind: str, *, deadline: f
     """Reads the document from the control group, without an access check."""
     answer = await context.meta.read(GetBucketDocuments(bucket=bucket), deadline=deadline)
     return next((one.document for one in answer.documents if one.kind == kind), b"")
+
+
+async def read_document_time(context: Context, bucket: str, kind: str, *, deadline: float) -> int:
+    """Returns when the document was stored, in Unix milliseconds, or 0. There is no access check."""
+    answer = await context.meta.read(GetBucketDocuments(bucket=bucket), deadline=deadline)
+    return next((stamp_ms(row.changed) for row in answer.documents if row.kind == kind), 0)
 
 
 def known_document(context: Context, bucket: str, kind: str) -> bytes:

@@ -136,6 +136,10 @@ class Objects(Uploads, Protocol):
         """A document that clients keep with the bucket (policy, CORS rules ...); empty where there is none."""
         ...
 
+    async def read_document_time(self, bucket: str, kind: str, *, deadline: float) -> int:
+        """Returns when the document was stored, in Unix milliseconds, or 0. There is no access check."""
+        ...
+
     def is_minio_compatible(self, bucket: str) -> bool:
         """Returns whether the bucket follows MinIO where that differs from AWS. The answer may be a moment old."""
         ...

@@ -99,6 +99,7 @@ class ObjectService:
         self.set_versioning = bound(documents.set_versioning)
         self.document = bound(documents.document)
         self.known_document = bound(documents.known_document)
+        self.read_document_time = bound(documents.read_document_time)
         self.is_minio_compatible = context.rules.is_minio_compatible
         self.set_document = bound(documents.set_document)
         self.destinations = bound(replication.destinations)

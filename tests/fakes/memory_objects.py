@@ -197,6 +197,9 @@ class MemoryObjects:
     async def document(self, caller: Caller, bucket: str, kind: str, *, deadline: float) -> bytes:
         return self._bucket(caller, bucket).documents.get(kind, b"")
 
+    async def read_document_time(self, bucket: str, kind: str, *, deadline: float) -> int:
+        return 0
+
     def is_minio_compatible(self, bucket: str) -> bool:
         return False
 

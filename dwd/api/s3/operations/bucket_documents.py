@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from datetime import UTC, datetime
 from functools import partial
 
 from dwd.api.s3 import cross_origin
@@ -49,7 +50,13 @@ async def handle_get_lifecycle(exchange: Exchange) -> Reply:
         raise NotFound("s3.no_lifecycle", "The lifecycle configuration does not exist", bucket=exchange.head.bucket)
     rules = decode_rules(kept)
     small = rules.small_objects.value
-    return xml_reply(await in_turns(lifecycle_document(rules)), {SMALL_OBJECTS: small} if small else {})
+    headers = {SMALL_OBJECTS: small} if small else {}
+    if exchange.head.query.get("withUpdatedAt") == "true":
+        unix_ms = await exchange.objects.read_document_time(
+            exchange.head.bucket, LIFECYCLE, deadline=exchange.deadline()
+        )
+        headers["X-Minio-LifecycleConfig-UpdatedAt"] = f"{datetime.fromtimestamp(unix_ms / 1_000, UTC):%Y%m%dT%H%M%SZ}"
+    return xml_reply(await in_turns(lifecycle_document(rules)), headers)
 
 
 async def handle_put_lifecycle(exchange: Exchange) -> Reply:
