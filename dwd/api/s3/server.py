@@ -35,7 +35,7 @@ from dwd.api.s3.exchange import XML_TYPE, Exchange, LoadIssuer, Reply
 from dwd.api.s3.main_server import MainServer, OtherRegions
 from dwd.api.s3.middleware import request_of, run_request
 from dwd.api.s3.minio.endpoints import ENDPOINT_OPERATION, answer_endpoint, is_minio_endpoint
-from dwd.api.s3.minio.keys import resolve_target
+from dwd.api.s3.minio.keys import require_unambiguous, resolve_target
 from dwd.api.s3.minio.listing_metadata import wants_metadata
 from dwd.api.s3.minio.options import check_options
 from dwd.api.s3.operations.table import HANDLERS
@@ -322,6 +322,8 @@ class S3Server:
             issuer=self.issuer,
         )
         try:
+            if head.sent_key:
+                await require_unambiguous(exchange, head.bucket, head.sent_key, head.query.get("versionId", ""))
             reply = await HANDLERS[operation](exchange)
         except DwError as error:
             if (onward := redirection(exchange, error)) is None:

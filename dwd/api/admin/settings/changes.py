@@ -7,10 +7,12 @@ together create a contradiction that would have been rejected from either alone.
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Mapping
+from dataclasses import replace
 
 from dwd.api.admin.context import AdminContext
 from dwd.api.admin.points import NOT_ROLLED_BACK, SETTINGS_CHECKS
 from dwd.api.admin.settings.checks import CHECKED_WHEN_UNSET, CHECKS
+from dwd.api.admin.settings.minio_switch import check_minio_switch
 from dwd.api.admin.settings.names import key_words, text_words
 from dwd.api.admin.settings.snapshot import Snapshot, read_snapshot
 from dwd.api.admin.version_wait import await_version
@@ -103,7 +105,8 @@ async def make_plan(context: AdminContext, planner: Planner, *, expected: int | 
     snapshot = await read_snapshot(context)
     if expected is not None and expected != snapshot.version:
         raise _changed(context, snapshot, snapshot.after(expected))
-    return planner(snapshot)
+    plan = planner(snapshot)
+    return replace(plan, notes=plan.notes + await check_minio_switch(context, plan.proposal))
 
 
 async def apply_plan(

@@ -37,6 +37,8 @@ class RequestHead:
     """Lower-case names; values of a repeated header joined by commas, as signatures want them."""
     sent_headers: Mapping[str, str] | None = None
     """The headers as they came, if `headers` also holds those of the query."""
+    sent_key: str = ""
+    """The key as the client wrote it, if that differs from `key`."""
 
 
 def parse_head(method: str, target: str, headers: Mapping[str, str], domains: tuple[str, ...] = ()) -> RequestHead:

@@ -6,14 +6,16 @@ Invariants: this happens before authorization, so policies and the audit log see
 from __future__ import annotations
 
 import re
+from contextlib import suppress
 from dataclasses import replace
-from typing import TypeVar
 
+from dwd.api.s3.access_logs import CLUSTER
 from dwd.api.s3.core.head import RequestHead
+from dwd.api.s3.exchange import Exchange
+from dwd.base.errors import InvalidArgument, NotFound
 from dwd.objects.ports import Objects
 from dwd.objects.values import CopySource
 
-Target = TypeVar("Target", RequestHead, CopySource)
 _SLASHES = re.compile("/+")
 
 
@@ -24,8 +26,33 @@ def resolve_key(objects: Objects, bucket: str, key: str) -> str:
     return _SLASHES.sub("/", key)[1:] or key
 
 
-def resolve_target(objects: Objects, target: Target) -> Target:
-    """Returns the request or the copy source with its key resolved."""
+def resolve_target(objects: Objects, target: RequestHead) -> RequestHead:
+    """Returns the request with its key resolved."""
     if not target.key.startswith("/"):
         return target
-    return replace(target, key=resolve_key(objects, target.bucket, target.key))
+    key = resolve_key(objects, target.bucket, target.key)
+    return target if key == target.key else replace(target, key=key, sent_key=target.key)
+
+
+async def resolve_source(exchange: Exchange, source: CopySource) -> CopySource:
+    """Returns the copy source with its key resolved. Raises as `require_unambiguous` does."""
+    if (key := resolve_key(exchange.objects, source.bucket, source.key)) == source.key:
+        return source
+    await require_unambiguous(exchange, source.bucket, source.key, source.version)
+    return replace(source, key=key)
+
+
+async def require_unambiguous(exchange: Exchange, bucket: str, sent_key: str, version: str = "") -> None:
+    """Refuses a request for /a if that object exists, because it would read, overwrite or delete `a` instead.
+
+    REST, imports and other regions can store such keys. Only callers who may read the object learn the reason.
+    """
+    objects, deadline = exchange.objects, exchange.deadline()
+    try:
+        with suppress(InvalidArgument):  # it needs a customer key, or the version is malformed
+            await objects.head(CLUSTER, bucket, sent_key, version=version, deadline=deadline)
+    except NotFound:
+        return
+    await objects.head(exchange.caller, bucket, sent_key, version=version, deadline=deadline)
+    message = "An object has this key with its leading slash. Turn objects.minio_compatible off, and rename the object."
+    raise InvalidArgument("s3.invalid_request", message)

@@ -21,7 +21,7 @@ from dwd.api.s3.core.post_policy import SizeRange, check_policy
 from dwd.api.s3.core.tagging import OBJECT_TAGS_MAX, encode_tags, read_tags
 from dwd.api.s3.core.versions import written_headers
 from dwd.api.s3.exchange import Exchange, Reply, xml_reply
-from dwd.api.s3.minio.keys import resolve_key
+from dwd.api.s3.minio.keys import require_unambiguous, resolve_key
 from dwd.api.s3.minio.options import check_fields
 from dwd.api.s3.operations.write_headers import upload_headers
 from dwd.base.errors import InvalidArgument
@@ -118,6 +118,8 @@ async def handle(exchange: Exchange) -> Reply:
         now_ms = exchange.clock.unix_ms()
         file.allowed = check_policy(form.fields["policy"], form, bucket=head.bucket, now_ms=now_ms)
     await exchange.middleware.admit(request)
+    if key != form.key:
+        await require_unambiguous(exchange, head.bucket, form.key)
     headers = await _headers(form)
     check_offered(headers)
     upload = replace(exchange, head=replace(head, key=key, headers=headers))

@@ -15,7 +15,7 @@ from dwd.api.s3.core.payload import PUT_BYTES_MAX
 from dwd.api.s3.core.storage_classes import HEADER
 from dwd.api.s3.core.versions import written_headers
 from dwd.api.s3.exchange import Exchange, Reply, xml_reply
-from dwd.api.s3.minio.keys import resolve_target
+from dwd.api.s3.minio.keys import resolve_source
 from dwd.api.s3.operations.write_headers import copy_headers, encryption_of
 from dwd.base.errors import InvalidArgument
 from dwd.net.middleware.request import Effect
@@ -23,7 +23,7 @@ from dwd.net.middleware.request import Effect
 
 async def handle(exchange: Exchange) -> Reply:
     head = exchange.head
-    source = resolve_target(exchange.objects, read_copy_source(head.headers, secure=exchange.secure))
+    source = await resolve_source(exchange, read_copy_source(head.headers, secure=exchange.secure))
     encryption = await encryption_of(exchange)
     replace = replaces_metadata(head.headers)
     if REDIRECT in head.headers and not replace:

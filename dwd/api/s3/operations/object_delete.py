@@ -10,7 +10,7 @@ from dwd.api.s3.core.conditions import delete_condition, write_precondition
 from dwd.api.s3.core.versions import bypasses_governance, deletion_headers
 from dwd.api.s3.errors import s3_error
 from dwd.api.s3.exchange import Exchange, Reply, xml_reply
-from dwd.api.s3.minio.keys import resolve_key
+from dwd.api.s3.minio.keys import require_unambiguous, resolve_key
 from dwd.api.s3.redirects import redirection
 from dwd.base.errors import DwError
 from dwd.net.middleware.request import Effect
@@ -83,6 +83,8 @@ async def _delete_one(exchange: Exchange, item: DeleteItem) -> Outcome:
         KEY.check(item.key)
         key = resolve_key(exchange.objects, exchange.head.bucket, item.key)
         async with exchange.part(Effect.DELETE, exchange.head.bucket, key, item.version):
+            if key != item.key:
+                await require_unambiguous(exchange, exchange.head.bucket, item.key, item.version)
             deletion = await _delete(exchange, item if key == item.key else replace(item, key=key))
     except DwError as error:
         if redirection(exchange, error) is not None:

@@ -23,7 +23,7 @@ from dwd.api.s3.core.uploads import (
 )
 from dwd.api.s3.core.versions import written_headers
 from dwd.api.s3.exchange import Exchange, Reply, xml_reply
-from dwd.api.s3.minio.keys import resolve_target
+from dwd.api.s3.minio.keys import resolve_source
 from dwd.api.s3.operations.write_headers import encryption_of, upload_headers
 from dwd.base.errors import InvalidArgument
 from dwd.net.middleware.request import Effect
@@ -81,7 +81,7 @@ async def handle_copy_part(exchange: Exchange) -> Reply:
     head = exchange.head
     reject_sse_headers(head.headers)
     number = part_number(head.query.get("partNumber", ""))
-    source = resolve_target(exchange.objects, read_copy_source(head.headers, secure=exchange.secure))
+    source = await resolve_source(exchange, read_copy_source(head.headers, secure=exchange.secure))
     async with exchange.part(Effect.READ, source.bucket, source.key, source.version):
         part = await exchange.objects.copy_part(
             exchange.caller,

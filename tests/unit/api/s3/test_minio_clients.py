@@ -4,15 +4,19 @@ from __future__ import annotations
 
 import json
 from collections.abc import AsyncIterator
+from datetime import datetime
 from pathlib import Path
 
 import pytest
 
+from dwd.api.admin.settings.changes import change, parse_edit
 from dwd.base.admission import Admission
+from dwd.base.errors import InvalidArgument
 from dwd.meta.core.control.commands import CreateUser, SetSetting
 from dwd.objects.settings import MINIO_COMPATIBLE
 from tests.fakes.gateway import OTHER_ACCESS_KEY, OTHER_SECRET_KEY, Answer, Gateway, gateway
-from tests.fakes.meta_nodes import soon
+from tests.fakes.iam import admin_context
+from tests.fakes.meta_nodes import CLOCK, soon
 from tests.fakes.object_node import ObjectNode, object_node
 
 
@@ -155,3 +159,35 @@ async def test_switch_is_found_among_those_of_many_buckets(node: ObjectNode, s3:
         await s3.call("PUT", f"/{bucket}")
         await node.meta.control(SetSetting(name=MINIO_COMPATIBLE.key(bucket=bucket), value="on"), deadline=soon())
     assert list(filter(node.service.is_minio_compatible, ["aaa", *buckets, "zzz"])) == buckets
+
+
+@pytest.mark.parametrize("bucket", ["plain", ""])
+async def test_switch_is_refused_while_it_would_hide_objects(node: ObjectNode, s3: Gateway, bucket: str) -> None:
+    edits = [parse_edit(MINIO_COMPATIBLE, "on", bucket=bucket)]
+    await s3.call("PUT", "/plain//a", b"x")
+    with pytest.raises(InvalidArgument, match="bucket plain has keys"):
+        await change(admin_context(node), edits, by="op")
+    await s3.call("DELETE", "/plain//a")
+    await change(admin_context(node), edits, by="op")
+    assert node.service.is_minio_compatible("plain")
+
+
+async def test_stored_key_with_a_slash_never_stands_for_another_object(node: ObjectNode, s3: Gateway) -> None:
+    for key in ("a", "/a"):
+        await s3.call("PUT", f"/plain/{key}", key.encode())
+    await node.meta.control(SetSetting(name=MINIO_COMPATIBLE.name, value="on"), deadline=soon())
+    answers = [await s3.call(method, "/plain//a") for method in ("GET", "PUT", "DELETE")]
+    answers.append(await s3.call("DELETE", "/plain//a?versionId=null&x-amz-expected-bucket-owner=alice"))
+    answers.append(await s3.call("PUT", "/plain/b", headers={"x-amz-copy-source": "plain//a"}))
+    answers.append(await s3.call("POST", "/plain?delete", b"<Delete><Object><Key>/a</Key></Object></Delete>"))
+    assert [b"leading slash" in answer.body for answer in answers] == [True] * 6
+    assert (await call_as_bob(s3, "GET", "/plain//a")).status == 403
+    assert (await s3.call("GET", "/plain/a")).body == b"a"
+
+
+async def test_lifecycle_has_its_time_when_asked(s3: Gateway) -> None:
+    rule = "<Rule><Status>Enabled</Status><Prefix/><Expiration><Days>1</Days></Expiration></Rule>"
+    before = CLOCK.unix_ms() // 1_000
+    await s3.call("PUT", "/plain?lifecycle", f"<LifecycleConfiguration>{rule}</LifecycleConfiguration>".encode())
+    headers = (await s3.call("GET", "/plain?lifecycle&withUpdatedAt=true")).headers
+    assert datetime.fromisoformat(headers["x-minio-lifecycleconfig-updatedat"]).timestamp() >= before
