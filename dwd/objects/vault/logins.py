@@ -3,7 +3,8 @@
 Vault locks a role after five failed logins, and forgets them only after 15 minutes without another. So one process logs
 in at a time, and all learn of a refusal.
 
-Hazard: while the control group cannot be written, each process logs in by itself, so that objects stay readable.
+Hazard: while the control group cannot be written, processes use the token and the refusals that they last saw. If that
+token expires, each logs in by itself, so that objects stay readable.
 Source: Vault's manual, "User lockout".
 """
 
@@ -21,7 +22,7 @@ from dwd.base.errors import Conflict, DwError, Unavailable
 from dwd.base.frozen import frozen
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.records.commands import ABSENT
-from dwd.meta.records import Records
+from dwd.meta.records import Kept, Records
 from dwd.net.keys import vault
 from dwd.net.keys.keyring import Keyring
 from dwd.net.keys.vault import Transit
@@ -139,11 +140,21 @@ class SharedLogins:
     async def _read(self, transit: Transit, role: _Role) -> None:
         """An unchanged record does not replace what this process has learned but could not write."""
         with suppress(DwError):
-            if (kept := await self._records.find(_name_role(transit))) is None:
+            if (kept := await self._find_record(_name_role(transit), role.revision)) is None:
                 role.revision = ABSENT
             elif kept.revision != role.revision:
                 role.state, role.revision = kept.value, kept.revision
                 role.token = self._records.secret(kept).decode()
+
+    async def _find_record(self, name: str, seen_revision: int) -> Kept[LoginState] | None:
+        """Without a quorum, returns this node's copy if it is newer than `seen_revision`, and otherwise raises."""
+        try:
+            return await self._records.find(name)
+        except DwError:
+            for kept in self._records.known(self._meta.view, name):
+                if kept.revision > seen_revision:
+                    return kept
+            raise
 
     async def _write(self, transit: Transit, role: _Role, state: LoginState) -> bool:
         """Returns False only if another process has written first."""

@@ -7,6 +7,7 @@ from collections.abc import AsyncIterator
 from contextlib import closing
 from dataclasses import replace
 from pathlib import Path
+from unittest.mock import AsyncMock
 
 import pytest
 from aiohttp import web
@@ -140,3 +141,15 @@ async def test_idle_token_is_renewed_and_trouble_raises_alerts(alerts: Bench, si
     await worker.work()
     await alerts.resolves("VaultUnavailable")
     await alerts.resolves("VaultTokenExpiring")
+
+
+async def test_token_and_refusal_are_shared_without_a_quorum(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    wrong = replace(site.transit, role_id="other", secret="wrong")
+    await site.processes[0].get_token(site.transit)
+    with pytest.raises(Unavailable):
+        await site.processes[0].get_token(wrong)
+    await site.meta.refresh_view(deadline=soon())
+    for method in ("control", "read"):
+        monkeypatch.setattr(site.meta, method, AsyncMock(side_effect=Unavailable("meta.no_leader", "no leader")))
+    assert [await site.count_successes(transit) for transit in (site.transit, wrong)] == [8, 0]
+    assert site.calls.count("login") == 2
