@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator
 
+from dwd.api.admin.single_sign_on import SECRET_VERSION
 from dwd.base.errors import SafetyRefused
 from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP
@@ -15,6 +16,7 @@ from dwd.features.backup.context import DrContext
 from dwd.features.backup.restore import attempts
 from dwd.features.upgrade.ports import Downgrader
 from dwd.meta.core.audit.commands import RENEWAL_VERSION
+from dwd.meta.core.control.api_tokens import SIGN_ON_RECORDS
 from dwd.meta.core.control.iam.entities import VERSION as IAM_VERSION
 from dwd.meta.core.control.queries import ListNamedKeys
 from dwd.meta.core.migrations.commands import IRREVERSIBLE
@@ -51,6 +53,10 @@ class RollbackGuard:
         if version < vault.AUTH_MOUNT_VERSION and (keys := self._list_keys_with_auth_mount()):
             message = f"earlier releases cannot log in to Vault for the named keys {first_few(keys)}"
             raise SafetyRefused(IRREVERSIBLE, message, hint="run `dwctl keyring vault` without --auth-mount")
+        if version < SECRET_VERSION and (providers := self._list_providers_with_secret()):
+            message = f"earlier releases cannot sign operators in with the client secret of {first_few(providers)}"
+            hint = "run `dwctl oidc sign-on` with a client that needs no secret, or turn single sign-on off"
+            raise SafetyRefused(IRREVERSIBLE, message, hint=hint)
         if version >= RENEWAL_VERSION:
             return lines
         if barred := [why async for why in self._unreadable()]:
@@ -83,6 +89,10 @@ class RollbackGuard:
             if vault.is_in_vault(row.sealed_key)
             and vault.open_vault_key(self.dr.ring, name, row.sealed_key).transit.auth_mount != vault.AUTH_MOUNT
         ]
+
+    def _list_providers_with_secret(self) -> list[str]:
+        folder = f"{SIGN_ON_RECORDS}/"
+        return [row.path.removeprefix(folder) for row in self.dr.meta.view.records(folder) if row.sealed]
 
     def _of_iam(self) -> list[str]:
         view = self.dr.meta.view
