@@ -162,9 +162,9 @@ class IdentityPlanner:
         self._standing(name, here, found, held, enabled=enabled)
         if not (found.minio_compatible or found.keys) and plan.can_be_compatible():
             plan.add("user setting", client.stub.SetUser, client.pb.SetUserRequest(name=here, minio_compatible=True))
-        plan.note_once(
-            "unlike in MinIO, users have full access to buckets that they create, and may abort their own uploads"
-        )
+        owns_buckets = not found.minio_compatible and (found.keys or not plan.can_be_compatible())
+        ownership = "have full access to buckets that they create, and " if owns_buckets else ""
+        plan.note_once(f"unlike in MinIO, users {ownership}may abort their own uploads")
         for policy in sorted(set(attached) - set(found.policies)):
             plan.add("attachment", client.iam.AttachIamPolicy, client.iam_pb.IamAttachment(name=policy, users=[here]))
         for group in sorted(set(groups.values()) - set(found.groups)):

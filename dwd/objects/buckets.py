@@ -8,17 +8,18 @@ in fewer, not more.
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import replace
 
-from dwd.base.errors import AlreadyExists, Conflict, InvalidArgument, PermissionDenied
+from dwd.base.errors import AlreadyExists, Conflict, InvalidArgument, NotFound, PermissionDenied
 from dwd.base.ids import CONTROL_GROUP, stamp_ms
 from dwd.base.policy import AUTO, Policy
 from dwd.base.strong_buckets import not_offered
 from dwd.blocks.placement.goals import GOAL
 from dwd.blocks.placement.settings import DEFAULT_PROFILE
-from dwd.meta.core.control.commands import CreateBucket
-from dwd.meta.core.control.iam.entities import STS_USER
-from dwd.meta.core.control.rows import AtRest, BucketRow
+from dwd.meta.core.control.commands import CreateBucket, CreateUser, SetUserState
+from dwd.meta.core.control.iam.entities import MINIO_USER, NO_NEW_BUCKETS, STS_USER, Entity
+from dwd.meta.core.control.rows import AtRest, BucketRow, Standing
 from dwd.meta.core.receipt import Receipt
 from dwd.net.middleware.current import changed
 from dwd.objects.access.acl import AclSpec, Canned, canned_acl, is_public
@@ -68,7 +69,7 @@ async def create_bucket(
         raise PermissionDenied("objects.access_denied", "anonymous requests cannot create buckets")
     caller = add_node_facts(context, caller)
     require_allowed(Action.CREATE_BUCKET, decide_on_cluster(request_of(caller, Action.CREATE_BUCKET, bucket)))
-    owner = STS_USER if caller.user.startswith(ROLE) else caller.user
+    owner = _choose_owner(context, caller.user)
     opening = {
         Action.PUT_BUCKET_ACL: grants_more(acl, owner),
         Action.PUT_BUCKET_OWNERSHIP_CONTROLS: ownership not in {None, Ownership.ENFORCED},
@@ -96,7 +97,7 @@ async def create_bucket(
         at_rest=at_rest,
         sealed_key=context.keys.new_bucket_key(bucket),
     )
-    receipt = await _create(context, command, deadline)
+    receipt = await _create(context, caller, command, deadline)
     for kind, document in documents.items():
         await keep_document(context, bucket, kind, document, deadline=deadline)
     return BucketInfo(
@@ -109,14 +110,28 @@ async def create_bucket(
     )
 
 
-async def _create(context: Context, command: CreateBucket, deadline: float) -> Receipt:
+def _choose_owner(context: Context, user: str) -> str:
+    """Roles and users from MinIO have only the rights of their policies, so they do not own what they create."""
+    attributes = context.meta.view.iam(Entity.USER, user)
+    return STS_USER if user.startswith(ROLE) or (MINIO_USER in attributes and NO_NEW_BUCKETS in attributes) else user
+
+
+async def _create(context: Context, caller: Caller, command: CreateBucket, deadline: float) -> Receipt:
     """All roles create buckets under one owner, so none can take an existing one for its own."""
     try:
         return await context.meta.control(command, deadline=deadline)
     except AlreadyExists:
         if command.owner != STS_USER:
             raise
-        raise AlreadyExists("objects.bucket_exists", f"the name {command.name} is taken") from None
+        message, as_minio = f"the name {command.name} is taken", not caller.user.startswith(ROLE)
+        raise AlreadyExists("objects.bucket_exists", message, as_minio=as_minio) from None
+    except NotFound:  # the shared owner exists only once it was needed
+        if command.owner != STS_USER:
+            raise
+    with suppress(AlreadyExists):
+        await context.meta.control(CreateUser(name=STS_USER), deadline=deadline)
+        await context.meta.control(SetUserState(name=STS_USER, standing=Standing.DISABLED), deadline=deadline)
+    return await context.meta.control(command, deadline=deadline)
 
 
 def default_encryption(context: Context) -> Encryption:

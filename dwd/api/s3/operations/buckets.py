@@ -69,7 +69,8 @@ async def handle_put(exchange: Exchange) -> Reply:
             caller, bucket, ownership=ownership, acl=acl, then=then, deadline=exchange.deadline()
         )
     except AlreadyExists as error:
-        if exchange.objects.is_minio_compatible(bucket):  # MinIO's buckets belong to all who may create them
+        # MinIO's buckets belong to all who may create them.
+        if error.fields.get("as_minio") or exchange.objects.is_minio_compatible(bucket):
             raise AlreadyExists("objects.bucket_owned_by_you", "The bucket already exists.", bucket=bucket) from None
         if error.code != "objects.bucket_owned_by_you" or exchange.options.region != FIRST_REGION:
             raise
