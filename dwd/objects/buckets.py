@@ -123,8 +123,10 @@ async def _create(context: Context, caller: Caller, command: CreateBucket, deadl
     except AlreadyExists:
         if command.owner != STS_USER:
             raise
-        message, as_minio = f"the name {command.name} is taken", not caller.user.startswith(ROLE)
-        raise AlreadyExists("objects.bucket_exists", message, as_minio=as_minio) from None
+        message = f"the name {command.name} is taken"
+        if caller.user.startswith(ROLE):
+            raise AlreadyExists("objects.bucket_exists", message) from None
+        raise AlreadyExists("objects.bucket_exists", message, as_minio=True) from None
     except NotFound:  # the shared owner exists only once it was needed
         if command.owner != STS_USER:
             raise
