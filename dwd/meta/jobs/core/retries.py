@@ -16,6 +16,7 @@ _OUTAGE_CODES = (
     "meta.",
     "raft.",
     "rpc.",
+    "objects.kms_unavailable",
     "remote.unreachable",
     "remote.keys_expired",
     "remote.bad_keys",

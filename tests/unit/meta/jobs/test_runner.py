@@ -480,14 +480,14 @@ def test_job_gives_up_on_one_item_in_time_though_its_runner_changes(hangs: bool)
     tell(story, meets=fails, options=replace(OPTIONS, give_up=180.0, stall=60.0, retry_max=1.0))
 
 
-@pytest.mark.parametrize("reason", ["outage", "progress", "endless"])
+@pytest.mark.parametrize("reason", ["remote.unreachable", "objects.kms_unavailable", "progress", "endless"])
 def test_job_outlasts_the_retry_limit(reason: str) -> None:
     attempts = iter(range(1, 9))
 
     async def fails(job: RunningJob) -> None:
         if attempt := next(attempts, 0):
             await job.report(done=attempt if reason == "progress" else 0)
-            raise Unavailable("remote.unreachable" if reason == "outage" else "x.y", "not now")
+            raise Unavailable(reason if "." in reason else "x.y", "not now")
 
     async def story(cluster: JobCluster, job: JobId) -> None:
         for node in cluster.nodes.values():
