@@ -75,6 +75,8 @@ class Setting(Generic[T]):
     """Says what the value does that no rollback takes back. An operator is asked before it comes to hold."""
     portable: bool = True
     """The cluster's value means the same in another cluster, so backups hold it."""
+    former_default: tuple[int, T] | None = None
+    """An active version, and what the default means below it. Finalizing stores that value, so clusters keep it."""
 
     def __post_init__(self) -> None:
         for value in (self.default, *self.tiers.values()):
@@ -84,6 +86,13 @@ class Setting(Generic[T]):
     def of(self, stored: Stored, *, node: NodeId | None = None, bucket: str = "", region: RegionId | None = None) -> T:
         """Returns the value that holds for the node, the bucket or the region; without one, for the cluster."""
         return self.resolve(stored, Scope(node=node, bucket=bucket, region=region) if self.per else CLUSTER).value
+
+    def find_former_default(self, stored: Stored, active_version: int) -> T | None:
+        """Returns the former default if it applies: the version is older, and no other value was chosen."""
+        if self.former_default is None or self.of(stored) != self.default:
+            return None
+        changed_at, value = self.former_default
+        return value if active_version < changed_at else None
 
     def resolve(self, stored: Stored, scope: Scope = CLUSTER) -> Layer[T]:
         """Returns the value that holds, and where it comes from."""

@@ -13,6 +13,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import replace
 
+from dwd.api.plugins.registry import CATALOGUE
 from dwd.base.errors import Conflict, DwError, SafetyRefused
 from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, job_name
@@ -27,6 +28,7 @@ from dwd.features.upgrade.core.arguments import bad_arguments
 from dwd.features.upgrade.core.values import FINALIZE, ROLL, Phase, Upgrade, UpgradeSpec
 from dwd.features.upgrade.migrations.engine import LOOK_SECONDS, ROWS_PER_SECOND, MigrationEngine, estimate
 from dwd.features.upgrade.migrations.status import MigrationStatus, State
+from dwd.meta.core.control.settings.commands import ChangeSettings, SettingEdit
 from dwd.meta.core.fencing import FENCED
 from dwd.meta.core.migrations import commands
 from dwd.meta.core.versions import AUTOMATIC
@@ -73,6 +75,7 @@ class FinalizeKind:
             lines=(
                 f"raise the active version to {target} (release {series_at(target).name})",
                 *map(_line, migrations),
+                *(f"keep {edit.key} = {edit.value}" for edit in self._list_former_defaults(active)),
                 "daemons of earlier releases can no longer start or join after this",
                 *(() if final else ("a rollback is still possible after this",)),
             ),
@@ -108,6 +111,9 @@ class FinalizeKind:
             await self._record(job, series_at(active).name, by)
         try:
             if job.step_name == RAISE:
+                if edits := self._list_former_defaults(active):
+                    reason = f"the default of release {series_at(active).name}"
+                    await job.control(ChangeSettings(edits=edits, by=FINALIZE, reason=reason))
                 await self._engine.activate(job, by=by)
             else:
                 await self._engine.walk(job, by=by, rows_per_second=pace)
@@ -126,6 +132,15 @@ class FinalizeKind:
 
     async def cancelled(self, job: RunningJob) -> None:
         await self._keep(job, Phase.FINALIZING, f"job {job_name(job.id)} was cancelled")
+
+    def _list_former_defaults(self, active: int) -> tuple[SettingEdit, ...]:
+        """Returns the values that must be stored, because a higher active version would change them."""
+        stored = self._context.meta.view.topology()
+        return tuple(
+            SettingEdit(key=setting.key(), value=setting.kind.store(value))
+            for setting in CATALOGUE.values()
+            if (value := setting.find_former_default(stored, active)) is not None
+        )
 
     async def _open_upgrade(self) -> Upgrade | None:
         upgrade = await self._store.newest()

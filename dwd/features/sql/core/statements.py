@@ -13,6 +13,7 @@ from dwd.base.frozen import frozen
 
 TEXT_BYTES_MAX = 256 << 10
 PARAMETERS_MAX = 1000
+DIALECT_SETTING = "dwd.dialect"
 
 Value: TypeAlias = (
     "bool | int | float | Decimal | str | bytes | dt.date | dt.time | dt.timedelta | tuple[Value, ...] | None"
@@ -99,6 +100,11 @@ class Statement:
     """For POSTGRES: the statements behind this one in the client's text. Only the injection watch reads them."""
     timeout_seconds: float | None = None
     """It can only shorten the time that the settings allow."""
+
+    @property
+    def semantics(self) -> Dialect:
+        """Whose meaning the expressions have. A PostgreSQL session can choose DuckDB's, and keeps its catalogue."""
+        return Dialect(self.settings.get(DIALECT_SETTING, self.dialect).casefold())
 
 
 @frozen

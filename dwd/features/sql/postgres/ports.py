@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import math
 import ssl
+from collections.abc import Callable
 from typing import Protocol
 
 from dwd.base.frozen import frozen
+from dwd.features.sql.core.statements import Dialect
 from dwd.features.sql.ports import Requester
 from dwd.net.http.proxies import TrustedProxies
 from dwd.net.middleware.request import Request
@@ -52,3 +54,5 @@ class PostgresOptions:
     idle_seconds: float = 3_600.0
     infer_parameter_types: bool = True
     """Sessions begin with this value of the setting dwd.infer_parameter_types."""
+    choose_dialect: Callable[[], Dialect] = lambda: Dialect.POSTGRES
+    """Returns the value of dwd.dialect for a session that begins now."""

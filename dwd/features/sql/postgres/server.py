@@ -106,7 +106,10 @@ class PostgresServer:
             return
         visitor = await self._authenticator.sign_in(link, opening)
         settings = at_startup(
-            opening.parameters, self._context.time_zones, infer_types=self._options.infer_parameter_types
+            opening.parameters,
+            self._context.time_zones,
+            infer_types=self._options.infer_parameter_types,
+            dialect=self._options.choose_dialect(),
         )
         self._require_room(visitor.request.who)
         link.admit()

@@ -14,6 +14,7 @@ from dwd.api.points import session_seconds_max
 from dwd.api.rest.authentication import UNKNOWN_TOKEN, Authenticator, ControlTokens, Tokens
 from dwd.base.clock import Clock
 from dwd.base.errors import Unauthenticated
+from dwd.base.ids import CONTROL_GROUP
 from dwd.features.context import FeatureContext
 from dwd.features.sql.config import Postgres
 from dwd.features.sql.ports import Requester
@@ -22,6 +23,7 @@ from dwd.features.sql.postgres.server import PostgresServer
 from dwd.features.sql.postgres.session_handler import SessionContext
 from dwd.features.sql.postgres.sign_in import wrong_password
 from dwd.features.sql.rest.callers import token_requester
+from dwd.features.sql.service.settings import choose_dialect
 from dwd.features.sql.wiring import query_service
 from dwd.meta.core.control.state import Part
 from dwd.net.http.proxies import TrustedProxies
@@ -105,6 +107,7 @@ async def serving_postgres(context: FeatureContext) -> AsyncIterator[None]:
         connections_max=context.get(FdBudget).sql,
         idle_seconds=section.idle_minutes * 60.0,
         infer_parameter_types=section.infer_parameter_types,
+        choose_dialect=lambda: choose_dialect(meta.view.topology(), meta.version(CONTROL_GROUP)),
     )
     server = PostgresServer(means, context.middleware, options)
     async with AsyncExitStack() as stack:

@@ -8,7 +8,7 @@ from dwd.base.ids import NodeId
 from dwd.base.settings.declaration import AnySetting, Level, Setting, Stored
 from dwd.base.settings.kinds import SWITCH, Duration, OneOf, OrWord, Size, Whole
 from dwd.base.units import KIB, MIB, TIB
-from dwd.features.sql.core.statements import Limits
+from dwd.features.sql.core.statements import Dialect, Limits
 
 SLOTS_MAX = 64
 _BYTES = Size(least=KIB, most=1024 * TIB)
@@ -131,6 +131,17 @@ FAILURES = Setting(
     default=20,
     affects="Number of failed queries in a short time after which a node increasingly delays that user's queries.",
 )
+POSTGRES_DIALECT: Setting[Dialect | None] = Setting(
+    name="sql.postgres_dialect",
+    kind=OrWord(OneOf({dialect.value: dialect for dialect in Dialect}), "auto"),
+    default=None,
+    former_default=(19, Dialect.DUCKDB),
+    affects=(
+        "Dialect of new sessions on the PostgreSQL port. postgres: 7 / 2 is 3. duckdb: it is 3.5, columns have "
+        "DuckDB's names, and untyped parameters are text, as in dwd 1.1. auto: duckdb while the cluster is finalized "
+        "at 1.1 or earlier, and otherwise postgres. Finalizing such a cluster sets duckdb."
+    ),
+)
 SETTINGS: tuple[AnySetting, ...] = (
     ENABLED,
     SANDBOX_REQUIRED,
@@ -147,6 +158,7 @@ SETTINGS: tuple[AnySetting, ...] = (
     QUEUE_TIME,
     ANSWER,
     FAILURES,
+    POSTGRES_DIALECT,
 )
 
 
@@ -161,3 +173,9 @@ def limits_of(stored: Stored, node: NodeId) -> Limits:
         scanned_bytes=SCANNED_BYTES.of(stored),
         sandbox_required=SANDBOX_REQUIRED.of(stored, node=node),
     )
+
+
+def choose_dialect(stored: Stored, active_version: int) -> Dialect:
+    """Returns the dialect in which a session on the PostgreSQL port begins."""
+    former = POSTGRES_DIALECT.find_former_default(stored, active_version)
+    return former or POSTGRES_DIALECT.of(stored) or Dialect.POSTGRES

@@ -56,7 +56,7 @@ def serve_one_query(state: WorkerState, protections: frozenset[Protection]) -> N
         sandbox.limit(limits)
         if zone := order.statement.settings.get("timezone"):
             connection.execute("SET GLOBAL TimeZone = ?", [zone])
-        database.lock(connection, state.spills, limits, order.statement.dialect)
+        database.lock(connection, state.spills, limits, order.statement.semantics)
         query = Query(
             connection=connection,
             files=state.files,
@@ -90,7 +90,7 @@ def compiled(query: Query) -> Compiled:
     if types := inferred_types(query, checked):
         checked, position = with_types(checked, position, types)
     known = partial(_with_tables, query, {name: kind.name for name, kind in types.items()}, sampled=sampled)
-    if query.statement.dialect is not Dialect.POSTGRES:
+    if query.statement.semantics is not Dialect.POSTGRES:
         return known(checked, position)
     translation = partial(translated, query.connection, checked, position)
     return replace(known(*translation()), with_checks=lambda: known(*translation(checks_quotients=True)))

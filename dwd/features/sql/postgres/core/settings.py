@@ -8,6 +8,7 @@ from collections.abc import Mapping
 from dwd.base.frozen import frozen
 from dwd.base.version import VERSION
 from dwd.features.sql.core.errors import Failure
+from dwd.features.sql.core.statements import DIALECT_SETTING, Dialect
 
 DATABASE, SCHEMA = "dwd", "public"
 PURPOSE = "dwd.purpose"
@@ -60,6 +61,7 @@ _ALL = (
         "read (un)?committed",
     ),
     _fact("default_transaction_read_only", "on", "Queries are read-only.", f"{_ON}|{_OFF}", reported=True),
+    _choice(DIALECT_SETTING, "postgres", "Either postgres, or duckdb as in dwd 1.1.", "postgres|duckdb"),
     _choice(INFER_TYPES, "on", "If off, untyped parameters are described as text.", f"{_ON}|{_OFF}"),
     _choice(PURPOSE, "", "Purpose for reading protected data: one word, such as treatment.", r"[\w-]*"),
     _choice("extra_float_digits", "1", "Floats are always output with full precision.", r"-?\d{1,2}"),
@@ -118,7 +120,11 @@ def accepted(name: str, value: str) -> str:
 
 
 def at_startup(
-    parameters: Mapping[str, str], time_zones: Mapping[str, str] | None = None, *, infer_types: bool = True
+    parameters: Mapping[str, str],
+    time_zones: Mapping[str, str] | None = None,
+    *,
+    infer_types: bool = True,
+    dialect: Dialect = Dialect.POSTGRES,
 ) -> dict[str, str]:
     """Returns the settings with which a session begins. Raises NotFound and InvalidArgument.
 
@@ -129,7 +135,7 @@ def at_startup(
     given = {name.lower(): value for name, value in parameters.items() if not name.startswith("_pq_.")}
     options = _options(given.get("options", ""))
     zone = (time_zones or {}).get(options.get("timezone", "").lower(), DEFAULTS["timezone"])
-    wanted = {INFER_TYPES: "on" if infer_types else "off", **options, **given}
+    wanted = {INFER_TYPES: "on" if infer_types else "off", DIALECT_SETTING: dialect.value, **options, **given}
     skipped = {"user", "database", "options", "timezone"}
     chosen = {name: accepted(name, value) for name, value in wanted.items() if name not in skipped}
     return {**DEFAULTS, **chosen, "timezone": zone}

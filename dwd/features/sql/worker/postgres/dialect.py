@@ -9,7 +9,7 @@ from dataclasses import replace
 from dwd.base.errors import DwError
 from dwd.base.sql_text import identifier
 from dwd.features.sql.core.errors import Failure, position
-from dwd.features.sql.core.statements import Value
+from dwd.features.sql.core.statements import Dialect, Value
 from dwd.features.sql.guard.check import check
 from dwd.features.sql.guard.checked import Checked, Read, Vocabulary
 from dwd.features.sql.guard.edits import Edit, edited, origin
@@ -33,11 +33,12 @@ def check_postgres(query: Query) -> tuple[Checked, Callable[[int], int]]:
     text = edited(query.statement.text, rewriting.edits)
     # The guard lets a refused function pass only if it is replaced for this very query.
     functions = FUNCTIONS & rewriting.names
+    translated = SET_FUNCTIONS if query.statement.semantics is Dialect.POSTGRES else frozenset()
     vocabulary = Vocabulary(
         qualifiers=frozenset({(SCHEMA,), (DATABASE, SCHEMA)}),
         relations=frozenset(_RELATIONS),
         functions=functions,
-        table_functions=functions & {"pg_get_keywords"} | SET_FUNCTIONS,
+        table_functions=functions & {"pg_get_keywords"} | translated,
     )
     with relocating(text, rewriting.edits) as original:
         checked = check(replace(query.statement, text=text, parameters=rewriting.values), query.catalogue, vocabulary)

@@ -84,6 +84,7 @@ _MACROS: Mapping[str, LiteralString] = {
     "pg_get_indexdef pg_get_partkeydef pg_get_ruledef pg_get_statisticsobjdef_columns "
     "pg_get_serial_sequence pg_get_triggerdef pg_tablespace_location shobj_description": _NOTHING,
     "pg_database_size pg_relation_size pg_stat_get_numscans pg_table_size pg_total_relation_size": _UNKNOWN_SIZE,
+    "pg_size_pretty": "(a) AS format_bytes(a::BIGINT)",  # the translation replaces it in PostgreSQL's dialect
     "array_lower": "(a, b) AS CASE WHEN len(a) > 0 AND b = 1 THEN 1 END",
     "array_upper": "(a, b) AS CASE WHEN len(a) > 0 AND b = 1 THEN len(a) END",
     "_pg_expandarray": "(a) AS unnest(list_transform(a, lambda v, i: {'x': v, 'n': i}))",

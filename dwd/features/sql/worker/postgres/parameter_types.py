@@ -41,8 +41,9 @@ def inferred_types(query: Query, checked: Checked) -> dict[str, PgType]:
     wanted = set(checked.parameters) - statement.parameters.keys() - declared
     if not wanted or (statement.dialect, statement.mode) != (Dialect.POSTGRES, Mode.DESCRIBE):
         return {}
+    infers = statement.semantics is Dialect.POSTGRES and infers_types(statement.settings)
     # asyncpg's own lookup of types passes a list, whatever the program around it does.
-    if not infers_types(statement.settings) and "typeinfo_tree" not in statement.text:
+    if not infers and "typeinfo_tree" not in statement.text:
         return {}
     inference = _Inference(TypedTree(query.connection, checked), wanted, checked.text.encode())
     return {name: kind for name, kind in inference.types().items() if kind is not TEXT}

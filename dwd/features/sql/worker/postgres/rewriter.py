@@ -6,11 +6,12 @@ Invariants: an edit holds only constants, never a value. The guard checks the ed
 from __future__ import annotations
 
 import datetime as dt
+import re
 from collections.abc import Iterator
 from contextlib import suppress
 from functools import partial
 
-from dwd.features.sql.core.statements import Statement, Value
+from dwd.features.sql.core.statements import Dialect, Statement, Value
 from dwd.features.sql.guard.edits import Edit
 from dwd.features.sql.guard.tokens import Kind, Token, tokens
 from dwd.features.sql.postgres.core.parameters import elements_of
@@ -21,6 +22,9 @@ INFORMATION_SCHEMA = "information"
 
 NAMES_OF_OIDS = frozenset({"regclass", "regtype", "regnamespace", "regproc"})
 _CLAUSES = frozenset({"select", "from", "where", "group", "having", "order", "limit", "window", "qualify"})
+_ELEMENT = re.compile(r'"(?:[^"\\]++|\\.)*+"?|(?P<bare>[^\s,"{}\\]++(?:\s++[^\s,"{}\\]++)*+)')
+_SPECIAL = re.compile(r"['()\[\]]")
+"""DuckDB's lists give these a meaning, and PostgreSQL's arrays do not."""
 _EXACT: dict[str, type] = {"bool": bool, "bytea": bytes, "float8": float, "date": dt.date}
 _EXACT |= dict.fromkeys(("timestamp", "timestamptz"), dt.datetime)
 """A value of this class has the declared type without a cast. Tables can push such a parameter down."""
@@ -29,6 +33,7 @@ _EXACT |= dict.fromkeys(("timestamp", "timestamptz"), dt.datetime)
 class Rewriter:
     def __init__(self, statement: Statement) -> None:
         self._statement = statement
+        self._is_translated = statement.semantics is Dialect.POSTGRES
         self._tokens = [token for token in tokens(statement.text) if token.kind is not Kind.COMMENT]
         self._at = partial(token_at, self._tokens)
         self._partners = _partners(self._tokens)
@@ -56,7 +61,7 @@ class Rewriter:
                 clauses[-1] = word
             if token.kind is Kind.PARAMETER:
                 yield from self._parameter(index)
-            elif word in {"->", "#"}:
+            elif word in {"->", "#"} and self._is_translated:
                 yield from self._json_operator(index)
             elif word == "::":
                 yield from self._cast(index)
@@ -67,6 +72,7 @@ class Rewriter:
                     yield Edit(self._at(end).end, self._at(end).end, "])")
             else:
                 yield from self._name(index)
+                yield from self._rewrite_array_literal(index)
 
     def _name(self, index: int) -> Iterator[Edit]:
         token, following = self._at(index), self._at(index + 1)
@@ -87,6 +93,8 @@ class Rewriter:
         cast, kind = self._at(index), self._at(self._unqualified(index + 1))
         if kind.name == "name":
             yield Edit(kind.start, kind.end, "VARCHAR")
+        elif kind.name == "jsonb" and not self._is_translated:
+            yield Edit(kind.start, kind.end, "JSON")
         elif kind.name in NAMES_OF_OIDS:
             is_name = self._at(index - 1).kind in {Kind.STRING, Kind.PARAMETER}
             function = f"{kind.name}_{'oid' if is_name else 'name'}"
@@ -94,6 +102,18 @@ class Rewriter:
             start = self._at(self._operand(index - 1)).start
             yield Edit(start, start, f" {function}(")
             yield Edit(cast.start, kind.end, ")")
+
+    def _rewrite_array_literal(self, index: int) -> Iterator[Edit]:
+        """Turns '{a,b}' into DuckDB's '[a,b]', unless the translation will."""
+        token = self._at(index)
+        if self._is_translated:
+            return
+        if token.text.startswith("'{") and token.text.endswith("}'") and self._is_array(index):
+            yield Edit(token.start + 1, token.start + 2, "[")
+            for element in _ELEMENT.finditer(token.text, 2, len(token.text) - 2):
+                if _SPECIAL.search(element["bare"] or ""):
+                    yield from (Edit(token.start + edge, token.start + edge, '"') for edge in element.span())
+            yield Edit(token.end - 2, token.end, "]'" if self._at(index + 1).word == "::" else "]'::VARCHAR[]")
 
     def _json_operator(self, index: int) -> Iterator[Edit]:
         """DuckDB gives -> the lowest precedence, and cannot read #>. It reads other names as PostgreSQL reads these."""

@@ -148,3 +148,25 @@ def test_table_privilege_is_that_of_the_caller(sql: Sql) -> None:
     assert ask(sql, text).summary.rows == 1
     with pytest.raises(DwError, match="nothing does not exist"):
         ask(sql, "SELECT has_table_privilege('nothing', 'SELECT')")
+
+
+AS_IN_1_1 = {"dwd.dialect": "DuckDB"}
+
+
+def test_session_gets_the_answers_of_1_1_when_it_chooses_duckdb(sql: Sql) -> None:
+    text = """select 7 / 2 as Half, count(*), isinf(1 / 0), first(n order by n desc), '{a,b(}'::text[],
+        ('{"a": [4]}'::jsonb -> 'a' -> 0)::int, pg_size_pretty(2048) from (values (null), (1)) t(n)"""
+    result = ask(sql, text, settings=AS_IN_1_1)
+    assert result.rows == [[3.5, 2, True, 1, ["a", "b("], 4, "2.0 KiB"]]
+    assert [column.name for column in result.head.columns[:2]] == ["Half", "count_star()"]
+
+
+def test_parameters_stay_text_when_the_session_chooses_duckdb(sql: Sql) -> None:
+    result = ask(sql, "select 1 from sales where amount > $1", mode=Mode.DESCRIBE, settings=AS_IN_1_1)
+    assert [parameter.type for parameter in result.head.parameters] == [""]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("count", "text"), [case[1:] for case in CLIENTS], ids=[case[0] for case in CLIENTS])
+def test_clients_read_the_catalogue_when_the_session_chooses_duckdb(sql: Sql, count: str, text: str) -> None:
+    assert len(ask(sql, text, settings=AS_IN_1_1).rows) == int(count)

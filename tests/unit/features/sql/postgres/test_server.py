@@ -18,6 +18,7 @@ from dwctl.dev.layout import DevFolder
 from dwctl.dev.tls import offer_tls
 from dwd.base.errors import Unauthenticated, Unavailable
 from dwd.features.intrusion.middleware import GUESSES
+from dwd.features.sql.core.statements import Dialect
 from dwd.features.sql.postgres import sign_in
 from dwd.features.sql.postgres.core import frontend
 from dwd.features.sql.postgres.core.frontend import Frame, Message
@@ -312,6 +313,13 @@ async def test_session_begins_in_the_time_zone_of_its_options(door: Door) -> Non
     async with await door.connect(options="-c TimeZone=asia/tokyo") as connection:
         await connection.execute("set time zone utc; set time zone local")
         assert connection.info.parameter_status("TimeZone") == "Asia/Tokyo"
+
+
+@pytest.mark.parametrize(("options", "value"), [("", "duckdb"), ("-c dwd.dialect=postgres", "postgres")])
+async def test_cluster_gives_the_default_dialect(open_door: Opener, options: str, value: str) -> None:
+    async with await (await open_door(choose_dialect=lambda: Dialect.DUCKDB)).connect(options=options) as connection:
+        await connection.execute("reset all")
+        assert await (await connection.execute("show dwd.dialect")).fetchone() == (value,)
 
 
 @pytest.mark.parametrize(("options", "value"), [("", "off"), ("-c dwd.infer_parameter_types=on", "on")])
