@@ -134,6 +134,7 @@ def _serving(folder: DevFolder, document: dict[str, Any]) -> str:
         f"{counted(len(document['nodes']), 'node')} running\n"
         f"  endpoint    {s3['endpoint']}\n  access key  {s3['access_key']}\n  secret key  {s3['secret_key']}\n"
         f"  region      {s3['region']}\n  directory   {folder.root}\n"
+        "  SSE-C       works over HTTP here; real clusters need TLS\n"
         f"{trust}{_psql_line(document)}{restored_lines(document)}"
         f"{members}next: dwctl {'region list' if members else 'cluster status'}; for S3 clients: dwctl dev env; "
         f"to stop: dwctl dev down --dir {shell_word(folder.root)}"

@@ -283,7 +283,7 @@ def _port_range() -> range:
 
 
 def write_config(folder: DevFolder, plan: Plan, node: DevNode) -> None:
-    """Writes the node's dwd.toml. Unless a flag asks for it, no key may allow what an installed node refuses."""
+    """Writes the node's dwd.toml. Apart from SSE-C, only a flag may allow what an installed node refuses."""
     listener = _postgres_name(folder, plan, node)
     lines = [
         "# Overwritten by every dwctl dev up; dev stop and dev start keep edits. deploy/dwd.toml explains every key.",
@@ -307,6 +307,7 @@ def write_config(folder: DevFolder, plan: Plan, node: DevNode) -> None:
         "",
         "[s3]",
         f"default_profile = {json.dumps(plan.profile)}",
+        "customer_keys_over_http = true  # safe only on loopback",
         "",
         *([f"[{listener}]", "enabled = true", f"listen = {json.dumps(node.sql)}", ""] if node.sql else []),
         *_tls_lines(folder, node, listener),

@@ -55,6 +55,7 @@ def endpoint_lines(document: dict[str, Any]) -> list[str]:
         f"S3 endpoint  {s3['endpoint']}   (region {s3['region']})",
         f"access key   {s3['access_key']}",
         f"secret key   {s3['secret_key']}",
+        "SSE-C        works over HTTP here; real clusters need TLS",
     ]
 
 

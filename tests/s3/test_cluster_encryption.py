@@ -42,9 +42,10 @@ def with_bucket(made: Any) -> Any:
 
 @pytest.fixture(scope="module")
 def over_tls(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    """A node of its own, because SSE-C needs TLS and the shared cluster has none."""
+    """A node of its own, which needs TLS for SSE-C as an installed node does."""
     cluster = Cluster(tmp_path_factory.mktemp("tls") / "own", 1)
     cluster.options = ("--tls",)
+    cluster.env["DWD_S3_CUSTOMER_KEYS_OVER_HTTP"] = "false"
     running.append(cluster)
     try:
         yield cluster.up()
@@ -136,11 +137,16 @@ def test_an_upload_in_parts_keeps_a_customers_key_when_it_began_with_it(https: A
     assert body(https, "parts", Range=around, **MINE) == (2 * LARGE)[len(LARGE) - 5 : len(LARGE) + 5]
 
 
-def test_a_customers_key_is_refused_over_plain_http_even_where_the_port_has_tls(s3: Any, over_tls: Cluster) -> None:
+def test_a_customers_key_is_refused_over_plain_http_even_where_the_port_has_tls(over_tls: Cluster) -> None:
     keys = over_tls.document["s3"]
-    for plain in (s3, client_at(keys, keys["endpoint"].replace("https:", "http:"), read_seconds=60)):
-        with pytest.raises(ClientError, match="secure connection"):
-            plain.put_object(Bucket=BUCKET, Key="overheard", Body=b"x", **MINE)
+    plain = client_at(keys, keys["endpoint"].replace("https:", "http:"), read_seconds=60)
+    with pytest.raises(ClientError, match="secure connection"):
+        plain.put_object(Bucket=BUCKET, Key="overheard", Body=b"x", **MINE)
+
+
+def test_a_customers_key_works_over_plain_http_on_a_development_cluster(s3: Any) -> None:
+    s3.put_object(Bucket=BUCKET, Key="loopback", Body=SMALL, **MINE)
+    assert body(s3, "loopback", **MINE) == SMALL
 
 
 def test_named_keys_are_kms_keys_when_clients_say_so(s3: Any, clients: Clients) -> None:

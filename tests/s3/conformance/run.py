@@ -80,7 +80,6 @@ def cluster(running: Path | None, scratch: str) -> Iterator[Cluster]:
         return
     made = Cluster(Path(scratch) / "cluster", NODES)
     made.env["DWD_S3_BUCKET_LOG_SECONDS"] = str(LOG_SECONDS)
-    made.env["DWD_S3_CUSTOMER_KEYS_OVER_HTTP"] = "true"  # the suite runs its SSE-C tests over plain HTTP
     try:
         yield made.up()
     finally:
