@@ -63,7 +63,7 @@ def _one_of(matcher: Matcher, values: Collection[str], hint: str) -> Matcher:
     matcher = replace(matcher, value=spelled_as(matcher.value, values))
     close = get_close_matches(matcher.value, values, n=1)
     # A mistyped exception would fit every alert, also the one that it should spare.
-    is_mistyped = matcher.operator == "!=" and matcher.value not in {"", *values} and (matcher.label == "rule" or close)
+    is_mistyped = matcher.operator == "!=" and matcher.value not in values and close
     if not is_mistyped and any(matcher.holds({matcher.label: value}) for value in values):
         return matcher
     raise _refused(f"no {matcher.label} matches {matcher.value!r}", f"did you mean {close[0]}?" if close else hint)

@@ -70,7 +70,7 @@ def test_matchers_are_refused_when_no_alert_can_fit(typed: str) -> None:
         checked_matchers(typed.split(), BY_NAME)
 
 
-@pytest.mark.parametrize("typed", ["rule!=NodeDwn", "alertname!=Zz", "severity!=critcal"])
+@pytest.mark.parametrize("typed", ["rule!=NodeDwn", "alertname!=NodeDwn", "severity!=critcal"])
 def test_matcher_is_refused_when_it_excludes_a_mistyped_name(typed: str) -> None:
     with pytest.raises(InvalidArgument, match=r"alert\.matcher"):
         checked_matchers([typed], BY_NAME)
@@ -78,7 +78,17 @@ def test_matcher_is_refused_when_it_excludes_a_mistyped_name(typed: str) -> None
 
 @pytest.mark.parametrize(
     "typed",
-    ["rule!=", "rule!=NodeDown", "bucket!=logs", "bucket=", "bucket=~*", "rule!~Test*", "severity!=none", "node!=a,b"],
+    [
+        "rule!=",
+        "rule!=Zz",
+        "rule!=NodeDown",
+        "bucket!=logs",
+        "bucket=",
+        "bucket=~*",
+        "rule!~Test*",
+        "severity!=none",
+        "node!=a,b",
+    ],
 )
 def test_matcher_is_kept_when_alerts_can_fit(typed: str) -> None:
     assert list(map(str, checked_matchers([typed], BY_NAME))) == [typed]
