@@ -33,6 +33,13 @@ RESERVED = ("runbook", "order")
 _WORD = re.compile(r"[a-z][a-z0-9_]{0,31}")
 _FORMER_DURATION = re.compile(r"[1-9][0-9]{0,4}(ms|s|m|h|d)")
 """The only spelling that dwd 1.1 reads."""
+_FORMER_CONDITIONS = {
+    ("whole", "result.redundancy.fully_redundant == true"): (
+        "result.redundancy.blocks_degraded == 0 && result.health != 'unavailable'"
+    )
+}
+"""What the runbooks of dwd 1.1 meant, by step id and condition. Since 1.2 that field is also false for single copies,
+which no repair changes. Other steps may rely on this to guard data, so they get the field as it is."""
 _SHAPES = {str: "a string", int: "an integer", bool: "true or false", list: "a list", dict: "a mapping"}
 _COMMON = ("id", "title", "if", "for_each", "on_failure", "optional")
 _FIELDS: Mapping[Action, tuple[str, ...]] = {
@@ -182,10 +189,11 @@ class _Reader:
         subject = "" if step.action is Action.WAIT else self._get(fields, step.action, "")
         method = self._verbs.methods.get(subject)
         answered = names | ({f"result.{one}" for one in ("", *method.answers)} if method else {"result"})
+        condition = self._expression(fields, "expect", answered)
         step = replace(
             step,
             subject=subject,
-            expect=self._expression(fields, "expect", answered),
+            expect=_FORMER_CONDITIONS.get((step.id, condition), condition),
             keep=self._expression(fields, "keep", answered),
             say=self._text(fields, "say", answered),
             force=self._flag(fields, "force"),
