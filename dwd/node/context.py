@@ -21,7 +21,7 @@ from dwd.node.identity.recoveries import tell as tell_recoveries
 from dwd.node.membership.removal import require_not_removed
 from dwd.node.ports import Ports
 from dwd.raft.quorum_loss.epochs import Epochs
-from dwd.runtime.clock import SystemRng
+from dwd.runtime.clock import SystemClock, SystemRng
 from dwd.runtime.config.fd_budget import FdBudget
 from dwd.runtime.config.paths import Paths
 from dwd.runtime.files import Files
@@ -59,7 +59,7 @@ class NodeContext(ProcessContext):
     """The number of connections that the file descriptor limit allows."""
     on_fatal: Callable[[BaseException], None]
     ports: Ports
-    passes: Passes
+    passes: Passes = field(default_factory=lambda: Passes(SystemClock()))
     middleware: Middleware = field(default_factory=Middleware)
     """The middleware chain, whose checks and observers apply to all APIs."""
 

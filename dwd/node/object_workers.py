@@ -34,7 +34,7 @@ def lifecycle_workers(
     store: ErasureBlockStore,
     tiers: RemoteTiers,
     clock: Clock,
-    passes: Passes,
+    passes: Passes | None = None,
 ) -> tuple[Worker, ...]:
     """Each of them rests on nodes that lead no shard."""
     return (

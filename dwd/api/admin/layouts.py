@@ -8,6 +8,8 @@ from __future__ import annotations
 
 import asyncio
 import hashlib
+from collections import Counter
+from collections.abc import Mapping
 from dataclasses import replace
 
 import structlog
@@ -49,7 +51,8 @@ class Planned:
     digest: bytes
     warnings: tuple[str, ...]
     refusals: tuple[str, ...]
-    loads: tuple[Load, ...]
+    data_bytes: Mapping[Profile, int]
+    loads: tuple[Load, ...] = ()
     added: tuple[AddedNode, ...] = ()
 
 
@@ -185,6 +188,9 @@ async def _assessed(context: AdminContext, before: Layout | None, after: Layout,
     default = make_empty_load(Policy(profile=DEFAULT_PROFILE.of(settings)), before or after, settings)
     stored = await read_loads(context.meta, before or after, deadline=context.deadline())
     loads = predict_conversions((*stored, default), after)
+    data_bytes = Counter[Profile]()
+    for load in stored:
+        data_bytes[load.profile] += load.data_bytes
     movement = Movement(before, after, loads)
     warnings, refusals = await asyncio.to_thread(_speaks_against, movement)
     if before is not None:
@@ -199,6 +205,7 @@ async def _assessed(context: AdminContext, before: Layout | None, after: Layout,
         digest=digest_of(encode_layout(after)),
         warnings=warnings + describe_conversions(loads) + _still_moving(context),
         refusals=refusals,
+        data_bytes=data_bytes,
         loads=loads,
     )
 

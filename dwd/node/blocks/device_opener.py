@@ -24,7 +24,7 @@ from dwd.base.errors import Busy, Conflict, DwError, NoSpace, StorageFailed
 from dwd.base.frozen import frozen
 from dwd.base.ids import ClusterId, DeviceId, hex_id
 from dwd.blocks.devices.device_facts import DeviceOptions, DeviceState
-from dwd.blocks.devices.marker import Marker, format_device
+from dwd.blocks.devices.marker import MARKER, Marker, format_device
 from dwd.node.blocks.device_inspection import Inspection, inspect_directory
 from dwd.node.blocks.devices import Content, DeviceDir, KnownDevice, OwnDevice
 from dwd.node.blocks.known_devices import KnownDevices
@@ -62,7 +62,7 @@ class DeviceSetup:
     data_is_fresh: bool
     starts: StartTokens
     open: Callable[[Path, Marker, DeviceOptions, Executor], Awaitable[OwnDevice]]
-    remove: Callable[[DeviceId], object]
+    remove: Callable[[DeviceId], object] = lambda _device: None
 
 
 class DeviceOpener:
@@ -126,6 +126,13 @@ class DeviceOpener:
             facts = {"path": str(slot.path), "code": failure.code, "reason": slot.reason, "hint": failure.hint}
             _log.error("device out of service", **facts)
         return failure
+
+    async def is_back(self, slot: DeviceDir) -> bool:
+        """Returns whether the directory contains a device's marker."""
+        try:
+            return await self._run(slot, partial(self._setup.files.exists, slot.path / MARKER))
+        except DwError:
+            return False
 
     async def close_if_gone(self, slot: DeviceDir) -> None:
         """Closes a device whose directory no longer contains it, so that its disk can return at any path."""

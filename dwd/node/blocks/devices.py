@@ -11,6 +11,7 @@ from dwd.base.frozen import frozen
 from dwd.base.ids import DeviceId
 from dwd.blocks.devices.device import Device
 from dwd.blocks.devices.device_facts import DeviceState
+from dwd.node.data_dir.starts import StartTokens
 from dwd.node.device_processes.device import DeviceProcess
 from dwd.node.membership.announce import LocalDevice, weight_of
 
@@ -85,8 +86,10 @@ class DeviceDir:
 class DeviceSet:
     """All devices of this node, in the order of the settings."""
 
-    def __init__(self, slots: list[DeviceDir]) -> None:
+    def __init__(self, slots: list[DeviceDir], starts: StartTokens | None = None) -> None:
+        """With `starts`, `believe` renews start tokens itself, and may block. A daemon leaves that to its monitor."""
         self.slots = slots
+        self._starts = starts
 
     def open_devices(self) -> tuple[OwnDevice, ...]:
         return tuple(slot.device for slot in self.slots if slot.device is not None)
@@ -95,7 +98,9 @@ class DeviceSet:
         """Notes that the cluster has been told to recount a suspect device."""
         for slot in self.slots:
             if slot.id == device and slot.suspect:
-                slot.suspect, slot.has_old_token = "", True
+                if self._starts is not None:
+                    self._starts.renew(slot.path)
+                slot.suspect, slot.has_old_token = "", self._starts is None
 
     def local(self) -> tuple[LocalDevice, ...]:
         """Describes each device that is here or is expected here."""

@@ -6,9 +6,10 @@ Source: AWS "POST Object".
 from __future__ import annotations
 
 from collections.abc import Mapping
+from contextlib import nullcontext
 from dataclasses import replace
 
-from dwd.api.s3.body import BodySource
+from dwd.api.s3.body import BodySource, body_timeout
 from dwd.api.s3.core.access_lists import read_acl_headers
 from dwd.api.s3.core.digest_headers import checksum_headers, read_digests
 from dwd.api.s3.core.documents import etag_element
@@ -61,13 +62,14 @@ class FormFile:
         self.allowed: SizeRange | None = None
         """What `read` holds the file to."""
 
-    async def read_form(self) -> Form:
-        """Returns everything before the file. Raises InvalidArgument."""
-        while self._reader.form is None:
-            data = await self._source.read()
-            if not data:
-                raise self._reader.missing_file()
-            self._first = self._reader.feed(data)
+    async def read_form(self, seconds: float | None = None) -> Form:
+        """Returns everything before the file, within `seconds` if given. Raises InvalidArgument."""
+        async with nullcontext() if seconds is None else body_timeout(seconds):
+            while self._reader.form is None:
+                data = await self._source.read()
+                if not data:
+                    raise self._reader.missing_file()
+                self._first = self._reader.feed(data)
         return self._reader.form
 
     async def read(self) -> bytes:

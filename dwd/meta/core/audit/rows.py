@@ -28,9 +28,10 @@ class AuditLogRow:
 
 @frozen
 class AuditLogSize:
-    """The bytes of one replica's pages in use, and the voters that have such a replica."""
+    """The bytes of one replica's pages in use and of its free pages, and the voters that have such a replica."""
 
     used: int = 0
+    reusable: int = 0
     voters: tuple[NodeId, ...] = ()
 
 
@@ -38,7 +39,7 @@ def audit_log_size(reader: Reader) -> AuditLogSize:
     """Replicas differ in this, so no command may depend on it."""
     (pages,), (free,) = reader.row("PRAGMA page_count") or (0,), reader.row("PRAGMA freelist_count") or (0,)
     (page_bytes,) = reader.row("PRAGMA page_size") or (0,)
-    return AuditLogSize(used=(pages - free) * page_bytes, voters=voters_of(reader))
+    return AuditLogSize(used=(pages - free) * page_bytes, reusable=free * page_bytes, voters=voters_of(reader))
 
 
 def voters_of(reader: Reader) -> tuple[NodeId, ...]:

@@ -28,6 +28,8 @@ class Usage:
     used: int
     free: int
     total: int
+    reusable: int = 0
+    """Pages that trimming has freed. They do not affect the limit."""
 
 
 @frozen
