@@ -7,6 +7,7 @@ from itertools import zip_longest
 from typing import TYPE_CHECKING
 
 from dwd.base.escaping import visible
+from dwd.base.former_paths import offer_moved_names
 from dwd.base.frozen import frozen
 from dwd.base.terminal import columns_of, folded
 from dwd.base.units import format_time
@@ -250,3 +251,6 @@ def _blocks(columns: Sequence[Column], cells: Sequence[Sequence[str]], width: in
             yield []
         for column, cell in zip(columns, row, strict=True):
             yield from _row(pair, sizes, [(column.name, "bold"), (cell, _style(column, cell))])
+
+
+offer_moved_names(__name__)

@@ -33,6 +33,8 @@ ENTRY_POINTS = frozenset({"dwd.node.cli", "dwctl.main"})
 """Modules that pyproject.toml names; nothing imports them."""
 WITH_FINDER = ("dwd/__init__.py", "dwctl/__init__.py")
 """They install the finder of former module paths."""
+FORMER_NAMES = "former_names.py"
+"""That finder imports the modules of this name."""
 FOR_TESTS = "dwd/testing/"
 """The package that holds the fakes of ports: tests are their users, and count as such."""
 PRINTING = ("dwctl/output.py", "dwd/node/cli.py", "dwd/node/commands/")
@@ -162,7 +164,7 @@ def dead_modules(trees: dict[str, ast.Module]) -> Iterator[str]:
             by_product |= names
     for name in trees:
         path = Path(name)
-        if path.parts[0] not in PRODUCT or path.name in {"__init__.py", "__main__.py"}:
+        if path.parts[0] not in PRODUCT or path.name in {"__init__.py", "__main__.py", FORMER_NAMES}:
             continue
         users = by_all if name.startswith(FOR_TESTS) else by_product
         if module_name(name) not in users | ENTRY_POINTS:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from enum import StrEnum
 
+from dwd.base.former_paths import offer_moved_names
 from dwd.base.frozen import frozen
 from dwd.base.ids import RegionId
 
@@ -103,3 +104,6 @@ _DESCRIPTIONS = {
 def partition_in_words(value: str) -> str:
     """Returns a kind that a newer release reports as it is."""
     return f"{Partition(value).description} ({value})" if value in _DESCRIPTIONS else value
+
+
+offer_moved_names(__name__)

@@ -1,6 +1,7 @@
-"""Keeps the module paths of earlier releases importable. `former_paths.txt` maps them to the current ones.
+"""Keeps the module paths and names of earlier releases importable. `former_paths.txt` maps them to the current ones.
 
-The finder is the last one that Python asks, so the table is read only after an import has failed.
+The finder is the last one that Python asks, so the table is read only after an import has failed, or a name was
+not found. Names that no current code defines are in modules called `former_names`, which only the table refers to.
 
 Invariant: classes and functions stay identical. A former path gives the very module that the current path gives, or a
 copy of its names where a former name now means something else there.
@@ -41,6 +42,8 @@ class FormerPathFinder:
             return
         path, _, member = current_path(module.__name__).partition(":")
         current = import_module(path)
+        if not member:
+            offer_moved_names(path)
         pairs = (renamed.split("=") for renamed in _table().get(module.__name__, [])[1:])
         former_names = {former: getattr(current, name) for former, name in pairs}
         if any(vars(current).get(name, value) is not value for name, value in former_names.items()):
@@ -52,7 +55,7 @@ class FormerPathFinder:
 
 
 def offer_moved_names(module: str) -> None:
-    """Lets a module that still exists provide the names that the table lists as having moved out of it."""
+    """Lets a module provide its names that the table lists as moved or renamed. Each is loaded when it is used."""
 
     def load_moved_name(name: str) -> object:
         if name.startswith("_") or (row := _table().get(f"{module}.{name}")) is None:

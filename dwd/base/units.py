@@ -7,6 +7,8 @@ import re
 from collections.abc import Iterable
 from datetime import UTC, datetime
 
+from dwd.base.former_paths import offer_moved_names
+
 KIB = 1024
 MIB = 1024 * KIB
 GIB = 1024 * MIB
@@ -109,3 +111,6 @@ def first_few(names: Iterable[object], most: int = 6) -> str:
 def natural(name: str) -> str:
     """Returns a key that sorts n2 before n10, wherever in the name the number stands."""
     return re.sub("[0-9]+", lambda number: number[0].zfill(20), name)
+
+
+offer_moved_names(__name__)

@@ -19,6 +19,7 @@ from dataclasses import dataclass, field
 
 from dwd.base.balance import Load
 from dwd.base.clock import Clock
+from dwd.base.former_paths import offer_moved_names
 from dwd.base.frozen import frozen
 from dwd.base.ids import DeviceId, hex_id
 from dwd.blocks.core.breaker import Breaker, BreakerState
@@ -106,6 +107,7 @@ class LatencyStatus:
     breaker: BreakerState
     sluggish: bool
     inflight: int
+    read_seconds: float = 0.0
 
 
 class Latencies:
@@ -193,7 +195,12 @@ class Latencies:
 
     def standing(self, device: DeviceId) -> LatencyStatus:
         record = self._records.get(device) or _Record()
-        return LatencyStatus(breaker=record.breaker.state, sluggish=self.sluggish(device), inflight=record.inflight)
+        return LatencyStatus(
+            breaker=record.breaker.state,
+            sluggish=self.sluggish(device),
+            inflight=record.inflight,
+            read_seconds=record.seconds,
+        )
 
     def write_slow_seconds(self, device: DeviceId) -> float:
         """After this a write is called slow: its p99 times four, within bounds."""
@@ -259,3 +266,6 @@ class UnhedgedLatencies(Latencies):
 
     def sluggish(self, device: DeviceId) -> bool:  # noqa: ARG002
         return False
+
+
+offer_moved_names(__name__)

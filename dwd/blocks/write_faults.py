@@ -11,6 +11,7 @@ from collections.abc import Mapping
 from enum import Enum
 
 from dwd.base.clock import Clock
+from dwd.base.former_keywords import accept_former_keywords
 from dwd.base.frozen import frozen
 from dwd.base.ids import DeviceId
 from dwd.blocks.devices.volumes.fragment import FragmentKey
@@ -44,6 +45,7 @@ class WriteFaults:
         self._clock = clock
         self._noted: dict[DeviceId, _Noted] = {}
 
+    @accept_former_keywords(setback="fault")
     def note(self, device: DeviceId, fault: WriteFault, *, changed_ms: int) -> None:
         until = self._clock.monotonic() + HOLDS_SECONDS[fault]
         self._noted[device] = _Noted(fault=fault, until=until, changed_ms=changed_ms)

@@ -11,6 +11,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import replace
 
 from dwd.base.errors import PermissionDenied
+from dwd.base.former_paths import offer_moved_names
 from dwd.base.frozen import fast_dataclass
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.queries import ObjectAnswer
@@ -218,3 +219,6 @@ async def bucket_for(
     at = await visit(context, caller, bucket, deadline=deadline)
     at.require(action, key)
     return at.row
+
+
+offer_moved_names(__name__)

@@ -11,6 +11,7 @@ from typing import Protocol, TypeVar
 
 from dwd.base.clock import Clock
 from dwd.base.errors import Unavailable
+from dwd.base.former_paths import offer_moved_names
 from dwd.base.ids import LogIndex
 from dwd.base.regions import Federation, FederationConfig, Region
 from dwd.base.replication import Replication
@@ -190,3 +191,6 @@ def plugged(port: P | None) -> P:
     if port is None:
         raise Unavailable("geo.starting", "this node has not connected to other regions yet", hint="try again")
     return port
+
+
+offer_moved_names(__name__)

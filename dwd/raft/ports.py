@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Coroutine, Mapping, Sequence
 from enum import Enum
 from pathlib import Path
-from typing import Any, Protocol, runtime_checkable
+from typing import TYPE_CHECKING, Any, Protocol, runtime_checkable
 
 from dwd.base.frozen import frozen
 from dwd.base.ids import GroupId, LogIndex, ReplicaId, Term
@@ -100,6 +100,12 @@ class StateMachine(Protocol):
         ...
 
     def close(self) -> None: ...
+
+    if not TYPE_CHECKING:  # subclasses inherit it, as in 1.1, but no implementation needs it
+
+        def expects_costly_entries(self) -> bool:
+            """See `CostlyEntries`."""
+            return False
 
 
 @runtime_checkable

@@ -12,6 +12,11 @@ from dwd.base.former_paths import current_path
 
 ROOT = Path(__file__).parents[2]
 MODULES = sorted({name for path in ROOT.glob("tests/compat/kept/*/modules.txt") for name in path.read_text().split()})
+REMOVED = {
+    f"dwd.features.sql.worker.postgres.translation.{name}"
+    for name in ("digits", "fingerprints", "hidden_columns", "keys", "numerics", "precision", "quotients", "statistics")
+}
+"""They imitated PostgreSQL's rounding, and have no successor."""
 IMPORT_ALL = """
 import importlib, sys
 for name in sys.argv[1:]:
@@ -19,12 +24,18 @@ for name in sys.argv[1:]:
 ours = {module for name, module in sys.modules.items() if name.startswith("dw") and hasattr(module, "__file__")}
 ours = {module for module in ours if module.__spec__.origin}
 print(len(ours) - len({module.__file__ for module in ours}), "loaded twice")
+from dwd.base.former_paths import _table
+for former, (current, *_) in _table().items():
+    if ":" in current:
+        (module, name), (home, member) = former.rsplit(".", 1), current.split(":")
+        value = getattr(__import__(module, fromlist=[name]), name)
+        assert value is getattr(importlib.import_module(home), member), former
 """
 
 
 @pytest.mark.slow
-def test_every_released_module_imports():
-    names = [name for name in MODULES if not name.endswith("__main__")]
+def test_every_released_module_and_moved_name_imports():
+    names = [name for name in MODULES if not name.endswith("__main__") and name not in REMOVED]
     ran = subprocess.run([sys.executable, "-c", IMPORT_ALL, *names], capture_output=True, text=True, check=False)
     assert (len(names) > 2000, ran.stdout) == (True, "0 loaded twice\n"), ran.stderr
 
@@ -75,3 +86,27 @@ def test_name_that_left_a_module_is_still_found_there():
     former = import_module("dwd.node.blocks.devices")
     assert former.DeviceOpener is import_module("dwd.node.blocks.device_opener").DeviceOpener
     assert not hasattr(former, "Nothing")
+
+
+@pytest.mark.slow
+def test_former_tables_include_the_features_when_nothing_else_was_imported():
+    script = (
+        "from dwd.admin.settings.catalogue import CATALOGUE, PORTABLE;"
+        "assert 'audit.quota' in CATALOGUE and PORTABLE;"
+        "from dwd.alerting.rules.table import RULES;"
+        "from dwd.features.alerting.rules.table import BUILT_IN;"
+        "assert len(RULES) > sum(map(len, BUILT_IN.values()));"
+        "from dwd.sql.core.tables import AUDIT, NARROWING, TABLES;"
+        "assert AUDIT in TABLES and NARROWING['buckets'] == ('name',);"
+    )
+    subprocess.run([sys.executable, "-c", script], check=True)
+
+
+@pytest.mark.slow
+def test_start_reads_neither_the_table_nor_former_names():
+    script = (
+        "import sys, dwctl.main, dwd.node.cli, dwd.node.features, dwd.node.background;"
+        "assert dwd.base.former_paths._table.cache_info().misses == 0;"
+        "assert not [name for name in sys.modules if name.endswith('.former_names')]"
+    )
+    subprocess.run([sys.executable, "-c", script], check=True)

@@ -17,6 +17,8 @@ IMPLEMENTED = {
     "Topology": "dwd.placement.topology",
 }
 """The protocols that examples implement without importing them. These paths are public, so they outlast a move."""
+OPTIONAL = {"expects_costly_entries"}
+"""Members of those protocols that an implementation may leave out."""
 _IMPORT = re.compile(rf"^\s*from ((?:{'|'.join(PACKAGES)})[\w.]*) import (\([^)]*\)|.*)", re.MULTILINE)
 _BLOCK = re.compile(r"^```python\n(.*?)^```", re.MULTILINE | re.DOTALL)
 
@@ -69,6 +71,6 @@ def _protocol(subject: str, protocol: type) -> Iterator[str]:
     """Whoever implements a protocol has to offer every member, with every parameter."""
     yield subject
     for name, member in inspect.getmembers(protocol):
-        if not name.startswith("_"):
+        if not name.startswith("_") and name not in OPTIONAL:
             parameters = ", ".join(inspect.signature(member).parameters) if callable(member) else "property"
             yield f"{subject} requires {'async ' * inspect.iscoroutinefunction(member)}{name}({parameters})"

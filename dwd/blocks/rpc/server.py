@@ -7,6 +7,7 @@ from typing import Any, TypeAlias
 
 import grpc
 
+from dwd.base.former_paths import offer_moved_names
 from dwd.base.ids import DeviceId, parse_hex_id
 from dwd.blocks.rpc import wire
 from dwd.blocks.rpc.handler import FragmentHandler
@@ -40,3 +41,6 @@ class FragmentServer(FragmentHandler):
 
     async def _exchange(self, _: object, context: Context) -> None:
         await self.serve(GrpcServed[Buffer](context))
+
+
+offer_moved_names(__name__)

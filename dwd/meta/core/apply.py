@@ -17,6 +17,7 @@ from collections.abc import Callable
 from typing import Protocol
 
 from dwd.base.errors import Conflict, DwError, InvariantViolation
+from dwd.base.former_paths import offer_moved_names
 from dwd.base.frozen import frozen
 from dwd.base.notifications import RequestOrigin
 from dwd.meta.core import idempotency as answers
@@ -299,3 +300,6 @@ class Engine:
             self.version = version
             self._upgraded(version)
         return receipt
+
+
+offer_moved_names(__name__)

@@ -17,6 +17,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 
+from dwd.base.former_paths import offer_moved_names
 from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, GroupId, NodeId, ReplicaId
 from dwd.meta.core.control.queries import Topology
@@ -312,3 +313,6 @@ def _safe(coming: Collection[NodeId], going: Collection[NodeId], seen: LeaderVie
     working = sum(1 for n in voting if _works(n, seen))
     lasting = sum(1 for n in staying if _works(n, seen)) + len(coming)
     return working > len(voting) // 2 and lasting > (len(staying) + len(coming)) // 2
+
+
+offer_moved_names(__name__)

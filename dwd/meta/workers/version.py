@@ -15,6 +15,7 @@ import structlog
 
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, DwError
+from dwd.base.former_paths import offer_moved_names
 from dwd.base.ids import CONTROL_GROUP, GroupId
 from dwd.base.limits import CALL_SECONDS
 from dwd.meta.client import MetaClient
@@ -93,3 +94,6 @@ def allowed_version(topology: Topology) -> int:
     known = min((row.version_newest for row in topology.nodes), default=0)
     limit = VERSION_MAX.of(topology)
     return known if limit is None else min(known, limit)
+
+
+offer_moved_names(__name__)

@@ -9,6 +9,7 @@ from functools import lru_cache
 from ipaddress import ip_network
 from operator import attrgetter
 
+from dwd.base.former_paths import offer_moved_names
 from dwd.net.middleware.request import Effect, Interface, Request
 from dwd.runtime.observability.metrics import Audience, counter
 
@@ -90,3 +91,6 @@ def _networks(address: str) -> tuple[str, ...]:
         return tuple(str(ip_network((address, bits), strict=False)) for bits in ((64, 48) if ":" in address else (24,)))
     except ValueError:
         return ()
+
+
+offer_moved_names(__name__)

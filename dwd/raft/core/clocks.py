@@ -11,6 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from dwd.base.former_paths import offer_moved_names
 from dwd.base.frozen import frozen
 from dwd.raft.core.quorum import majority
 
@@ -56,3 +57,6 @@ def _from_median(own: float, clocks: Sequence[float]) -> tuple[float, float]:
     low, high = ordered[(len(ordered) - 1) // 2], ordered[len(ordered) // 2]
     nearest = min(max(own, low), high)
     return own - nearest, nearest
+
+
+offer_moved_names(__name__)

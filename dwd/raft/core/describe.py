@@ -40,6 +40,8 @@ def describe(state: State) -> NodeStatus:
         last=state.log.last_index,
         last_term=state.log.last_term,
         configuration=state.configuration,
+        configuration_index=state.configurations.index,
+        configuration_pending=state.configurations.index > state.commit,
         tail_doubt=state.doubt is not None,
         uncommitted_bytes=state.uncommitted_bytes if state.role is Role.LEADER else 0,
         witness=state.witness,

@@ -53,6 +53,9 @@ class NodeStatus:
     last_term: Term
     """Of the entry at `last`."""
     configuration: Configuration
+    configuration_index: LogIndex = LogIndex(0)
+    configuration_pending: bool = False
+    """The entry at `configuration_index` is not committed yet."""
     tail_doubt: bool
     """The log lost its tail: the votes of this replica count only beside those of all voters, and it acknowledges
     nothing until a leader has confirmed its log. A group where this lasts has lost its quorum (`unverified_tail`)."""

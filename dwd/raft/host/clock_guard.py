@@ -90,6 +90,8 @@ class ClockGuard:
         """Call when the others should be asked at once."""
         self._on_doubt = callback
 
+    on_doubt = on_suspicion  # its name in 1.1
+
     def bars(self, now: float, *, leads: bool) -> bool:
         """Whether a replica must not stand or lead. One that leads is given time to hand over."""
         return self.off and (not leads or now >= self._off_since + HANDOVER_SECONDS)

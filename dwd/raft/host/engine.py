@@ -19,6 +19,7 @@ import structlog
 
 from dwd.base.clock import Clock
 from dwd.base.errors import Busy, DwError, InvariantViolation, StorageFailed, Unavailable
+from dwd.base.former_keywords import accept_former_keywords
 from dwd.base.frozen import frozen
 from dwd.base.ids import GroupId, NodeId, ReplicaId
 from dwd.raft.core.status import NodeStatus
@@ -45,6 +46,7 @@ class Broken:
     last: NodeStatus | None
 
 
+@accept_former_keywords(complaints="rejections")
 class Engine:
     """Holds the live replicas and the broken ones. `on_tick(now)` runs after each tick, for slow housekeeping."""
 

@@ -334,6 +334,8 @@ class Host(HostView):
         self._transfers.cancel(group)
         await self._lifecycle.force_sole_voter(group, last=last, voter=voter, term=term)
 
+    reseat = force_sole_voter  # its name in 1.1
+
     def stand_back(self, *, wanted: bool) -> None:
         """Lets the replicas here refuse handovers and stand last in elections. They still win where nobody else can."""
         self._engine.standing_back = wanted

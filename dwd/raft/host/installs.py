@@ -15,6 +15,7 @@ from pathlib import Path
 import structlog
 
 from dwd.base.errors import Busy, InvariantViolation, NoSpace
+from dwd.base.former_keywords import accept_former_keywords
 from dwd.base.ids import GroupId
 from dwd.raft.core.effects import Effects
 from dwd.raft.core.types import SnapshotMeta
@@ -27,6 +28,7 @@ INSTALL_RETRY_SECONDS = 1.0
 """After a snapshot found no space."""
 
 
+@accept_former_keywords(around="context")
 class Installs:
     """The installs of one replica, one at a time.
 

@@ -10,6 +10,7 @@ import structlog
 
 from dwd.base.clock import Rng
 from dwd.base.errors import Busy, Conflict, Corrupt, DwError, InvalidArgument, NotFound, StorageFailed
+from dwd.base.former_keywords import accept_former_keywords
 from dwd.base.ids import GroupId, LogIndex, ReplicaId, Stamp, Term
 from dwd.raft.core.configuration_codec import encode_configuration
 from dwd.raft.core.node import Node
@@ -44,6 +45,7 @@ FIRST_TERM = Term(1)
 FIRST_HARD_STATE = HardState(term=FIRST_TERM, vote=NO_REPLICA, commit=ZERO_INDEX)
 
 
+@accept_former_keywords(around="context")
 class Lifecycle:
     """One a host. Changes to one group take their turn."""
 
@@ -161,6 +163,8 @@ class Lifecycle:
                 lane.close(machine.close)
                 await lane.closed()
             await self._open(_reset_log(write))
+
+    reseat = force_sole_voter  # its name in 1.1
 
     def give_up(self, group: GroupId) -> None:
         """The group goes on elsewhere, without the replica here: it may be replaced at any time."""

@@ -6,6 +6,7 @@ import asyncio
 from functools import partial
 
 from dwd.base.errors import Busy, Corrupt, InvariantViolation, NotFound
+from dwd.base.former_keywords import accept_former_keywords
 from dwd.base.ids import GroupId, ReplicaId
 from dwd.raft.core.effects import Effects, Fetch
 from dwd.raft.core.node import Node
@@ -17,6 +18,7 @@ from dwd.raft.ports import LogWrite
 FETCH_RETRY_SECONDS = 0.1
 
 
+@accept_former_keywords(around="context")
 class LogWork:
     """Tells the core what is durable and what was read; after `close` it tells nothing more."""
 

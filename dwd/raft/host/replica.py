@@ -13,6 +13,7 @@ from pathlib import Path
 import structlog
 
 from dwd.base.errors import Busy, Corrupt, InvariantViolation, NoSpace, Unavailable
+from dwd.base.former_keywords import accept_former_keywords
 from dwd.base.ids import GroupId, LogIndex, NodeId, ReplicaId, hex_id
 from dwd.raft.core.configuration_codec import decode_configuration
 from dwd.raft.core.effects import Effects, SoftState
@@ -34,6 +35,7 @@ from dwd.raft.transport import Absence, Absent, Beat, Nap, NapReply, Pace, Parce
 _log = structlog.get_logger("dwd.raft")
 
 
+@accept_former_keywords(around="context")
 class Replica:
     """`applier` and `leadership` are given in; `configurations` lists (index, configuration) in force from there on,
     from the log's compacted position up to what is applied.

@@ -62,6 +62,9 @@ class WitnessMachine:
     def version(self) -> int:
         return 0
 
+    def expects_costly_entries(self) -> bool:
+        return False
+
     def quarantined(self) -> str | None:
         return None
 

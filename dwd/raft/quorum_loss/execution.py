@@ -24,24 +24,32 @@ HEARD_SECONDS = 3.0
 _log = structlog.get_logger("dwd.raft")
 
 
-class RecoveryHost(Protocol):
-    """The methods of `dwd.raft.host.host.Host` that a recovery needs."""
-
+class _GroupHost(Protocol):
     def groups(self) -> tuple[GroupId, ...]: ...
 
     def heard_within(self, seconds: float) -> tuple[NodeId, ...]: ...
 
     def status(self, group: GroupId) -> GroupStatus: ...
 
+    def give_up(self, group: GroupId) -> None: ...
+
+
+class RecoveryHost(_GroupHost, Protocol):
+    """The methods of `dwd.raft.host.host.Host` that a recovery needs."""
+
     async def force_sole_voter(self, group: GroupId, *, last: LogIndex, voter: Member, term: Term) -> None: ...
 
-    def give_up(self, group: GroupId) -> None: ...
+
+class Reseating(_GroupHost, Protocol):
+    """The form of `RecoveryHost` in 1.1."""
+
+    async def reseat(self, group: GroupId, *, last: LogIndex, voter: Member, term: Term) -> None: ...
 
 
 class Execution:
     """One a node."""
 
-    def __init__(self, node: NodeId, host: RecoveryHost, epochs: Epochs) -> None:
+    def __init__(self, node: NodeId, host: RecoveryHost | Reseating, epochs: Epochs) -> None:
         self._node = node
         self._host = host
         self._epochs = epochs
@@ -78,7 +86,10 @@ class Execution:
                 mine = own.get(plan.group)
                 if mine is not None:
                     voter = only_voter(self._node, mine.replica)
-                    await self._host.force_sole_voter(plan.group, last=plan.kept, voter=voter, term=mine.term)
+                    force = (
+                        self._host.force_sole_voter if hasattr(self._host, "force_sole_voter") else self._host.reseat
+                    )
+                    await force(plan.group, last=plan.kept, voter=voter, term=mine.term)
                     _log.warning("group restarted with this node as its only voter", group=plan.group, kept=plan.kept)
                 elif plan.chosen:
                     self._host.give_up(plan.group)

@@ -43,9 +43,9 @@ class RaftService:
         announce: Callable[[NodeId], None],
         introduce: Callable[[Mapping[NodeId, str]], None],
         versions: WireVersions,
-        silence: SilenceDetector,
+        silence: SilenceDetector | None = None,
     ) -> None:
-        self._silence = silence
+        self._silence = silence or SilenceDetector(lambda _node: None)
         self._node = node
         self._epochs = epochs
         self._announce = announce

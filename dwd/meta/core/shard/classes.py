@@ -11,6 +11,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from dwd.base.errors import Conflict, InvalidArgument
+from dwd.base.former_paths import offer_moved_names
 from dwd.base.ids import BlockId
 from dwd.meta.core.tx import Reader, Tx, has_table, has_version
 
@@ -84,3 +85,6 @@ def settle(tx: Tx, block: BlockId, storage_class: str) -> int:
     """1 where it was due for this class."""
     tx.run("UPDATE block_classes SET due = 0 WHERE block = ? AND class = ? AND due = 1", (block, storage_class))
     return tx.changed()
+
+
+offer_moved_names(__name__)

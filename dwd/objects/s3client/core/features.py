@@ -38,7 +38,7 @@ def needed_for(precondition: Precondition, features: Features) -> Feature | None
     return next((one for one in fitting if one in features), None)
 
 
-def conditions_of(precondition: Precondition, feature: Feature) -> dict[str, str]:
+def conditions_of(precondition: Precondition, feature: Feature = Feature.IF_MATCH) -> dict[str, str]:
     """Returns the headers of a conditional write."""
     found, bare = {}, feature is Feature.IF_MATCH_UNQUOTED
     for name, etags in (("if-match", precondition.if_match), ("if-none-match", precondition.if_none_match)):

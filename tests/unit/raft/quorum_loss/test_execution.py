@@ -6,6 +6,7 @@ from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -93,3 +94,13 @@ async def test_order_is_refused_when_the_group_lives_on_without_it(host: Host, e
     host.found = status(FRESH, FRESH, GONE, ReplicaId(103))
     with pytest.raises(Conflict, match="changed on this node"):
         await execution.prepare(order)
+
+
+@pytest.mark.parametrize("method", ["force_sole_voter", "reseat"])
+async def test_order_is_obeyed_by_a_host_of_any_release(host: Any, execution: Execution, method: str) -> None:
+    setattr(host, method, force := AsyncMock())
+    installation = Installation(group=GROUP, node=HERE, replica=INSTALLED, term=Term(3))
+    plan = make_plan([execution.report()], [HERE], [GROUP])
+    await execution.prepare(replace(order_of(execution), plan=plan, installations=(installation,)))
+    await execution.obey()
+    assert force.await_args.kwargs["voter"].replica == INSTALLED

@@ -1,0 +1,31 @@
+"""Names that only programs of earlier releases use. They import them from the modules in `former_paths.txt`."""
+
+from __future__ import annotations
+
+from dwd.base import escaping
+from dwd.base.errors import VersionRefused
+from dwd.base.releases import PREVIOUS_SERIES, SERIES, THIS_SERIES, require_not_later, series_at
+
+BACKOFF_DOUBLINGS_MAX = 7
+
+
+def require_in_window(version: int, what: str, *, series: str = "") -> None:
+    """Raises VersionRefused unless the active version belongs to this series or the previous one."""
+    require_not_later(version, what, series=series)
+    if (finalized := series_at(version)) not in {PREVIOUS_SERIES, THIS_SERIES}:
+        step = next(later.name for later in SERIES if later.follows == finalized.name)
+        raise VersionRefused(
+            "release.skipped",
+            f"{what} is finalized at dwd {finalized.name}, which is more than one series older",
+            hint=f"upgrade to {step}, and run `dwctl upgrade finalize` first",
+        )
+
+
+def visible(text: str, keep: str = "\n") -> str:
+    """Escapes control characters, by default except for line feeds."""
+    return escaping.visible(text, keep)
+
+
+def printable(cell: str) -> str:
+    """Returns a table cell as one line without control characters."""
+    return cell if cell.isprintable() else escaping.visible(" ".join(cell.split()))
