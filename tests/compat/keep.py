@@ -21,7 +21,7 @@ import tempfile
 from importlib.metadata import distributions
 from pathlib import Path
 
-from tests.compat.releases import DATA, EXAMPLE_SUFFIX, KEPT, SURFACE, kept_examples
+from tests.compat.releases import DATA, EXAMPLE_SUFFIX, KEPT, PYTHON_NAMES, SURFACE, kept_examples
 
 ROOT = Path(__file__).resolve().parents[2]
 DAYS_BEHIND = 700
@@ -44,6 +44,9 @@ def keep(commit: str, source: Path) -> None:
         (kept / "modules.txt").write_text(
             "".join(".".join(one.parts).removesuffix(".__init__") + "\n" for one in paths)
         )
+    if not (kept / PYTHON_NAMES).exists():
+        listing = _python(str(Path(__file__).with_name("python_names.py")), cwd=source)
+        (kept / PYTHON_NAMES).write_bytes(lzma.compress(listing.encode()))
     known = {path.read_bytes() for path in kept_examples()}
     for example in source.glob("examples/[a-z]*.py"):
         if example.read_bytes() not in known:

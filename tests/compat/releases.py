@@ -9,6 +9,7 @@ from dwd.base.releases import releases_among
 KEPT = Path(__file__).with_name("kept")
 RELEASES = [str(release) for release in releases_among(path.name for path in KEPT.iterdir())]
 SURFACE, DATA = "surface.txt.xz", "data.tar.xz"
+PYTHON_NAMES = "python_names.json.xz"
 EXAMPLE_SUFFIX = ".py.txt"
 """Formatters and refactoring tools leave files of this name alone."""
 

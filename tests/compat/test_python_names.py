@@ -1,0 +1,57 @@
+"""The Python names of dwd.base, raft, blocks and runtime can be used as in each release from 1.1 on."""
+
+import json
+import lzma
+import sys
+from importlib.util import module_from_spec, spec_from_file_location
+
+import pytest
+
+from tests.compat.python_names import find_breaks, list_module
+from tests.compat.releases import KEPT, PYTHON_NAMES, RELEASES
+
+SAMPLE = """
+LIMIT, OTHER = 1, 2
+def read(key, offset=0, *, deadline): ...
+class Store:
+    def __init__(self, path): ...
+    async def close(self): ...
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("release", RELEASES[RELEASES.index("1.1.0") :])
+def test_no_released_name_or_parameter_is_lost(release):
+    listing = json.loads(lzma.decompress((KEPT / release / PYTHON_NAMES).read_bytes()))
+    assert len(listing) > 2000
+    breaks = list(find_breaks(listing))
+    assert not breaks, "\n".join(["Bring these back (docs/compatibility.md).", *breaks])
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "breaks"),
+    [
+        ("LIMIT", "MAXIMUM", ["LIMIT is missing"]),
+        ("Store", "Shop", ["Store is missing"]),
+        ("close", "shut", ["Store.close is missing"]),
+        ("async ", "", ["Store.close is no longer async"]),
+        ("deadline", "until", ["read does not take deadline", "read requires until"]),
+        ("offset=0", "size=0, offset=0", ["read does not take offset as argument 2"]),
+        ("offset=0", "offset", ["read requires offset"]),
+        ("path", "path, clock", ["Store requires clock"]),
+        ("path", "path, clock=None", []),
+    ],
+)
+def test_change_is_reported_when_it_breaks_a_caller(before, after, breaks, tmp_path, monkeypatch):
+    def load(folder, source):
+        folder.mkdir()
+        (folder / "sample.py").write_text(source)
+        spec = spec_from_file_location("dwd.sample", folder / "sample.py")
+        module = module_from_spec(spec)
+        monkeypatch.setitem(sys.modules, spec.name, module)
+        spec.loader.exec_module(module)
+        return module
+
+    listing = list_module(load(tmp_path / "released", SAMPLE))
+    load(tmp_path / "present", SAMPLE.replace(before, after))
+    assert list(find_breaks(listing)) == [f"dwd.sample:{line}" for line in breaks]
