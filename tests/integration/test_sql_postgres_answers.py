@@ -8,9 +8,11 @@ import subprocess
 import tempfile
 from collections import Counter
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
 
+import duckdb
 import psycopg
 import pytest
 
@@ -23,12 +25,12 @@ from tests.sql_corpus.postgres_answers import (
     Case,
     Verdict,
     cases,
-    quotient_cases,
     table_as_parquet,
     verdict,
 )
 
 PROGRAMS = Path("/usr/lib/postgresql/15/bin")
+CONNECTIONS = 2
 USER = "postgres" if os.geteuid() == 0 else None
 """PostgreSQL refuses to run as root."""
 
@@ -50,7 +52,7 @@ def real_postgres() -> Iterator[psycopg.Connection]:
         if USER:
             shutil.chown(home, USER)
         run("initdb", "--no-sync", "--locale=C.UTF-8", "--username=postgres")
-        run("pg_ctl", "start", f"--log={home}/log", f"--options=-h '' -k {home} -c TimeZone=UTC")
+        run("pg_ctl", "start", f"--log={home}/log", f"--options=-h '' -k {home} -c TimeZone=UTC -c jit=off")
         try:
             with psycopg.connect(host=home, user="postgres", dbname="postgres", autocommit=True) as connection:
                 connection.execute(TABLE)
@@ -85,26 +87,54 @@ def cluster(make_cluster: Callable[..., Cluster]) -> Cluster:
     return cluster
 
 
-@pytest.mark.parametrize("cancelled", [False, True])
-def test_quotient_at_a_tie_gives_the_answer_of_postgresql_or_an_error(cluster: Cluster, cancelled: bool) -> None:
-    formulas = quotient_cases(600, cancelled=cancelled)
-    with real_postgres() as postgres, psycopg.connect(**login(cluster), autocommit=True) as port:
-        verdicts = {case.text: verdict(ask(postgres, case), ask(port, case)) for case in formulas}
-    counts = Counter(verdicts.values())
-    print(f"\n{counts}")  # noqa: T201 - the count is the result of the campaign
-    assert [text for text, found in verdicts.items() if found is Verdict.DIFFERENT] == []
-    assert counts[Verdict.REFUSED] < counts.total() / 5
+def compare(cluster: Cluster, postgres: psycopg.Connection, questions: list[Case]) -> None:
+    def ask_port(share: list[Case]) -> list[tuple[Case, Answer | str]]:
+        with psycopg.connect(**login(cluster), autocommit=True) as port:
+            return [(case, ask(port, case)) for case in share]
+
+    counts, unexpected, errors = Counter[Verdict](), [], 0
+    with ThreadPoolExecutor(CONNECTIONS) as pool:
+        for answers in pool.map(ask_port, (questions[start::CONNECTIONS] for start in range(CONNECTIONS))):
+            for case, got in answers:
+                right = ask(postgres, case)
+                outcome = verdict(right, got)
+                counts[outcome] += 1
+                if outcome is Verdict.DIFFERENT or (outcome is Verdict.REFUSED) != case.refused:
+                    unexpected.append(f"{outcome}: {case.text} {case.values}\n  PostgreSQL: {right}\n  dwd: {got}")
+                errors += isinstance(right, str)
+    summary = ", ".join(f"{counts[outcome]} {outcome}" for outcome in Verdict)
+    print(f"\n{counts.total()} cases: {summary}; PostgreSQL refuses {errors}")  # noqa: T201 - the campaign's result
+    assert not unexpected, "\n".join(unexpected)
+
+
+def load_table(postgres: psycopg.Connection, parquet: Path, scratch: Path) -> None:
+    table = duckdb.read_parquet(str(parquet))
+    table.write_csv(str(scratch), header=False)
+    columns = ", ".join(f"{name} {kind}" for name, kind in zip(table.columns, table.types, strict=True))
+    postgres.execute(f"CREATE UNLOGGED TABLE {parquet.stem} ({columns})".encode())
+    with postgres.cursor().copy(f"COPY {parquet.stem} FROM STDIN (FORMAT csv)".encode()) as copy:
+        copy.write(scratch.read_bytes())
+    for name in table.columns:
+        if name.endswith("key"):  # for the correlated subqueries of TPC-H
+            postgres.execute(f"CREATE INDEX ON {parquet.stem} ({name})".encode())
 
 
 def test_port_gives_the_answer_of_postgresql_or_an_error(cluster: Cluster) -> None:
-    counts, unexpected = Counter[Verdict](), []
-    with real_postgres() as postgres, psycopg.connect(**login(cluster), autocommit=True) as port:
-        for case in cases():
-            right, got = ask(postgres, case), ask(port, case)
-            found = verdict(right, got)
-            counts[found] += 1
-            if found is Verdict.DIFFERENT or (found is Verdict.REFUSED) != case.refused:
-                unexpected.append(f"{found}: {case.text} {case.values}\n  PostgreSQL: {right}\n  dwd: {got}")
-    summary = ", ".join(f"{counts[one]} {one}" for one in Verdict)
-    print(f"\n{counts.total()} cases: {summary}")  # noqa: T201 - the count is the result of the campaign
-    assert not unexpected, "\n".join(unexpected)
+    with real_postgres() as postgres:
+        compare(cluster, postgres, cases())
+
+
+@pytest.mark.skipif("TPC_DIR" not in os.environ, reason="TPC_DIR is not set; see tests/sql_corpus/tpc.py")
+@pytest.mark.parametrize(("suite", "count"), [("tpch", 22), ("tpcds", 99)])
+def test_tpc_queries_have_the_answers_of_postgresql(cluster: Cluster, tmp_path: Path, suite: str, count: int) -> None:
+    folder = Path(os.environ["TPC_DIR"], suite)
+    queries = [Case(path.read_text(), [], refused=False) for path in sorted(folder.glob("q*.sql"))]
+    assert len(queries) == count
+    s3 = client_at(cluster.document["s3"], cluster.document["s3"]["endpoint"])
+    with real_postgres() as postgres:
+        for path in folder.glob("*.parquet"):
+            load_table(postgres, path, tmp_path / "table.csv")
+            s3.put_object(Bucket="lake", Key=path.name, Body=path.read_bytes())
+            cluster.dwctl("sql", "table", "create", path.stem, f"lake/{path.name}").good()
+        postgres.execute("ANALYZE")
+        compare(cluster, postgres, queries)

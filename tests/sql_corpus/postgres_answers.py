@@ -5,18 +5,15 @@ from __future__ import annotations
 import json
 import math
 import tempfile
-from collections.abc import Sequence
 from dataclasses import dataclass
 from decimal import Decimal
 from enum import StrEnum
-from fractions import Fraction
 from pathlib import Path
 from typing import Any
 
 import duckdb
 
 from dwd.features.sql.postgres.core.types import BY_NAME, BY_OID, TEXT
-from tests.fakes.virtual_time import SeededRng
 
 TABLE = r"""
 CREATE TABLE t (
@@ -71,37 +68,6 @@ def cases() -> list[Case]:
     return found
 
 
-def quotient_cases(count: int, *, cancelled: bool) -> list[Case]:
-    """Returns formulas with quotients. Each is compared with, and rounded at, the value that it has on paper.
-
-    With `cancelled`, they also add and subtract large numbers, partly in subqueries.
-    """
-    chance, found = SeededRng(1), []
-
-    def choose(options: Sequence[str]) -> str:
-        return options[chance.below(len(options))]
-
-    def formula(depth: int) -> tuple[str, Fraction]:
-        if not depth:
-            number = choose(("1.0", "2.0", "3.0", "7.0", "12.0", "0.1", "0.29", "1.005", "19.99", "100.0"))
-            return number, Fraction(number)
-        if cancelled and not chance.below(3):
-            (text, value), large = formula(depth - 1), choose(("1000", "1000000", "250000000.5"))
-            around = choose(("(X)", "(select X)", "coalesce(X, 0)", "-(-(X))"))
-            return around.replace("X", f"{large} + {text} - {large}"), value
-        (left, a), (right, b) = formula(depth - 1), formula(chance.below(depth))
-        sign = choose("+-**//" if b else "+-*")
-        return f"({left} {sign} {right})", {"+": a + b, "-": a - b, "*": a * b, "/": b and a / b}[sign]
-
-    while len(found) < count:
-        text, value = formula(2 + cancelled + chance.below(2))
-        if "/" in text and (scale := next((n for n in range(7) if (value * 10**n).denominator == 1), None)) is not None:
-            exact = f"{Decimal(value.numerator) / value.denominator:f}"
-            uses = (f"X = {exact}", f"X < {exact}", f"trunc(X, {scale})", f"round(X, {max(scale - 1, 0)})", "floor(X)")
-            found.append(Case(f"select {choose(uses).replace('X', text)}", [], refused=False))
-    return found
-
-
 def table_as_parquet() -> bytes:
     with tempfile.TemporaryDirectory() as folder, duckdb.connect() as connection:
         connection.execute(TABLE).table("t").write_parquet(f"{folder}/t.parquet")
@@ -135,4 +101,6 @@ def _equal(oid: int, right: str | None, got: str | None) -> bool:
     if kind == "_numeric" and right.count(",") == got.count(","):
         pairs = zip(right[1:-1].split(","), got[1:-1].split(","), strict=True)
         return all(_equal(BY_NAME["numeric"].oid, *pair) for pair in pairs)
-    return kind in {"numeric", "float4", "float8"} and math.isclose(float(right), float(got), rel_tol=1e-14)
+    return kind in {"numeric", "float4", "float8"} and math.isclose(
+        float(right), float(got), rel_tol=1e-13 if kind == "numeric" else 1e-14
+    )

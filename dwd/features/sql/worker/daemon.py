@@ -53,8 +53,6 @@ class Daemon:
     def __init__(self) -> None:
         self.options_hint = ""
         """Says where the options of this query's files go. It follows each hint that advises one."""
-        self.told: set[Kind] = set()
-        """The kinds of frames that were sent."""
         self._telling = threading.Lock()
         self._lanes: queue.SimpleQueue[socket.socket] = queue.SimpleQueue()
 
@@ -75,7 +73,6 @@ class Daemon:
     def tell(self, kind: Kind, payload: bytes | memoryview = b"", number: int = 0) -> None:
         """Sends a frame of the answer. It waits while the caller is behind."""
         with self._telling:
-            self.told.add(kind)
             _send(self._line, kind, payload, number, LINE_BYTES_MAX[kind])
 
     def fail(self, error: DwError, origin: str = "") -> NoReturn:

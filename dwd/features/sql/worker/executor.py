@@ -21,7 +21,6 @@ from dwd.features.sql.core.statements import Mode, Value
 from dwd.features.sql.worker.encoders.choice import encoder_for
 from dwd.features.sql.worker.failures import advised_of_columns, explained
 from dwd.features.sql.worker.postgres.copy_rows import copy_encoder
-from dwd.features.sql.worker.postgres.translation.quotients import LARGE_OPERANDS
 from dwd.features.sql.worker.query import Query
 
 BATCH_ROWS = 2048
@@ -50,18 +49,11 @@ class Compiled:
     """All columns of those tables, for the hint of an error."""
     sampled: bool = False
     """Files outside the sample may have further columns."""
-    with_checks: Callable[[], Compiled] | None = None
-    """Returns the slower form of the query, which can compare quotients of large operands."""
 
 
 def answer(query: Query, compiled: Compiled) -> None:
     with _telling_fractions(query):
-        try:
-            plan = _run(query, compiled)
-        except (duckdb.Error, pa.ArrowException, OSError) as error:
-            if not compiled.with_checks or LARGE_OPERANDS not in str(error) or Kind.BATCH in query.daemon.told:
-                raise
-            plan = _run(query, compiled.with_checks())
+        plan = _run(query, compiled)
     query.daemon.tell(Kind.DONE, plan.encode())
 
 
@@ -111,8 +103,6 @@ def _bound(query: Query, compiled: Compiled) -> DuckDBPyRelation:
 
 
 def _tell_head(query: Query, compiled: Compiled, relation: DuckDBPyRelation) -> None:
-    if Kind.HEAD in query.daemon.told:
-        return
     kinds = ("NULL" if kind.id == "null" else str(kind) for kind in relation.types)
     columns = tuple(Column(name=name, type=kind) for name, kind in zip(relation.columns, kinds, strict=True))
     parameters = tuple(Column(name=name, type=compiled.parameter_types.get(name, "")) for name in compiled.parameters)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-from dataclasses import replace
 from functools import partial
 
 import duckdb
@@ -92,8 +91,7 @@ def compiled(query: Query) -> Compiled:
     known = partial(_with_tables, query, {name: kind.name for name, kind in types.items()}, sampled=sampled)
     if query.statement.semantics is not Dialect.POSTGRES:
         return known(checked, position)
-    translation = partial(translated, query.connection, checked, position)
-    return replace(known(*translation()), with_checks=lambda: known(*translation(checks_quotients=True)))
+    return known(*translated(query.connection, checked, position))
 
 
 def _with_tables(

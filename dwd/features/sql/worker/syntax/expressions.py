@@ -8,7 +8,6 @@ import secrets
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from functools import lru_cache
-from itertools import islice
 from typing import Any, LiteralString
 
 import duckdb
@@ -124,7 +123,7 @@ def evaluating_once(expression: Node, given: Sequence[Node]) -> Node:
     if part.get("distinct"):  # its ORDER BY must repeat the argument
         return expression
     new = _with_variables(part, [known[use] for use in dict.fromkeys(uses(part))])
-    new |= {field: part[field] for field in part.keys() & {"bound_type", "postgres_kind", "is_marked"}}
+    new |= {field: part[field] for field in part.keys() & {"bound_type", "postgres_kind"}}
     return mapped(expression, lambda node: new if node is part else known.get(id(node)))
 
 
@@ -172,13 +171,9 @@ def is_volatile(node: Node) -> bool:
     return function_name(node) in _VOLATILE
 
 
-def has_more_nodes(node: Node, limit: int) -> bool:
-    return next(islice(nodes(node), limit, None), None) is not None
-
-
 def _may_repeat(operand: Node) -> bool:
     parts = enumerate(nodes(operand))
-    return all(at < REPEATED_NODES_MAX and not is_volatile(one) and "will_grow" not in one for at, one in parts)
+    return all(at < REPEATED_NODES_MAX and not is_volatile(one) for at, one in parts)
 
 
 def _type(kind: str) -> Node:

@@ -2,13 +2,22 @@
 
 from __future__ import annotations
 
+from typing import LiteralString
+
 from dwd.features.sql.guard.checked import Node
 from dwd.features.sql.guard.tree import function_name, nodes
 from dwd.features.sql.worker.postgres.translation.arrays import require_one_dimension
 from dwd.features.sql.worker.postgres.translation.context import Context, Rules, unsupported
-from dwd.features.sql.worker.postgres.translation.numerics import known_digits, may_be_inexact
-from dwd.features.sql.worker.postgres.translation.text_forms import element_of, for_each
-from dwd.features.sql.worker.syntax.expressions import call, cast, constant, copied, fill
+from dwd.features.sql.worker.postgres.translation.macros import as_numeric, call_macro
+from dwd.features.sql.worker.postgres.translation.rounding import may_repeat
+from dwd.features.sql.worker.syntax.expressions import call, cast, constant, copied, digits_of, fill
+
+_SQUARE: LiteralString = "CASE WHEN abs($1::DOUBLE) < 1e14::DOUBLE THEN $1 * $1 END"
+"""Ten billion such squares fit into a HUGEINT."""
+_VARIANCE: LiteralString = """CASE WHEN $1 > $5 AND $1 = $4
+    THEN (($3 - $2 // $1 * ($2 + $2 % $1))::DOUBLE - pow(($2 % $1)::DOUBLE, 2) / $1) / ($1 - $5) / $6 END"""
+"""Takes the count, the sum, the sum and the count of the squares, 1 for a sample, and the square of the unit."""
+_SPREAD_SCALE_MAX = 9
 
 
 def _collected(context: Context, value: Node, *separator: Node) -> Node:
@@ -22,8 +31,6 @@ def _collected(context: Context, value: Node, *separator: Node) -> Node:
             raise unsupported("nesting aggregates with DISTINCT", "give the outer one an ORDER BY")
         order = {"type": "ASCENDING", "null_order": "ORDER_DEFAULT", "expression": value}
         node["order_bys"] = {"type": "ORDER_MODIFIER", "orders": [order]}
-    if function_name(node) == "array_agg" and may_be_inexact(context, value):
-        return for_each(node, known_digits(context, value, element_of("DOUBLE[]")))
     return node
 
 
@@ -47,6 +54,34 @@ def _sum_of_floats(context: Context, _: Node) -> Node:
     return context.node | {"may_overflow": context.place.clause in {"select_list", "having", "modifiers"}}
 
 
+def _may_split(context: Context) -> bool:
+    """Returns whether several aggregates may replace this one. PIVOT allows only one."""
+    is_free = context.place.clause in {"select_list", "having", "modifiers", "qualify"}
+    return is_free and not context.node.get("distinct") and may_repeat(context.node)
+
+
+def _sum_of_numerics(context: Context, value: Node) -> Node:
+    """Uses Kahan's summation, whose error does not grow with the rows."""
+    name, like = f"f{context.node['function_name'].lower()}", context.node
+    if not _may_split(context):
+        return as_numeric(call(name, value, like=like))
+    size = copied(call(name[1:], call("abs", value), like=like))
+    return call_macro(context, "#total", call(name, value, like=like), size)
+
+
+def _spread(context: Context, value: Node) -> Node | None:
+    """Computes a variance from exact sums. DuckDB's own loses digits if the values are large and close together."""
+    name, scale = context.node["function_name"].lower(), digits_of(context.type_of(value))[1]
+    if not _may_split(context) or scale > _SPREAD_SCALE_MAX:
+        return None
+    units = fill("$1 * $2", cast(value, f"DECIMAL(38,{scale})"), constant(10**scale)) if scale else value
+    units = cast(units, "HUGEINT")
+    parts = ("count", value), ("sum", units), ("sum", fill(_SQUARE, units)), ("count", fill(_SQUARE, units))
+    sums = (copied(call(*part, like=context.node)) for part in parts)
+    variance = fill(_VARIANCE, *sums, constant(int("pop" not in name)), constant(100**scale))
+    return as_numeric(fill("coalesce($1, $2)", variance if "var" in name else call("sqrt", variance), context.node))
+
+
 def _with_default(context: Context, value: Node, offset: Node, default: Node) -> Node | None:
     """DuckDB would cast the default to the type of the value."""
     common = context.type_of(fill("coalesce($1, $2)", value, default))
@@ -64,6 +99,9 @@ RULES: Rules = {
     "quantile_cont(_)": _percentile,
     "sum(real)": lambda context, _: cast(context.node, "FLOAT"),
     "sum avg(float)": _sum_of_floats,
+    "sum avg(numeric)": _sum_of_numerics,
+    "avg(int|decimal)": lambda context, _: as_numeric(context.node),
+    "variance stddev var_pop var_samp stddev_pop stddev_samp(int|decimal)": _spread,
     "lag lead(_, _, _)": _with_default,
     "mode()": _mode,
     "every(_)": lambda context, value: call("bool_and", value, like=context.node),

@@ -7,20 +7,22 @@ from typing import LiteralString
 from dwd.features.sql.guard.checked import Node
 from dwd.features.sql.guard.tree import function_name
 from dwd.features.sql.worker.postgres.translation.casts import significant, whole
-from dwd.features.sql.worker.postgres.translation.context import Context, Rules, as_kind, template, unsupported
+from dwd.features.sql.worker.postgres.translation.context import Context, Rules, as_kind, template
 from dwd.features.sql.worker.postgres.translation.literals import typed
-from dwd.features.sql.worker.postgres.translation.numerics import as_float, as_key, computed, decided, signed
-from dwd.features.sql.worker.postgres.translation.quotients import SCALE_MAX, quotient
+from dwd.features.sql.worker.postgres.translation.macros import as_numeric, call_macro
+from dwd.features.sql.worker.postgres.translation.rounding import as_float, round_digits
 from dwd.features.sql.worker.postgres.translation.text_forms import FREE_SCALE
 from dwd.features.sql.worker.syntax.expressions import call, cast, constant, digits_of, fill, literal_of
 
 _NUMBERS = frozenset({"int", "decimal", "numeric", "float", "real"})
 _EXACT = frozenset({"int", "decimal", "numeric"})
 """PostgreSQL computes with these in decimal digits."""
+_QUICK_SCALE_MAX = 3
+"""A quotient that is rounded to more decimals passes through text, because a cast would add binary noise."""
 _OPERATORS = frozenset("+-*/")
 _BUCKET: LiteralString = """CASE WHEN $4 <= 0 THEN error('the count of buckets must be positive')
     WHEN $1 + $2 + $3 + $4 IS NOT NULL
-    THEN least(greatest(floor(($1 - $2) * $4 / ($3 - $2)), -1), $4)::INT + 1 END"""
+    THEN least(greatest(floor($5), -1), $4)::INT + 1 END"""
 _NARROWED: LiteralString = """CASE WHEN $1 <> $1::DECIMAL(28, 9)
     THEN error('a product has too many decimals; cast its factors to numeric(38, n) or float8')
     ELSE $1::DECIMAL(28, 9) END"""
@@ -29,7 +31,7 @@ _NARROWED: LiteralString = """CASE WHEN $1 <> $1::DECIMAL(28, 9)
 def _widened(context: Context, given: list[Node]) -> list[Node]:
     """PostgreSQL computes in double precision where a `real` meets another type of number."""
     kinds = [context.kind(one) for one in given]
-    if not {"float", "real"}.isdisjoint(kinds):
+    if not {"float", "real", "interval"}.isdisjoint(kinds):
         given = [as_float(context, one) for one in given]
     if {"int", "decimal"}.isdisjoint(kinds):
         return given
@@ -44,12 +46,10 @@ def _operator(context: Context, left: Node, right: Node) -> Node:
     if name == "-" and "timestamptz" in kinds and kinds <= {"timestamptz", "timestamp", "date"}:
         # DuckDB would count a day of 23 or 25 hours in the session's zone as a whole day.
         return fill("timezone('UTC', $1::TIMESTAMPTZ) - timezone('UTC', $2::TIMESTAMPTZ)", left, right)
-    if kinds <= _EXACT and ("numeric" in kinds or (name == "/" and max(scales) > SCALE_MAX)):
+    if kinds <= _EXACT and ("numeric" in kinds or (name == "/" and "decimal" in kinds)):
         return _of_numerics(context, left, right)
     if name == "/" and kinds <= {"int", ""}:
         name = "//"
-    elif name == "/" and kinds <= {"int", "decimal"}:
-        return quotient(context, left, right)
     elif name == "*" and min(scales) >= FREE_SCALE:
         left, right = fill(_NARROWED, left), fill(_NARROWED, right)
     elif name == "*" and kinds <= {"int", "decimal"} and 0 < max(widths) <= 18 < sum(one or 10 for one in widths):
@@ -62,11 +62,31 @@ def _operator(context: Context, left: Node, right: Node) -> Node:
 
 def _of_numerics(context: Context, left: Node, right: Node) -> Node:
     name = function_name(context.node)
+    if name in {"*", "/"}:
+        return as_numeric(call(name, _as_double(context, left), _as_double(context, right), like=context.node))
     if name in {"%", "mod"}:
-        if context.kind(right) == "numeric" or digits_of(context.type_of(right))[1]:
-            raise unsupported("a remainder of a numeric quotient by a fraction", "round both, as in round(x, 6)")
-        name, left = "%", decided(context, left, 0, to_nearest=False)
-    return computed(context, name, left, right)
+        right = fill("$1 * $2", _truncate_quotient(context, left, right), right)
+    return call_macro(context, "#add", left, right if name == "+" else fill("-$1", _as_double(context, right)))
+
+
+def _as_double(context: Context, value: Node) -> Node:
+    return value if context.kind(value) == "numeric" else cast(value, "DOUBLE")
+
+
+def _truncate_quotient(context: Context, dividend: Node, divisor: Node) -> Node:
+    return whole(context, "trunc", fill("$1 / $2", dividend, divisor))
+
+
+def _div(context: Context, *given: Node) -> Node:
+    if "numeric" in map(context.kind, given):
+        return cast(_truncate_quotient(context, *given), "DECIMAL(38,0)")
+    return fill("(($1 - $1 % $2) // $2)::DECIMAL(38, 0)", *given)
+
+
+def _width_bucket(context: Context, *given: Node) -> Node:
+    position = fill("($1 - $2) * $4 / ($3 - $2)", *given)
+    is_exact = set(map(context.kind, given)) <= _EXACT
+    return fill(_BUCKET, *given, round_digits(context, position) if is_exact else position)
 
 
 def _beside(context: Context, node: Node, other: Node) -> Node:
@@ -89,15 +109,15 @@ def _to_whole(context: Context, value: Node) -> Node:
 def _to_digits(context: Context, value: Node, digits: Node) -> Node:
     name, scale = function_name(context.node), int(literal_of(digits, "INTEGER") or -1)
     if context.kind(value) == "numeric" and digits["class"] not in {"CONSTANT", "PARAMETER"}:
-        unit = fill("pow(10, $1)", digits) | {"bound_type": "DOUBLE"}
-        units = decided(context, computed(context, "*", value, unit), 0, to_nearest=name == "round")
-        return as_kind("numeric", fill("$1 / $2", call(name, units), unit))
+        unit = fill("pow(10, $1)", digits)
+        return as_numeric(fill("$1 / $2", whole(context, name, fill("$1 * $2", value, unit)), unit))
+    if context.kind(value) == "numeric" and 0 <= scale <= _QUICK_SCALE_MAX:
+        units = whole(context, name, fill("$1 * $2", value, constant(10**scale)))
+        return cast(fill("$1 / $2", units, constant(10**scale)), f"DECIMAL(38,{scale})")
     if context.kind(value) == "numeric":
         known = given if isinstance(given := context.value(digits), int) else int(literal_of(digits, "INTEGER") or 0)
-        known = max(-FREE_SCALE, min(known, FREE_SCALE))
-        value = decided(context, value, known, to_nearest=name == "round")
-        places = max(known, 0)  # they leave 16 digits before the point at most, and room for 17 of a small value
-        value = cast(significant(context, value, places), f"DECIMAL(38,{min(22 + places, 37)})")
+        places = min(max(known, 0) + 15, max(known, 22), 37)  # room for the digits that decide the rounding
+        value = cast(significant(context, value), f"DECIMAL(38,{places})")
     if not 0 <= scale < FREE_SCALE:
         return as_kind("decimal", call(name, value, digits))
     return cast(call(name, value, digits), f"DECIMAL(38,{scale})")
@@ -107,25 +127,21 @@ def _finite(context: Context, *given: Node) -> Node:
     result: LiteralString = "pow($1, $2)" if given[1:] else "exp($1)"
     check = f"(NOT isfinite({result}) OR {result} = 0 AND $1 <> 0) AND isfinite($1::DOUBLE) AND isfinite($2::DOUBLE)"
     sql = f"CASE WHEN {check} THEN '#range: a power is out of range or not a real number'::DOUBLE ELSE $3 END"
-    kind = context.kind(context.node)
-    value = computed(context, "pow" if given[1:] else "exp", *given) if kind == "numeric" else fill(result, *given)
-    checked = fill(sql, *(*given, constant(0))[:2], value)
-    return as_kind(kind, checked | dict.fromkeys(value.keys() & {"is_marked"}, True))
+    return as_kind(context.kind(context.node), fill(sql, *(*given, constant(0))[:2], fill(result, *given)))
 
 
 RULES: Rules = {
     "-(time, time)": template("(DATE '2000-01-01' + $1) - (DATE '2000-01-01' + $2)"),
     "*(int, interval)": template("$1::DOUBLE * $2"),  # DuckDB would cast the factor to 32 bits
     "+ - * / % mod(_, _)": _operator,
-    "log(int|decimal|numeric, int|decimal|numeric)": lambda context, *given: computed(context, "log", *given),
-    "sqrt ln(numeric)": lambda context, value: computed(context, function_name(context.node), value),
-    "div(_, _)": template("(($1 - $1 % $2) // $2)::DECIMAL(38, 0)"),
+    "log(int|decimal|numeric, int|decimal|numeric)": lambda context, *_: as_numeric(context.node),
+    "div(_, _)": _div,
     "round(float|real)": template("if(abs($1 - trunc($1)) = 0.5, round($1::DOUBLE / 2) * 2, round($1::DOUBLE))"),
     "round trunc floor ceil ceiling(numeric)": _to_whole,
     "round trunc floor ceil ceiling(int)": lambda context, _: as_kind("decimal", context.node),
-    "sign(_)": lambda context, value: as_kind("decimal", call("sign", signed(context, value))),
+    "sign(_)": lambda context, _: as_kind("decimal", context.node),
     "round trunc(int|decimal|numeric, _)": _to_digits,
     "^ pow power(_, _)": _finite,
     "exp(_)": _finite,
-    "width_bucket(_, _, _, _)": lambda context, value, *rest: fill(_BUCKET, as_key(context, value), *rest),
+    "width_bucket(_, _, _, _)": _width_bucket,
 }

@@ -7,20 +7,13 @@ from typing import LiteralString
 from dwd.features.sql.guard.checked import Node
 from dwd.features.sql.guard.tree import arguments, function_name
 from dwd.features.sql.worker.postgres.translation.context import Context, Rules, template, unsupported
-from dwd.features.sql.worker.postgres.translation.keys import checked_subquery
 from dwd.features.sql.worker.postgres.translation.literals import array, typed
-from dwd.features.sql.worker.postgres.translation.numerics import as_float
 from dwd.features.sql.worker.postgres.translation.text_forms import element_of, for_each, output
 from dwd.features.sql.worker.postgres.translation.times import as_instant
 from dwd.features.sql.worker.syntax.expressions import call, constant, fill, literal_of
 
 
-def subquery(context: Context, node: Node) -> Node | None:
-    _quantified(context, node)
-    return checked_subquery(context, node) if "child" in node and context.may_have_numerics else None
-
-
-def _quantified(context: Context, node: Node) -> None:
+def subquery(context: Context, node: Node) -> None:
     """Translates `x = ANY(array)` and its kin, which the parser writes as a subquery over unnest."""
     unnest = node["subquery"]["node"].get("select_list", [{}])[0]
     if "child" not in node or function_name(unnest) != "unnest" or "query_location" in unnest:
@@ -37,10 +30,8 @@ def _quantified(context: Context, node: Node) -> None:
 
 
 def constructor(context: Context, node: Node) -> None:
-    elements = node.get("children", [])
-    for element in elements[:1]:
+    for element in node.get("children", [])[:1]:
         require_one_dimension(context, element)
-    elements[:] = [as_float(context, one) for one in elements]
 
 
 def require_one_dimension(context: Context, element: Node) -> None:

@@ -10,9 +10,9 @@ from dwd.features.sql.guard.checked import Node
 from dwd.features.sql.guard.tree import arguments, function_name
 from dwd.features.sql.worker.postgres.translation.context import Context, as_kind, branches, kind_of, unsupported
 from dwd.features.sql.worker.postgres.translation.literals import array, read
-from dwd.features.sql.worker.postgres.translation.numerics import TOO_MANY_DIGITS, as_float, decided
+from dwd.features.sql.worker.postgres.translation.rounding import as_float, is_numeric, round_digits
 from dwd.features.sql.worker.postgres.translation.text_forms import FREE_SCALE, as_text, element_of, for_each
-from dwd.features.sql.worker.syntax.expressions import call, cast, constant, digits_of, fill, unannotated
+from dwd.features.sql.worker.syntax.expressions import call, cast, constant, fill, unannotated
 
 FREE_NUMERIC = f"DECIMAL(38,{FREE_SCALE})"
 _INTEGERS = frozenset({"smallint", "integer", "bigint", "int", "int2", "int4", "int8"})
@@ -29,7 +29,6 @@ _BYTES: LiteralString = r"""CASE WHEN regexp_full_match($1, '\\x([[:xdigit:]]{2}
     WHEN contains($1, '\') THEN error('a computed bytea needs the hex format') ELSE encode($1) END"""
 _FITS: LiteralString = """CASE WHEN abs($1::DECIMAL(38, 19)::DOUBLE - $1::DOUBLE) > abs($1::DOUBLE) * 1e-14
     THEN error('a numeric has more than 19 decimals; cast to numeric(38, n) or float8') ELSE $1 END"""
-_SIGNIFICANT: LiteralString = f"CASE WHEN abs($1) >= $2::DOUBLE THEN {TOO_MANY_DIGITS}::DOUBLE ELSE $1 END"
 _IN_RANGE: LiteralString = """CASE WHEN abs($2) IN (0, 'inf'::FLOAT) AND regexp_matches($1::VARCHAR, '^[^eE]*[1-9]')
     THEN '#range: a float is out of range'::FLOAT ELSE $3 END"""
 _JSON_NUMBER: LiteralString = r"""regexp_replace($1::VARCHAR, '(?s)^[^-\d].*',
@@ -86,6 +85,8 @@ def narrow_beside_real(context: Context, node: Node) -> None:
     """Changes the node in place: CASE, COALESCE or least() of a `real` and a `numeric` is a `real`."""
     is_extreme = function_name(node) in {"greatest", "least"}
     given = (arguments(node) if is_extreme else branches(node)) if context.may_have_numerics else []
+    if not any(is_numeric(context, value) for value in given):
+        return
     kinds = list(map(context.kind, given))
     for one, kind in zip(given, kinds, strict=True):
         if kind == "numeric" and "real" in kinds and "float" not in kinds:
@@ -94,19 +95,16 @@ def narrow_beside_real(context: Context, node: Node) -> None:
             one.update(new)
 
 
-def significant(context: Context, node: Node, scale: int = 0) -> Node:
-    """Returns a floating-point number as text. A float loses its last digits, which are rounding errors.
-
-    A `numeric` keeps all digits, because the last ones decide how it is rounded. It fails if they do not reach `scale`.
-    """
+def significant(context: Context, node: Node) -> Node:
+    """Returns a floating-point number as text, without its last digits, which are rounding errors."""
     if context.kind(node) == "numeric":
-        return cast(fill(_SIGNIFICANT, node, constant(f"{2**53 if scale <= 6 else 10**15}e-{scale}")), "VARCHAR")
+        return cast(round_digits(context, node), "VARCHAR")
     return call("printf", constant("%.6g" if context.kind(node) == "real" else "%.15g"), cast(node, "DOUBLE"))
 
 
 def whole(context: Context, name: str, node: Node) -> Node:
     """Returns a `numeric` after round, trunc, floor or ceil."""
-    return call(name, fill(_SIGNIFICANT, decided(context, node, 0, to_nearest=name == "round"), constant(2**53)))
+    return call(name, round_digits(context, node))
 
 
 def _to_scalar(context: Context, node: Node, name: str) -> Node | None:
@@ -149,11 +147,8 @@ def _to_text(context: Context, child: Node, length: int, *, is_padded: bool) -> 
 def _to_numeric(context: Context, node: Node) -> Node | None:
     child: Node = node["child"]
     kind = context.kind(child)
-    digits = significant(context, child) if kind in {"float", "real"} else child
+    digits = significant(context, child) if kind in {"float", "real", "numeric"} else child
     if node["type_expr"].get("children"):
-        if kind == "numeric":
-            scale = digits_of(context.type_of(node))[1]
-            digits = significant(context, decided(context, child, scale, to_nearest=True), scale)
         return None if digits is child else node | {"child": digits}
     if isinstance(value := context.value(child), str | Decimal):
         return read(context, str(value), FREE_NUMERIC, child)

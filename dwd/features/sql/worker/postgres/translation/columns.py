@@ -9,7 +9,6 @@ from dwd.features.sql.guard.tokens import Kind, fold, tokens
 from dwd.features.sql.guard.tree import arguments, function_name, nodes
 from dwd.features.sql.worker.postgres.translation.context import Context, unsupported
 from dwd.features.sql.worker.postgres.translation.literals import typed
-from dwd.features.sql.worker.postgres.translation.numerics import as_float, may_be_inexact
 from dwd.features.sql.worker.postgres.translation.text_forms import is_whole_row, output
 from dwd.features.sql.worker.syntax.expressions import constant, digits_of, fill, literal_of, operands, select
 from dwd.features.sql.worker.syntax.scopes import first_select, has_star, name_of, sort_keys
@@ -156,26 +155,15 @@ def recursive_query(context: Context, node: Node) -> None:
 
 
 def format_result(context: Context) -> None:
-    """Pads char(n), corrects quotients, and writes a row as text."""
+    """Pads char(n), and writes a row as text."""
     query = context.tree
-    _correct_united(context, query)
     for at, item in enumerate(query.get("select_list", ())):
         bare, name = item | {"alias": ""}, {"alias": name_of(item)}
         if length := context.scopes.definition(item).get("padded_to"):
             query["select_list"][at] = fill("rpad($1, $2, ' ')", bare, constant(length)) | name
-        elif not has_star(item) and may_be_inexact(context, item):
-            query["select_list"][at] = as_float(context, bare) | name
         elif function_name(item) == "row" or is_whole_row(context, item):
             if any(
                 name_of(one) == name_of(item) or literal_of(one, "INTEGER") == str(at + 1) for one in sort_keys(query)
             ):
                 raise unsupported("sorting by a column that is a row", "sort by its fields")
             query["select_list"][at] = output(context, bare) | name
-
-
-def _correct_united(context: Context, query: Node) -> None:
-    for part in query["children"] if query["type"] == "SET_OPERATION_NODE" else ():
-        _correct_united(context, part)
-        for at, item in enumerate(part.get("select_list", ())):
-            if not has_star(item) and may_be_inexact(context, item):
-                part["select_list"][at] = as_float(context, item | {"alias": ""}) | {"alias": name_of(item)}

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-from collections import defaultdict
 from collections.abc import Callable, Mapping
 from functools import cached_property
 from typing import LiteralString, TypeAlias
@@ -19,7 +18,7 @@ from dwd.features.sql.guard.tree import arguments, function_name, nodes
 from dwd.features.sql.postgres.core.types import type_of
 from dwd.features.sql.worker.syntax.expressions import constant, fill, literal_of
 from dwd.features.sql.worker.syntax.inference import INTEGERS, TypedTree
-from dwd.features.sql.worker.syntax.scopes import Place, group_keys
+from dwd.features.sql.worker.syntax.scopes import Place, Scope, alias_of, group_keys, tables_of
 
 Rules: TypeAlias = Mapping[str, Callable[..., Node | None]]
 """Rules by their signatures, such as "round trunc(int|decimal, _)". The first one that matches is applied.
@@ -29,11 +28,11 @@ A rule takes the context and the arguments. It returns None to leave the call as
 """
 
 _KINDS = dict.fromkeys(("int2", "int4", "int8"), "int") | {"float4": "real", "float8": "float", "numeric": "decimal"}
-_KEEPS_KIND = re.compile(
+KEEPS_KIND = re.compile(
     r"[-+*%^@]|//?|abs|mod|sum|min|max|greatest|least|nullif|lag|lead|(first|last)_value|round|trunc|floor|ceil(ing)?"
     r"|sqrt|ln|log|exp|pow(er)?"
 )
-_STATISTICS = re.compile(r"avg|variance|stddev|(var|stddev)_(pop|samp)")
+STATISTICS = re.compile(r"avg|variance|stddev|(var|stddev)_(pop|samp)")
 _MAKES_NUMERIC = re.compile(r"[/^]|sqrt|ln|log|exp|pow(er)?|date_part")
 _GIVES_INT4 = re.compile(r"(\w+_)?length|strlen|strpos|position|cardinality|generate_series|ntile")
 _GIVES_JSON = re.compile(r"~/?>|(to_)?jsonb\w*")
@@ -41,7 +40,7 @@ _WORD = re.compile(rb"\w*")
 
 
 class Context(TypedTree):
-    def __init__(self, connection: duckdb.DuckDBPyConnection, checked: Checked, *, checks_quotients: bool) -> None:
+    def __init__(self, connection: duckdb.DuckDBPyConnection, checked: Checked) -> None:
         super().__init__(connection=connection, checked=checked)
         self._source = checked.text.encode()
         self._parameters = max((int(name) for name in checked.parameters if name.isdecimal()), default=0)
@@ -52,19 +51,10 @@ class Context(TypedTree):
         self.place = Place()
         self.reads_catalogue = bool(checked.relations)
         names = {node.get("function_name", "").lower() for node, _ in self.scopes.order}
-        self.may_have_numerics = any(_MAKES_NUMERIC.fullmatch(one) or _STATISTICS.fullmatch(one) for one in names)
+        self.may_have_numerics = any(_MAKES_NUMERIC.fullmatch(one) or STATISTICS.fullmatch(one) for one in names)
         """Without this, no type needs to be bound to rule out the kind "numeric"."""
-        self.checks_quotients = checks_quotients
-        """Whether compared quotients get the checks of a formula, in the place of PostgreSQL's order."""
-        self.compares_quotients = self.makes_floats_of_quotients = self.hides_errors = False
-        self.compared_quotients: set[int] = set()
-        """The identities of the quotients that the query sorts or matches by."""
-        self.hidden_items = defaultdict[int, list[Node]](list)
-        """The hidden columns that each SELECT returns, by the number of its scope."""
-        self.hidden_sources = defaultdict[int, set[tuple[str, str]]](set)
-        """The table and the name of each hidden column that a SELECT reads."""
-        self.whole_rows: dict[tuple[int, str], Node] = {}
-        """By scope and alias, the row of a table without its hidden columns."""
+        self.macros: set[str] = set()
+        """The names of the macros that are defined so far."""
         self.is_grouped = any(node.get("group_expressions") for node, _ in self.scopes.order)
         self.is_grouped_by_json = any(
             _GIVES_JSON.fullmatch(key.get("type_expr", {}).get("type_name", "").lower() or function_name(key))
@@ -93,18 +83,18 @@ class Context(TypedTree):
 
     def _derived(self, node: Node, kind: str) -> str:
         name = node.get("function_name", "").lower()
-        given = arguments(node) if _KEEPS_KIND.fullmatch(name) or _STATISTICS.fullmatch(name) else branches(node)
+        given = arguments(node) if KEEPS_KIND.fullmatch(name) or STATISTICS.fullmatch(name) else branches(node)
         kinds = {self.kind(one) for one in given} - {"", "text"}
         if not kinds or not kinds <= {"int", "decimal", "numeric"}:
             return "float" if "float" in kinds else kind
         if kind == "float":
-            return "numeric" if kinds != {"int"} or _STATISTICS.fullmatch(name) else kind
+            return "numeric" if kinds != {"int"} or STATISTICS.fullmatch(name) else kind
         return "int" if kinds == {"int"} and (name != "sum" or self._is_int4(given[0])) else "decimal"
 
     def _is_int4(self, node: Node) -> bool:
         origin = self.scopes.definition(node)
         name = origin.get("function_name", "")
-        if given := arguments(origin) if name != "sum" and _KEEPS_KIND.fullmatch(name) else branches(origin):
+        if given := arguments(origin) if name != "sum" and KEEPS_KIND.fullmatch(name) else branches(origin):
             return all(self.kind(one) in {"date", ""} or self._is_int4(one) for one in given)
         return type_of(self.type_of(node)).name in {"int2", "int4"} or bool(_GIVES_INT4.fullmatch(name))
 
@@ -178,15 +168,23 @@ class Context(TypedTree):
             WHERE function_type = 'aggregate' OR regexp_matches(macro_definition, '(^|\\W)(sum|avg|string_agg)\\(')"""
         return {name for (name,) in self.connection.execute(sql).fetchall()}
 
-    def is_ungrouped(self) -> bool:
-        """Returns whether the current node is computed for the rows before GROUP BY."""
-        is_early = self.place.clause in {"where_clause", "condition", "group_expressions"}
-        return is_early or (self.is_grouped and any(map(self.is_aggregate, self.place.parents)))
-
     def is_filter(self) -> bool:
         """Returns whether NULL and false have the same effect where the current node stands."""
         in_condition = self.place.clause in {"where_clause", "condition", "having"}
         return in_condition and all(one["class"] == "CONJUNCTION" for one in self.place.parents)
+
+
+def table_of(context: Context, scope: Scope, use: Node) -> Node:
+    """Returns the table of the scope that has the column, or an empty node."""
+    *qualifier, name = map(fold, use["column_names"][-2:])
+    for table in tables_of(scope.source):
+        if qualifier in ([], [fold(alias_of(table))]):
+            columns = context.columns(scope, table)
+            if not columns and scope.source and alias_of(table):  # a lateral subquery binds only beside the others
+                columns = context.columns(scope, scope.source, alias_of(table))
+            if name in map(fold, columns):
+                return table
+    return {}
 
 
 def branches(node: Node) -> list[Node]:

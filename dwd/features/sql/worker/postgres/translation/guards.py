@@ -15,8 +15,7 @@ from typing import LiteralString
 
 from dwd.features.sql.guard.checked import Node
 from dwd.features.sql.guard.tree import children, function_name, nodes
-from dwd.features.sql.worker.postgres.translation.context import Context
-from dwd.features.sql.worker.postgres.translation.hidden_columns import table_of
+from dwd.features.sql.worker.postgres.translation.context import Context, table_of
 from dwd.features.sql.worker.syntax.expressions import (
     call,
     column,
@@ -256,5 +255,5 @@ def _may_fail(node: Node) -> bool:
     if node.get("class") == "CAST":  # the rules themselves cast only numbers to DOUBLE, or an error's text
         is_safe = node["type_expr"]["type_name"] == "DOUBLE" and node.keys().isdisjoint({"query_location", "origin"})
         return not is_safe or node["child"]["class"] == "CONSTANT" or _may_fail(node["child"])
-    is_failing = _MAY_FAIL.fullmatch(function_name(node)) and "is_average" not in node
+    is_failing = _MAY_FAIL.fullmatch(function_name(node))
     return bool(is_failing) or any(_may_fail(one) for _, one in children(node))

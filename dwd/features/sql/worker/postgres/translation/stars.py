@@ -1,6 +1,6 @@
 """Writes `*` out where PostgreSQL has other columns: the keys of USING come first, and names may repeat.
 
-It also does so where a column is a formula, so that its rounding error can be removed.
+It also does so where a column is a quotient or an average, so that it can be rounded.
 """
 
 from __future__ import annotations
@@ -13,6 +13,7 @@ from dwd.features.sql.guard.checked import Node
 from dwd.features.sql.guard.tokens import fold
 from dwd.features.sql.guard.tree import function_name, nodes
 from dwd.features.sql.worker.postgres.translation.context import Context
+from dwd.features.sql.worker.postgres.translation.rounding import is_numeric
 from dwd.features.sql.worker.syntax.expressions import column
 from dwd.features.sql.worker.syntax.scopes import Scope, alias_of, first_select, is_plain_star, sort_keys, tables_of
 
@@ -33,15 +34,15 @@ def expand_stars(context: Context, query: Node) -> None:
     renames = query["scope"] == first_select(context.tree)["scope"] and _may_repeat_names(context, query)
     merges = _merges(query["from_table"])
     has_numerics = context.may_have_numerics and any(
-        node.keys() & {"formula", "is_marked", "scale"} for node, _ in context.scopes.order
+        "subquery" in table or scope.with_query(table) for table in tables_of(scope.source)
     )
     for at, item in reversed(list(enumerate(items))) if renames or merges or has_numerics else ():
         found = _of_star(context, scope, item)
-        is_numeric = has_numerics and any(
-            context.kind(column(*one.path) | {"scope": query["scope"]}) == "numeric" for one in found
+        needs_rounding = has_numerics and any(
+            is_numeric(context, column(*one.path) | {"scope": query["scope"]}) for one in found
         )
         renamed = {fold(one.name) for one in found if renames and one.name != one.path[-1]}
-        if renamed or is_numeric or (found and merges):
+        if renamed or needs_rounding or (found and merges):
             _require_clear_order(query, renamed)
             each = (column(*one.path) | {"alias": one.name if renames else one.path[-1]} for one in found)
             items[at : at + 1] = [one | {"scope": query["scope"]} for one in each]

@@ -10,7 +10,8 @@ from duckdb.sqltypes import DuckDBPyType
 from dwd.features.sql.guard.checked import Node
 from dwd.features.sql.guard.tokens import fold
 from dwd.features.sql.guard.tree import arguments, function_name
-from dwd.features.sql.worker.postgres.translation.context import Context, branches, kind_of, unsupported
+from dwd.features.sql.worker.postgres.translation.context import Context, branches, kind_of
+from dwd.features.sql.worker.postgres.translation.rounding import round_digits
 from dwd.features.sql.worker.syntax.expressions import call, cast, constant, digits_of, fill, mapped
 from dwd.features.sql.worker.syntax.scopes import alias_of, tables_of
 
@@ -47,13 +48,13 @@ def as_text(context: Context, node: Node) -> Node:
 
 
 def output(context: Context, node: Node) -> Node:
-    """Returns the text of a value, and refuses a `numeric` of which PostgreSQL would write other digits."""
+    """Returns the text of a value."""
     kind = context.kind(node)
     if kind == "decimal" and branches(node) and not context.is_grouped:  # each branch has its own scale
         texts = {id(one): output(context, one) for one in branches(node)}
         return mapped(node, lambda one: texts.get(id(one))) | {"bound_type": "VARCHAR", "postgres_kind": "text"}
     if kind == "numeric":
-        raise unsupported("the text of a numeric quotient, average or power", "round it first, as in round(x, 2)")
+        return fill(r"regexp_replace($1::VARCHAR, '\.0$', '')", round_digits(context, node)) | {"bound_type": "VARCHAR"}
     if is_whole_row(context, node):
         row = call("row", *fields_of(context, node).values()) | {"bound_type": "TUPLE", "postgres_kind": "tuple"}
         return fill("CASE WHEN $1 IS NOT NULL THEN $2 END", node, by_type(context, row))

@@ -22,9 +22,7 @@ from dwd.features.sql.worker.postgres.translation import (
     comparisons,
     documents,
     json_building,
-    keys,
     patterns,
-    statistics,
     strings,
     times,
 )
@@ -37,12 +35,11 @@ from dwd.features.sql.worker.postgres.translation.columns import (
     table_function,
 )
 from dwd.features.sql.worker.postgres.translation.comparisons import comparison, null_test, require_sortable
-from dwd.features.sql.worker.postgres.translation.context import Context, Rules, branches
+from dwd.features.sql.worker.postgres.translation.context import Context, Rules, branches, table_of
 from dwd.features.sql.worker.postgres.translation.guards import guard_aggregates, guard_subqueries
-from dwd.features.sql.worker.postgres.translation.hidden_columns import table_of, with_hidden_columns
 from dwd.features.sql.worker.postgres.translation.literals import coerce_operands, coerce_values, literal
 from dwd.features.sql.worker.postgres.translation.overflow import without_overflow
-from dwd.features.sql.worker.postgres.translation.quotients import with_exact_quotients
+from dwd.features.sql.worker.postgres.translation.rounding import round_columns, round_keys, round_operands
 from dwd.features.sql.worker.postgres.translation.stars import expand_stars
 from dwd.features.sql.worker.syntax.expressions import constant, evaluating_once, mapped, operands, printed, unannotated
 from dwd.features.sql.worker.syntax.scopes import first_select, sort_keys, with_items
@@ -56,7 +53,6 @@ _RULES: Rules = {
     **documents.RULES,
     **json_building.RULES,
     **patterns.RULES,
-    **statistics.RULES,
     **strings.RULES,
     **times.RULES,
 }
@@ -66,22 +62,11 @@ for _signature in _RULES:
         _SIGNATURES[_name].append(_signature)
 
 
-def translated(
-    connection: duckdb.DuckDBPyConnection, checked: Checked, position: Position, *, checks_quotients: bool = False
-) -> tuple[Checked, Position]:
+def translated(connection: duckdb.DuckDBPyConnection, checked: Checked, position: Position) -> tuple[Checked, Position]:
     """Returns the query with PostgreSQL's meaning, and the map from its offsets to the caller's positions."""
-    context = _with_rules(Context(connection, checked, checks_quotients=checks_quotients), checked, position)
-    # A float must not inherit the order of quotients, and TRY would hide that their operands are large.
-    if (
-        context.compares_quotients
-        and (context.makes_floats_of_quotients or context.hides_errors)
-        and not checks_quotients
-    ):
-        context = _with_rules(Context(connection, checked, checks_quotients=True), checked, position)
-    context.tree = with_hidden_columns(context)
+    context = _with_rules(Context(connection, checked), checked, position)
     context.tree = without_overflow(context.tree)
     guard_subqueries(context)
-    context.tree = with_exact_quotients(context)
     text = printed(connection, context.tree)
     tree, names = context.confirmed(text)
     values = {use["identifier"]: context.values[use["identifier"]] for use in names.parameters}
@@ -104,10 +89,8 @@ def _with_rules(context: Context, checked: Checked, position: Position) -> Conte
                 error.fields["position"] = position(node["query_location"])
             raise
     guard_aggregates(context)
-    checks = keys.checks_of(context)
+    round_columns(context, context.tree)
     format_result(context)
-    for query, check in checks:
-        keys.attach(query, check)
     return context
 
 
@@ -120,6 +103,7 @@ def _translate(context: Context, node: Node) -> None:
         require_sortable(context, with_items(first_select(node) if "setop_type" in node else node, sorted_by))
     if "class" in node:
         narrow_beside_real(context, node)
+        round_operands(context, node)
         if any(map(context.is_jsonb, branches(node))):
             node["postgres_kind"] = "jsonb"
     if rule := _BY_NODE.get(node.get("class", "")) or _BY_NODE.get(str(node.get("type"))):
@@ -133,6 +117,8 @@ def _translate(context: Context, node: Node) -> None:
             node.update(new | ({"alias": alias} if alias else {}))
     if node.get("class", "CAST") != "CAST" and (not new or node.get("is_operator")):
         coerce_operands(context, node)
+    if context.may_have_numerics and node.get("type") in ("SELECT_NODE", "SET_OPERATION_NODE", "RECURSIVE_CTE_NODE"):
+        round_keys(context, node)
 
 
 def _values(node: Node) -> list[Node]:
@@ -153,9 +139,8 @@ def _call(context: Context, node: Node) -> Node | None:
     return None
 
 
-def _try(context: Context, node: Node) -> Node:
+def _try(_: Context, node: Node) -> Node:
     """DuckDB allows no call of error() inside TRY."""
-    context.hides_errors = True
     return mapped(node, lambda one: constant(None) if one.get("function_name") == "error" else None)
 
 

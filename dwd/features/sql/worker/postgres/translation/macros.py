@@ -1,0 +1,51 @@
+"""Defines the macros that compute with a `numeric` which DuckDB holds as a DOUBLE.
+
+They keep the translated query short. Their lambdas evaluate each argument once.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import LiteralString
+
+from dwd.features.sql.guard.checked import Node
+from dwd.features.sql.worker.postgres.translation.context import Context
+from dwd.features.sql.worker.syntax.expressions import call
+
+_MAGNITUDE: LiteralString = 'floor(log10("#s"[2]))::INT'
+_CORRECT_SUM: LiteralString = f"""lambda "#s": CASE
+    WHEN abs("#s"[1]) * 4 >= "#s"[2] OR "#s"[2] NOT BETWEEN 1e-280 AND 1e14 THEN "#s"[1]
+    ELSE round("#s"[1], CASE WHEN abs("#s"[1] - round("#s"[1], 13 - {_MAGNITUDE})) < "#s"[2] * 7e-16 THEN 13
+        WHEN abs("#s"[1]) * 1000 < "#s"[2] THEN 14 ELSE 20 END - {_MAGNITUDE}) END"""
+"""Takes a sum and the size of its terms.
+
+Where terms cancel, their rounding errors move into the first 14 digits: 1.0005 - 1 is 0.00049999999999994. Such a sum
+becomes the decimal that lies within those errors. Without one, it drops the digits that its terms did not have.
+"""
+_DEFINITIONS: Mapping[str, LiteralString] = {
+    # Rounds to 14 significant digits, but keeps the whole digits below 9e15. round() is exact only up to 22 decimals.
+    "#round": """CREATE OR REPLACE TEMP MACRO "#round"(x) AS list_transform([x::DOUBLE], lambda "#x": CASE
+        WHEN abs("#x") BETWEEN 1e-9 AND 9e15 THEN round("#x", greatest(13 - floor(log10(abs("#x"))), 0)::INT)
+        WHEN "#x" = 0 THEN 0 ELSE printf('%.14g', "#x")::DOUBLE END)[1]""",
+    # Keeps all digits, unless the value is a decimal of 12 digits apart from its rounding error.
+    # Larger values may be Unix times, whose microseconds are no error.
+    "#float": """CREATE OR REPLACE TEMP MACRO "#float"(x) AS list_transform([x::DOUBLE], lambda "#x": CASE
+        WHEN abs("#x") NOT BETWEEN 1e-9 AND 1e9 THEN "#x" + 0
+        WHEN abs("#x" - round("#x", 11 - floor(log10(abs("#x")))::INT)) > abs("#x") * 1e-15 THEN "#x"
+        ELSE round("#x", 11 - floor(log10(abs("#x")))::INT) END)[1]""",
+    "#add": f"""CREATE OR REPLACE TEMP MACRO "#add"(x, y) AS list_transform(list_transform([(x::DOUBLE, y::DOUBLE)],
+        lambda "#x": ("#x"[1] + "#x"[2], abs("#x"[1]))), {_CORRECT_SUM})[1]""",
+    "#total": f"""CREATE OR REPLACE TEMP MACRO "#total"(x, size) AS list_transform([(x, size)], {_CORRECT_SUM})[1]""",
+}
+
+
+def call_macro(context: Context, name: str, *given: Node) -> Node:
+    """Returns a call of the macro, and defines that at its first use."""
+    if name not in context.macros:
+        context.connection.execute(_DEFINITIONS[name])
+        context.macros.add(name)
+    return as_numeric(call(name, *given))
+
+
+def as_numeric(node: Node) -> Node:
+    return node | {"postgres_kind": "numeric", "bound_type": "DOUBLE"}

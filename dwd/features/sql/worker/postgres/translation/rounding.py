@@ -1,0 +1,183 @@
+"""Rounds quotients and averages to 14 significant digits where they are compared, grouped, rounded or printed.
+
+DuckDB holds such a `numeric` as a DOUBLE. Arithmetic and subqueries pass on all of its digits, so 1 / 3.0 * 3 is 1.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+
+from dwd.features.sql.guard.checked import Node
+from dwd.features.sql.guard.tokens import fold
+from dwd.features.sql.guard.tree import arguments, function_name, nodes
+from dwd.features.sql.worker.postgres.translation.context import KEEPS_KIND, STATISTICS, Context, branches
+from dwd.features.sql.worker.postgres.translation.macros import call_macro
+from dwd.features.sql.worker.syntax.expressions import column, copied, digits_of, is_volatile, operands
+from dwd.features.sql.worker.syntax.scopes import (
+    alias_of,
+    first_select,
+    group_keys,
+    has_star,
+    name_of,
+    outline,
+    sort_keys,
+    tables_of,
+    with_items,
+)
+
+DIGITS = 14
+_TAKES_FLOATS = re.compile(
+    r"to_(timestamp|seconds)|make_\w+|quantile_cont|corr|(regr|covar)_\w+|a?(sin|cos|tan|cot)[h2]?|radians|degrees|cbrt"
+)
+
+
+def is_numeric(context: Context, node: Node) -> bool:
+    """Returns whether the node is a `numeric` held as a DOUBLE. It binds a type only if the syntax allows that."""
+    return context.may_have_numerics and _may_be_numeric(context, node) and context.kind(node) == "numeric"
+
+
+def _may_be_numeric(context: Context, node: Node) -> bool:
+    if "postgres_kind" in node:
+        return bool(node["postgres_kind"] == "numeric")
+    if (origin := context.scopes.definition(node)) is not node:
+        return any(is_numeric(context, source) for source in (origin, *context.scopes.united(node)))
+    name = node.get("function_name", "").lower()
+    if name in {"sqrt", "ln", "log"} or STATISTICS.fullmatch(name):
+        return not has_star(node)
+    return any(_may_be_numeric(context, term) for term in _terms(node))
+
+
+def _terms(node: Node) -> list[Node]:
+    """Returns the operands that a node computes with, chooses from, or rounds by a rule of its own."""
+    name = node.get("function_name", "").lower()
+    is_arithmetic = KEEPS_KIND.fullmatch(name) or STATISTICS.fullmatch(name) or name in {"div", "width_bucket"}
+    return arguments(node) if is_arithmetic else branches(node)
+
+
+def round_digits(context: Context, value: Node) -> Node:
+    return value if function_name(value) == "#round" else call_macro(context, "#round", value)
+
+
+def as_float(context: Context, value: Node) -> Node:
+    """Prepares a `numeric` for use as a float, and returns any other value as it is."""
+    return call_macro(context, "#float", value) if is_numeric(context, value) else value
+
+
+def round_operands(context: Context, node: Node) -> None:
+    """Rounds, in place, the operands and keys of an expression that are not its terms."""
+    if node["class"] == "CAST" or node["type"] in {"OPERATOR_IS_NULL", "OPERATOR_IS_NOT_NULL"}:
+        return
+    terms = set() if node.get("distinct") else set(map(id, _terms(node)))
+    values = [value for value in operands(node) if id(value) not in terms]
+    if "subquery" in node and "child" in node:
+        round_columns(context, node["subquery"]["node"])
+    is_comparison = node["class"] == "COMPARISON" or node["type"].startswith("COMPARE_")
+    if not any(is_numeric(context, value) for value in values):
+        return
+    meets_float = is_comparison and any(context.kind(value) in {"float", "real"} for value in values)
+    for value in values:
+        width, scale = digits_of(context.type_of(value)) if is_comparison else (0, 0)
+        if meets_float or _TAKES_FLOATS.fullmatch(function_name(node)):
+            _replace(value, as_float(context, dict(value)))
+        elif scale and width > DIGITS:  # a long decimal must still equal its own average
+            _replace(value, round_digits(context, dict(value)))
+        else:
+            _round_each(context, [value])
+
+
+def round_columns(context: Context, query: Node) -> None:
+    """Rounds all columns of a query in place."""
+    if query["type"] == "SELECT_NODE":
+        for row in query["from_table"].get("values", ()):
+            _round_each(context, row)
+        _round_each(context, query["select_list"], keep_names=True)
+    else:
+        for part in query.get("children") or (query["left"], query["right"]):
+            round_columns(context, part)
+
+
+def round_keys(context: Context, query: Node) -> None:
+    """Rounds, in place, the values by which a query matches, groups or sorts its rows."""
+    if query["type"] != "SELECT_NODE":
+        keeps_all = query.get("union_all") or ("UNION" in query.get("setop_type", "") and query.get("setop_all", True))
+        if not keeps_all or sort_keys(query):
+            round_columns(context, query)
+        return
+    for key in _join_keys(context, query, query["from_table"]):
+        _round_at_source(context, key)
+    keys, is_distinct = sort_keys(query), False
+    for modifier in query.get("modifiers", ()):
+        keys += modifier.get("distinct_on_targets", ())
+        is_distinct |= modifier["type"] == "DISTINCT_MODIFIER" and not modifier.get("distinct_on_targets")
+    own_keys = [key for key in keys if not with_items(query, [key])[1:]]
+    _round_groups(context, query, own_keys)
+    is_grouped_by_all = query.get("aggregate_handling") == "FORCE_AGGREGATES"
+    if is_distinct or is_grouped_by_all or any(map(has_star, keys)) or query is first_select(context.tree):
+        round_columns(context, query)
+    for key in keys:
+        item = with_items(query, [key])[-1]
+        if item is key or function_name(item) == "#round" or not may_repeat(item):
+            _round_each(context, [item], keep_names=item is not key)
+        elif is_numeric(context, item):  # the outer query still gets all digits
+            _replace(key, round_digits(context, copied(item) | {"alias": ""}))
+
+
+def may_repeat(node: Node) -> bool:
+    """Is false if a copy could have another value, or if nested copies could multiply the query."""
+    return not any("subquery" in part or is_volatile(part) for part in nodes(node))
+
+
+def _round_groups(context: Context, query: Node, sorted_by: list[Node]) -> None:
+    """Rounds each key of GROUP BY together with its repetitions, which DuckDB must still recognize."""
+    keys = group_keys(query)
+    if not any(is_numeric(context, key) for key in keys):
+        return
+    outlines = set(map(outline, keys))
+    clauses = [*sorted_by, *filter(None, map(query.get, ("having", "qualify")))]
+    if not all(map(may_repeat, (*query["select_list"], *clauses))):  # a subquery can use only a plain column as a key
+        for key in keys:
+            if key["class"] == "COLUMN_REF":
+                _round_at_source(context, key)
+                outlines.discard(outline(key))
+
+    def find_uses(node: Node) -> list[Node]:
+        if outline(node) in outlines:
+            return [node]
+        uses = [use for operand in operands(node) for use in find_uses(operand)]
+        return [] if uses and context.is_aggregate(node) else uses
+
+    for item in query["select_list"]:
+        for use in find_uses(item):
+            _round_each(context, [use], keep_names=use is item)
+    _round_each(context, [use for clause in (*query["group_expressions"], *clauses) for use in find_uses(clause)])
+
+
+def _join_keys(context: Context, query: Node, join: Node) -> Iterator[Node]:
+    """Yields the columns that USING or NATURAL compares."""
+    if join["type"] != "JOIN":
+        return
+    sides, names = (join["left"], join["right"]), join.get("using_columns", ())
+    for side in sides:
+        yield from _join_keys(context, query, side)
+    if join.get("ref_type") == "NATURAL":
+        left, right = (set(map(fold, context.columns(context.scopes.of(query), side))) for side in sides)
+        names = left & right
+    for table in tables_of(join):
+        yield from (column(*filter(None, (alias_of(table), name))) | {"scope": query["scope"]} for name in names)
+
+
+def _round_at_source(context: Context, use: Node) -> None:
+    _round_each(context, [context.scopes.definition(use), *context.scopes.united(use)])
+
+
+def _round_each(context: Context, values: list[Node], *, keep_names: bool = False) -> None:
+    for value in values:
+        if is_numeric(context, value):
+            alias = name_of(value) if keep_names else value.get("alias", "")
+            _replace(value, round_digits(context, value | {"alias": ""}) | {"alias": alias})
+
+
+def _replace(node: Node, new: Node) -> None:
+    node.clear()
+    node.update(new)

@@ -1,0 +1,92 @@
+"""Quotients and averages agree with exact arithmetic to 14 digits, and values that are equal on paper tie."""
+
+from __future__ import annotations
+
+import math
+import statistics
+from collections.abc import Callable, Iterator
+from decimal import Decimal
+from fractions import Fraction
+from itertools import product
+from typing import Any
+
+import duckdb
+import pytest
+
+from dwd.features.sql.core.catalogue import Catalogue
+from dwd.features.sql.core.statements import Statement
+from dwd.features.sql.guard.check import check
+from dwd.features.sql.worker.database import POSTGRES_SETTINGS
+from dwd.features.sql.worker.postgres.translation.translator import translated
+
+Database = duckdb.DuckDBPyConnection
+ROWS = "with x(id, p, q) as (values (1, 0.3, 0.1), (2, 3.0, 1.0)), y as (select id, p / q v from x) "
+"""As DOUBLEs, the first quotient is less than the second."""
+TIES = {
+    "select id from x order by p / q desc, id limit 1": 1,
+    "select id from (select id, p / q w from x order by w desc, 1 limit 1) z": 1,
+    "select count(*) from x group by p / q having p / q * 2 = 6": 2,
+    "select count(*) from y group by v having (select v) = 3": 2,
+    "select count(*) from (select v from y group by 1) z": 1,
+    "select count(*) from (select distinct * from y a, y b where a.v = b.v) z": 4,
+    "select count(distinct v) from y": 1,
+    "select count(*) from y a join y b using (v)": 4,
+    "select count(*) from y where v in (select v from y where id = 1)": 2,
+    "select count(*) from (select v from y union select v from y) z": 1,
+    "select distinct rank() over (order by v) from y": 1,
+    "select count(nullif(v, 3)) from y": 0,
+    "select sum(floor(v) + v % 1 + div(v, 3)) from y": 8,
+    "select distinct 'is ' || v from y": "is 3",
+    "select * from (select min(v) from y) z": 3,
+    "select w * 3 from (select 1 / 3.0 w order by w) z": 1,
+    "select sum(w / 10.0) from (values (1), (2), (-3)) z(w)": 0,
+    "select sum(1 / 10.0) from generate_series(1, 10000)": 1000,
+    "select round((1.0005 / 1 - 1) * 100, 1)": Decimal("0.1"),
+    "select 1700000000123453 / 1e6 = 1700000000.123453": True,
+    "select epoch_us(to_timestamp(1700000000120001 / 1e6))": 1700000000120001,
+    "select 2 / 3.0": 0.66666666666667,
+    "select 2e-30 / 3": 6.6666666666667e-31,
+}
+FORMULAS: dict[str, Callable[[Fraction, Fraction], Fraction]] = {
+    "a / 60.0 * b": lambda a, b: a / 60 * b,
+    "b / a * a": lambda _, b: b,
+    "b * (1 - a / 100.0)": lambda a, b: b * (1 - a / 100),
+    "0.7 * (a / 3.0) + 0.3 * (b / 6)": lambda a, b: a * 7 / 30 + b / 20,
+    "(b / 8 - 1) * a": lambda a, b: (b / 8 - 1) * a,
+}
+
+
+@pytest.fixture(scope="module")
+def database() -> Iterator[Database]:
+    with duckdb.connect(config={"threads": 1}) as connection:
+        yield connection.execute(POSTGRES_SETTINGS)
+
+
+def run(database: Database, text: str) -> list[tuple[Any, ...]]:
+    checked, _ = translated(database, check(Statement(text=text), Catalogue()), int)
+    return database.execute(checked.text).fetchall()
+
+
+@pytest.mark.parametrize("query", TIES)
+def test_answer_is_that_of_exact_arithmetic(database: Database, query: str) -> None:
+    assert run(database, ROWS + query) == [(TIES[query],)]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("formula", FORMULAS)
+def test_formula_is_printed_rounded_and_ranked_like_its_fraction(database: Database, formula: str) -> None:
+    operands = "select a, c * 0.07 b from generate_series(1, 100) s(a), generate_series(1, 200) t(c)"
+    uses = "v, round(v, 2), floor(v), dense_rank() over (order by v)"
+    rows = run(database, f"select {uses} from (select a, b, {formula} v from ({operands}) x) y order by a, b")
+    fractions = [FORMULAS[formula](Fraction(a), Fraction(7 * c, 100)) for a, c in product(range(1, 101), range(1, 201))]
+    ranks = {exact: rank for rank, exact in enumerate(sorted(set(fractions)), 1)}
+    for row, exact in zip(rows, fractions, strict=True):
+        cents = Decimal(math.floor(abs(exact) * 100 + Fraction(1, 2))).copy_sign(exact.numerator)
+        assert row == (float(f"{float(exact):.14g}"), cents / 100, math.floor(exact), ranks[exact])
+
+
+def test_variance_keeps_its_digits_when_values_are_close(database: Database) -> None:
+    values = ["1000000000.01", "1000000000.02", "1000000000.07"]
+    exact = statistics.variance(map(Fraction, values))
+    rows = run(database, f"select variance(v) from (values ({'), ('.join(values)})) x(v)")
+    assert rows == [(float(f"{float(exact):.14g}"),)]
