@@ -19,6 +19,7 @@ from dwd.features.sql.worker.syntax.scopes import (
     first_select,
     group_keys,
     has_star,
+    is_plain_star,
     name_of,
     outline,
     sort_keys,
@@ -104,6 +105,7 @@ def round_keys(context: Context, query: Node) -> None:
         if not keeps_all or sort_keys(query):
             round_columns(context, query)
         return
+    _round_untraced_sources(context, query)
     for key in _join_keys(context, query, query["from_table"]):
         _round_at_source(context, key)
     keys, is_distinct = sort_keys(query), False
@@ -142,6 +144,8 @@ def _round_groups(context: Context, query: Node, sorted_by: list[Node]) -> None:
                 outlines.discard(outline(key))
 
     def find_uses(node: Node) -> list[Node]:
+        if function_name(node) == "#round" and outline(arguments(node)[0]) in outlines:
+            return []
         if outline(node) in outlines:
             return [node]
         uses = [use for operand in operands(node) for use in find_uses(operand)]
@@ -151,6 +155,26 @@ def _round_groups(context: Context, query: Node, sorted_by: list[Node]) -> None:
         for use in find_uses(item):
             _round_each(context, [use], keep_names=use is item)
     _round_each(context, [use for clause in (*query["group_expressions"], *clauses) for use in find_uses(clause)])
+
+
+def _round_untraced_sources(context: Context, query: Node) -> None:
+    """Rounds a subquery that is read through a whole row, PIVOT, or a renamed or modified star."""
+    scope = context.scopes.of(query)
+    has_modified_star = any(has_star(item) and not is_plain_star(item) for item in query["select_list"])
+    names = {fold(".".join(part.get("column_names", ()))) for item in query["select_list"] for part in nodes(item)}
+    for table in tables_of(query["from_table"]):
+        source = table.get("source", table)
+        named = scope.with_query(source).get("value", {})
+        if inner := named.get("query_node") or source.get("subquery", {}).get("node"):
+            is_renamed = source.get("column_name_alias") or named.get("aliases")
+            first = first_select(inner)
+            renames_star = (
+                is_renamed
+                and "values" not in first["from_table"]
+                and any(map(has_star, context.scopes.of(first).items))
+            )
+            if has_modified_star or renames_star or source is not table or fold(alias_of(table)) in names - {""}:
+                round_columns(context, inner)
 
 
 def _join_keys(context: Context, query: Node, join: Node) -> Iterator[Node]:
