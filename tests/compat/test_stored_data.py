@@ -12,8 +12,10 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any
 
+import psycopg
 import pytest
 
+from dwctl.dev.layout import free_ports
 from dwd.base.releases import THIS_SERIES, Release
 from perf.upgrade import wheels
 from tests.compat import contents, contents_1_2
@@ -52,6 +54,27 @@ def test_data_of_a_release_is_read_written_and_finalised(release: str, tmp_path:
 @pytest.mark.parametrize("release", WITH_BACKUPS)
 def test_backup_of_a_release_is_restored_into_a_new_cluster(release: str, tmp_path: Path) -> None:
     require_restorable(release, tmp_path, None)
+
+
+@pytest.mark.campaign
+@pytest.mark.parametrize(("release", "quotient"), [("1.1.0", 3.5), ("1.2.0", 3)])
+def test_upgraded_cluster_keeps_its_sql_dialect(release: str, quotient: float, tmp_path: Path) -> None:
+    facts = unpack(release, tmp_path)
+    regions = relocated(tmp_path, facts)
+    key, address = facts["key"], f"127.0.0.1:{free_ports(1)[0]}"
+    section, config = f'[postgres]\nenabled = true\nlisten = "{address}"\n', regions[0].config
+    config.write_text(re.sub(r"\[postgres\][^[]*", section, config.read_text()))
+
+    def divide() -> Any:
+        with psycopg.connect(f"postgresql://{address}/dwd", user=key["access_key"], password=key["secret_key"]) as link:
+            return link.execute("select 7 / 2").fetchone()
+
+    with running(regions, expired=True):
+        assert divide() == (quotient,)
+        finalize(regions[0], THIS_SERIES.version)
+        assert divide() == (quotient,)
+        regions[0].dwctl("settings", "set", "sql.postgres_dialect", "postgres").good()
+        assert divide() == (3,)
 
 
 @pytest.mark.campaign
