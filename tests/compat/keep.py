@@ -1,4 +1,4 @@
-"""Keeps the surface, the examples and the data of a release in tests/compat/kept.
+"""Keeps the surface, the examples, the runbooks and the data of a release in tests/compat/kept.
 
     python -m tests.compat.keep COMMIT
 
@@ -21,6 +21,7 @@ import tempfile
 from importlib.metadata import distributions
 from pathlib import Path
 
+from tests.compat.programs import keep_programs
 from tests.compat.releases import DATA, EXAMPLE_SUFFIX, KEPT, PYTHON_NAMES, SURFACE, kept_examples
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -51,6 +52,7 @@ def keep(commit: str, source: Path) -> None:
     for example in source.glob("examples/[a-z]*.py"):
         if example.read_bytes() not in known:
             shutil.copyfile(example, kept / f"{example.stem}{EXAMPLE_SUFFIX}")
+    keep_programs(source, kept)
     if not (kept / DATA).exists():
         _keep_data(source, kept / DATA)
 

@@ -18,6 +18,7 @@ from dwd.features.runbooks.core.secrecy import SECRET_FIELDS
 from dwd.features.runbooks.core.templates import filled, value_of
 from dwd.features.runbooks.library import require_known_spellings, shipped
 from dwd.pb.admin.v1.admin_pb2 import ClusterStatusReply, Redundancy
+from tests.compat.programs import RUNBOOKS, read_kept
 
 VERBS = known_verbs()
 HEAD = "name: a\nparameters: {key: {secret: true}, n: {type: integer, required: true}, l: {type: list}}\nsteps:\n"
@@ -30,14 +31,21 @@ def test_shipped_runbook_is_valid(name: str) -> None:
     assert parse(shipped()[name], VERBS).name == name
 
 
+def test_own_guard_still_requires_full_redundancy() -> None:
+    condition = "result.redundancy.fully_redundant == true"
+    (step,) = parse(f"{HEAD}- {{id: safe, check: Admin/ClusterStatus, expect: {condition}}}", VERBS).steps
+    assert step.expect == condition
+
+
+@pytest.mark.parametrize("sources", [shipped(), read_kept("1.1.0", RUNBOOKS)], ids=["shipped", "1.1.0"])
 @pytest.mark.parametrize("name", ["node-replacement", "array-rebuild"])
 @pytest.mark.parametrize(("degraded", "done"), [(0, True), (1, False), (None, False)])
 def test_runbook_waits_only_for_repair_when_a_bucket_has_one_copy(
-    name: str, degraded: int | None, *, done: bool
+    sources: dict[str, str], name: str, degraded: int | None, *, done: bool
 ) -> None:
     status = ClusterStatusReply(layout_epoch=1, redundancy=Redundancy(blocks_degraded=degraded, single_copy_buckets=1))
     assess_health(status)
-    step = next(one for one in parse(shipped()[name], VERBS).steps if one.id == "whole")
+    step = next(one for one in parse(sources[name], VERBS).steps if one.id == "whole")
     assert value_of(step.expect, {"result": as_document(status), "steps": {}}) is done
 
 
