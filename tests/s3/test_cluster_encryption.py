@@ -137,6 +137,7 @@ def test_an_upload_in_parts_keeps_a_customers_key_when_it_began_with_it(https: A
     assert body(https, "parts", Range=around, **MINE) == (2 * LARGE)[len(LARGE) - 5 : len(LARGE) + 5]
 
 
+@pytest.mark.usefixtures("https")
 def test_a_customers_key_is_refused_over_plain_http_even_where_the_port_has_tls(over_tls: Cluster) -> None:
     keys = over_tls.document["s3"]
     plain = client_at(keys, keys["endpoint"].replace("https:", "http:"), read_seconds=60)
