@@ -42,7 +42,7 @@ def read_descendants() -> dict[int, tuple[str, int]]:
     for path in Path("/proc").glob("[0-9]*"):
         with suppress(OSError):
             stats[int(path.name)] = (path / "stat").read_text().rpartition(")")[2].split()
-    descendants, parents = {}, {os.getpid()}
+    descendants, parents = dict[int, tuple[str, int]](), {os.getpid()}
     while parents := {pid for pid, fields in stats.items() if int(fields[1]) in parents}:
         descendants |= {pid: (stats[pid][0], sum(map(int, stats[pid][11:15]))) for pid in parents}
     return descendants
@@ -70,7 +70,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
     parser.add_argument("--rounds", type=int, default=2)
     options, times = parser.parse_args(arguments), []
     with tempfile.TemporaryDirectory(prefix="dwd-dialects-") as folder, asyncio.Runner() as runner:
-        duckdb.sql(_SALES, params=[options.rows]).write_parquet(f"{folder}/sales.parquet")
+        with duckdb.connect() as connection:
+            connection.sql(_SALES, params=[options.rows]).write_parquet(f"{folder}/sales.parquet")
         sales, sql = Path(folder, "sales.parquet").read_bytes(), Sql(runner, Path(folder))
         try:
             measure(sql, "select 1", Dialect.DUCKDB, sales)
