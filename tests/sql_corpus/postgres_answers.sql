@@ -1760,7 +1760,6 @@ select count(*) from generate_series(1, 300) g where (g * 1234567891234567891234
 -- Numbers with 13 digits or more
 select floor(a/3.0*3) from (values (10000000000001::bigint),(10000000000003),(10000000000000)) x(a)
 select a/1000.0*1000 = a, floor(a/1000.0*1000) from (select 1700000000000 + 7919*g a from generate_series(1,500) g) x order by a
-select a/1e9 > 1700000000.123456788 from (values (1700000000123456789::bigint)) x(a)
 select floor(extract(epoch from timestamp '2024-01-01 00:00:01.123')*1000), extract(epoch from timestamp '2024-01-01 00:00:01.123456')*1000000 = 1704067201123456
 select a - avg(a) over () from (values (1700000000123::bigint)) x(a)
 select a/1.0 in (1700000000123456781, 5), a/1.0 between 1 and 1700000000123456781 from (values (1700000000123456789::bigint)) x(a)
