@@ -1151,6 +1151,7 @@ COMMENTS = {
     'dwd.admin.v1.QueryRows': 'A chunk of the encoded result. It can end in the middle of a row.',
     'dwd.admin.v1.QueryRows.data': 'For json, one array per row, each on its own line. For csv, RFC 4180 with a header. For arrow, an IPC stream.',
     'dwd.admin.v1.QuerySummary.id': 'The ID of the query in the history and in the audit log.',
+    'dwd.admin.v1.QuerySummary.notices': 'What was guessed about the files, and which option changes it.',
     'dwd.admin.v1.QuerySummary.plan': 'The query plan, in the modes explain and analyze.',
     'dwd.admin.v1.QuotaInfo.also_over_all_regions': 'True if a federation-wide quota applies in addition to this quota.',
     'dwd.admin.v1.QuotaInfo.bytes': 'The size limit, in bytes. 0 means no limit.',

@@ -10,6 +10,7 @@ import duckdb
 
 from dwd.base.errors import DwError
 from dwd.features.sql.core.catalogue import Catalogue, File
+from dwd.features.sql.core.frames import Kind
 from dwd.features.sql.core.statements import Limits, Statement
 from dwd.features.sql.guard.check import check
 from dwd.features.sql.worker import database
@@ -28,6 +29,7 @@ class InProcess:
         self._files = files
         self._failure: DwError | None = None
         self.reads: list[tuple[str, int, int]] = []
+        self.notices: list[str] = []
         self.columns: dict[str, str] = {}
 
     def run(self, text: str) -> list[tuple[Any, ...]]:
@@ -57,6 +59,10 @@ class InProcess:
     def read(self, path: str, offset: int, length: int) -> bytes:
         self.reads.append((path, offset, length))
         return self._files[path][offset : offset + length]
+
+    def tell(self, kind: Kind, payload: bytes) -> None:
+        if kind is Kind.NOTICE:
+            self.notices.append(payload.decode())
 
     def fail(self, error: DwError) -> NoReturn:
         self._failure = error

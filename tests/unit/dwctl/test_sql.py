@@ -130,6 +130,11 @@ def test_arrow_that_breaks_off_cannot_be_read(capsysbinary: pytest.CaptureFixtur
         pa.ipc.open_stream(capsysbinary.readouterr().out).read_all()
 
 
+def test_notices_are_printed_on_stderr() -> None:
+    node = Recording(given={"RunQuery": [{"summary": {"notices": ["a guess"]}}]})
+    assert "notice: a guess" in play(["sql", "query", "select 1"], node).err
+
+
 def test_options_become_the_request() -> None:
     node = Recording(given={"RunQuery": [{"summary": {"plan": "Scan\x1b"}}]})
     words = ["-p", "a=x=1", "-p", "$b:int[]=1,2", "--analyze", "--timeout", "1m", "--purpose", "treatment"]

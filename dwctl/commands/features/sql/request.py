@@ -63,6 +63,8 @@ def ask(client: Client, sink: Output, options: QueryOptions, text: str) -> None:
         printer.break_off()
         sink.interrupted("the query was cancelled")
         raise
+    for notice in summary.notices:
+        sink.note(f"notice: {visible(notice)}")
     figures = f"{format_bytes(summary.scanned_bytes)} scanned, {format_duration(summary.seconds)}"
     sink.note(f"{counted(summary.rows, 'row')}, {figures}" if options.mode == "run" else figures)
 

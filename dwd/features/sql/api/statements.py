@@ -51,7 +51,12 @@ def replies_of(part: Part, query: str) -> Iterator[pb.RunQueryReply]:
             yield pb.RunQueryReply(progress=pb.QueryProgress(fraction=part.fraction, scanned_bytes=part.scanned_bytes))
         case Summary():
             summary = pb.QuerySummary(
-                id=query, rows=part.rows, scanned_bytes=part.scanned_bytes, seconds=part.seconds, plan=part.plan
+                id=query,
+                rows=part.rows,
+                scanned_bytes=part.scanned_bytes,
+                seconds=part.seconds,
+                plan=part.plan,
+                notices=part.notices,
             )
             yield pb.RunQueryReply(summary=summary)
         case _:

@@ -51,6 +51,8 @@ class Summary:
     scanned_bytes: int
     seconds: float
     plan: str = ""
+    notices: tuple[str, ...] = ()
+    """What was guessed about the files, and which option changes it."""
 
 
 Part: TypeAlias = Head | Batch | Progress | Summary

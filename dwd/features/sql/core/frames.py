@@ -31,6 +31,7 @@ LANES = 8
 RANGE_BYTES_MAX = 4 * MIB
 BATCH_BYTES_MAX = 128 * MIB
 """Only a single large row comes near it."""
+NOTICES_MAX, NOTICE_CHARACTERS_MAX = 10, 1500
 FRACTION_WHOLE = 1_000_000
 
 
@@ -56,6 +57,8 @@ class Kind(IntEnum):
     """Asks for the next page of the scan with its number."""
     REPLY = 13
     EXHAUSTED = 14
+    NOTICE = 15
+    """Its payload is a text for the summary."""
 
 
 LINE_BYTES_MAX = {
@@ -64,6 +67,7 @@ LINE_BYTES_MAX = {
     Kind.HEAD: 512 * KIB,
     Kind.BATCH: BATCH_BYTES_MAX,
     Kind.FRACTION: 0,
+    Kind.NOTICE: 4 * NOTICE_CHARACTERS_MAX,
     Kind.DONE: MIB,
     Kind.FAILED: 32 * KIB,
 }

@@ -24,6 +24,7 @@ from dwd.features.sql.core.findings import InjectionFinding
 from dwd.features.sql.core.frames import (
     FRACTION_WHOLE,
     LINE_BYTES_MAX,
+    NOTICES_MAX,
     Failed,
     Findings,
     Kind,
@@ -67,6 +68,7 @@ class Execution:
         self._began = clock.monotonic()
         self._idle_bytes = 0
         self._fraction: float | None = None
+        self._notices: list[str] = []
         self._parts: asyncio.Queue[Part | BaseException] = asyncio.Queue()
         self._room = asyncio.Semaphore()
         self._over = False
@@ -131,16 +133,23 @@ class Execution:
         seconds = self._clock.monotonic() - self._began
         self.end(
             Summary(
-                rows=rows, scanned_bytes=self._source_server.scanned_bytes, seconds=seconds, plan=text(frame.payload)
+                rows=rows,
+                scanned_bytes=self._source_server.scanned_bytes,
+                seconds=seconds,
+                plan=text(frame.payload),
+                notices=tuple(self._notices),
             )
         )
 
     async def _next(self, *kinds: Kind) -> Frame:
         """Returns the next frame of the answer, which has to be of one of these kinds."""
-        sizes = {kind: LINE_BYTES_MAX[kind] for kind in (*kinds, Kind.FRACTION, Kind.FAILED)}
+        sizes = {kind: LINE_BYTES_MAX[kind] for kind in (*kinds, Kind.FRACTION, Kind.NOTICE, Kind.FAILED)}
         try:
-            while (frame := await self._worker.line.receive(sizes)).kind is Kind.FRACTION:
-                self._fraction = min(frame.number / FRACTION_WHOLE, 1.0)
+            while (frame := await self._worker.line.receive(sizes)).kind in {Kind.FRACTION, Kind.NOTICE}:
+                if frame.kind is Kind.FRACTION:
+                    self._fraction = min(frame.number / FRACTION_WHOLE, 1.0)
+                elif len(self._notices) < NOTICES_MAX:
+                    self._notices.append(text(frame.payload))
         except HungUp:
             raise (self._lost() if self.ready else not_started()) from None
         if frame.kind is Kind.FAILED:

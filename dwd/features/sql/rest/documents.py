@@ -67,6 +67,8 @@ class SqlSummary(Document):
     scanned_bytes: int
     seconds: float
     plan: str
+    notices: tuple[str, ...] = ()
+    """What was guessed about the files, and which option changes it."""
 
 
 class SqlPage(Document):

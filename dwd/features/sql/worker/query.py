@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from duckdb import DuckDBPyConnection
 
 from dwd.features.sql.core.catalogue import Catalogue
+from dwd.features.sql.core.frames import NOTICE_CHARACTERS_MAX, NOTICES_MAX, Kind
 from dwd.features.sql.core.statements import Limits, Statement
 from dwd.features.sql.worker.daemon import Daemon
 from dwd.features.sql.worker.files.system import FoundFiles
@@ -23,3 +24,11 @@ class Query:
     statement: Statement
     catalogue: Catalogue
     limits: Limits
+    _notices: set[str] = field(default_factory=set)
+
+    def notify(self, notice: str) -> None:
+        """Adds a notice to the summary, unless it is there already. Any thread may call this."""
+        if notice not in self._notices and len(self._notices) < NOTICES_MAX:
+            self._notices.add(notice)
+            text = notice if len(self._notices) < NOTICES_MAX else "further notices are omitted"
+            self.daemon.tell(Kind.NOTICE, text[:NOTICE_CHARACTERS_MAX].encode(errors="replace"))

@@ -257,6 +257,7 @@ class QuerySummary(_message.Message):
     SCANNED_BYTES_FIELD_NUMBER: _builtins.int
     SECONDS_FIELD_NUMBER: _builtins.int
     PLAN_FIELD_NUMBER: _builtins.int
+    NOTICES_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """The ID of the query in the history and in the audit log."""
     rows: _builtins.int
@@ -264,6 +265,10 @@ class QuerySummary(_message.Message):
     seconds: _builtins.float
     plan: _builtins.str
     """The query plan, in the modes explain and analyze."""
+    @_builtins.property
+    def notices(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """What was guessed about the files, and which option changes it."""
+
     def __init__(
         self,
         *,
@@ -272,10 +277,11 @@ class QuerySummary(_message.Message):
         scanned_bytes: _builtins.int = ...,
         seconds: _builtins.float = ...,
         plan: _builtins.str = ...,
+        notices: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "plan", b"plan", "rows", b"rows", "scanned_bytes", b"scanned_bytes", "seconds", b"seconds"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "notices", b"notices", "plan", b"plan", "rows", b"rows", "scanned_bytes", b"scanned_bytes", "seconds", b"seconds"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

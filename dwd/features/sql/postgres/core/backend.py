@@ -108,6 +108,10 @@ def warning(failure: DwError) -> bytes:
     return _message(b"N", *_fields(failure, "WARNING"))
 
 
+def notice(text: str) -> bytes:
+    return _message(b"N", b"SNOTICE\0VNOTICE\0C00000\0M", _text(text), b"\0")
+
+
 def _fields(failure: DwError, severity: str) -> list[bytes]:
     fields = {
         b"S": severity,

@@ -235,6 +235,8 @@ class Portal:
             if isinstance(part, Summary):
                 self._run = None
                 yield Stop(run)
+                for notice in part.notices:
+                    yield backend.notice(notice)
         return None
 
 
