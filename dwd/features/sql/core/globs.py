@@ -3,8 +3,8 @@
 `*` stands for any characters but a slash, `?` for one of them, and `[a-c]` or `[!a-c]` for one of a set. `**` between
 slashes stands for any number of folders. `[*]` is a star itself.
 
-Wildcards skip the files and folders that Spark and Hive hide. A part of the pattern that is written like a hidden name,
-such as `_temporary` or `_*`, matches them.
+Wildcards skip known markers and work folders, such as `_SUCCESS` and `_temporary`. A part of the pattern that is
+written like a hidden name, such as `_temporary` or `_*`, matches them.
 
 Invariant: matching takes time in proportion to the key, whatever the pattern is.
 """
@@ -24,6 +24,16 @@ _TOKEN = re.compile(r"(?P<folders>(?<![^/])\*\*(?:/|\Z))|(?P<any>\*+)|(?P<one>\?
 _RANGE = re.compile(r"(.)(?:-(.))?", re.DOTALL)
 _HIDDEN = re.compile(r"(?<![^/])(?:\.[^/]*+|_[^/=]*+|[^/]*(?:\._COPYING_|_\$folder\$))(?![^/])")
 """Finds the hidden names in a path. A folder such as `_day=1` is a partition."""
+_MARKER = re.compile(
+    r"""
+    _SUCCESS | _temporary | _logs | __magic(_job-.*)? | \..*\.crc | .*\._COPYING_ | .*_\$folder\$  # Hadoop
+    | _(common_|spark_)?metadata | _(started|committed)_(vacuum)?\d+ | \.spark-staging.*  # Spark
+    | \.hive-staging.* | _(task_)?tmp\.(-ext-)?\d.* | _SCRATCH\d.* | _orc_acid_version | _metadata_acid  # Hive
+    | _impala_insert_staging | _delta_log | _change_data | _symlink_format_manifest | \.hoodie.*  # their tables
+    | \.DS_Store | \._.*  # macOS
+    """,
+    re.VERBOSE,
+)
 _BRACKET = re.compile(r"(\[[*?\[]])|\[")
 
 
@@ -46,8 +56,8 @@ class Glob:
         return self.rest is not None and not key.endswith("/") and self.rest.matches(key[len(self.prefix) :])
 
     def hides(self, key: str) -> bool:
-        """Returns whether a matching key has a hidden name that only a wildcard stands for."""
-        names = _HIDDEN.findall(key, self.prefix.rfind("/") + 1)
+        """Returns whether a matching key has a marker's name that only a wildcard stands for."""
+        names = filter(_MARKER.fullmatch, _HIDDEN.findall(key, self.prefix.rfind("/") + 1))
         return any(self.named is None or not self.named.matches(name) for name in names)
 
 

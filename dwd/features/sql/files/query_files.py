@@ -40,7 +40,7 @@ MATCH_STEPS_A_PIECE = 2_000
 _KEY_STEPS = 10
 """What a key costs beside the work of its pattern, in the steps of `Pattern`."""
 _FOLDER_HINT = "to read the files in a folder, use read('bucket/folder/**')"
-_HIDDEN_HINT = "wildcards skip names that start with _ or a dot; include that character, as in 'bucket/folder/_*'"
+_HIDDEN_HINT = "wildcards skip markers such as _SUCCESS; write their first character, as in 'bucket/folder/_*'"
 
 
 @dataclass(slots=True, kw_only=True, eq=False)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 
 from dwd.features.sql.core.catalogue import File
@@ -18,6 +19,8 @@ from dwd.features.sql.worker.files.usage import Usage
 from dwd.features.sql.worker.query import Query
 
 _BINDERS = {Format.CSV: bind_csv, Format.JSON: bind_json, Format.PARQUET: bind_parquet}
+_HIDDEN = re.compile(r"/\.|/_[^/=]*/")
+"""Finds names like `.ipynb_checkpoints` and folders like `_old`, which often hold copies of other files."""
 _FORMAT_HINT = "match only one file format, or set format => 'parquet', 'csv' or 'json'"
 
 
@@ -41,6 +44,10 @@ def bind_files(query: Query, checked: Checked) -> bool:
     reads = [*checked.reads, *named]
     patterns = dict.fromkeys(pattern for read in reads for pattern in read.patterns)
     found = {pattern: query.daemon.find(pattern) for pattern in patterns}
+    for pattern, matches in found.items():
+        hidden = next((file.path for file in matches if _HIDDEN.search(file.path)), None)
+        if hidden and not _HIDDEN.search(pattern):
+            query.notify(f"the pattern also matches hidden files such as {hidden}; [!._]* excludes such names")
     usage, sampled = Usage(checked.text), False
     for read in reads:
         files = list(dict.fromkeys(file for pattern in read.patterns for file in found[pattern]))

@@ -18,7 +18,11 @@ from tests.unit.features.sql.files.conftest import user
         ("t/**/*.parquet", "t/_temporary/0/a.parquet", True),
         ("**", "t/.hive-staging_1/-ext-10000/0", True),
         ("t/_temporary/**", "t/_temporary/0/_temporary/a", True),
-        ("**/_old/*", "_new/_old/a", True),
+        ("**/_old/*", "_temporary/_old/a", True),
+        ("t/*", "t/_committed_4711", True),
+        ("t/*.json", "t/_k3JdQ.json", False),
+        ("t/*.json", "t/_metadata.json", False),
+        ("t/**", "t/_k3JdQ/.a.json", False),
         ("t/**", "t/_day=1/a_b.c.csv", False),
         ("t/_temporary/**", "t/_temporary/0/a", False),
         ("t/_*", "t/_SUCCESS", False),
@@ -35,14 +39,14 @@ def test_wildcards_skip_hidden_names_unless_the_pattern_asks_for_them(pattern, k
 async def test_hidden_files_empty_parts_and_folders_are_not_read(lake):
     for key in ("t/", "t/part-0", "none/a.csv", "none/b.csv"):
         await lake.put(key, b"")
-    for key in ("t/part-1", "t/_SUCCESS", "t/_a.csv"):
+    for key in ("t/part-1", "t/_SUCCESS", "t/._a.csv"):
         await lake.put(key)
     files = lake.files()
     assert [one.path for one in await files.find("bkt/t/**")] == ["bkt/t/part-1"]
     assert [one.size for one in await files.find("bkt/none/*")] == [0]
     with pytest.raises(NotFound) as raised:
         await files.find("bkt/t/*.csv")
-    assert "start with _" in raised.value.hint
+    assert "skip markers" in raised.value.hint
     with pytest.raises(InvalidArgument, match="is a folder"):
         await files.find("bkt/t/")
 
