@@ -8,9 +8,9 @@ from __future__ import annotations
 import csv
 import re
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
-from itertools import islice
+from itertools import chain, islice, pairwise
 
 from dwd.base.errors import DwError
 from dwd.features.sql.core.errors import Failure
@@ -21,11 +21,14 @@ from dwd.features.sql.worker.files.source import COLUMNS_MAX
 
 HEAD_ROWS = 200
 COMPARED_ROWS = 12
+YEARS_APART_MAX = 10
 SHORT_TITLE_ROWS, TITLE_ROWS_MAX = 3, 50
 _DELIMITERS = (",", ";", "\t", "|")
 _SEP_LINE = re.compile(rb'"?sep=([^\r\n"\x80-\xff])"?[,;\t]*(?:[\r\n]|\Z)', re.IGNORECASE)
 _NO_VALUE = MISSING | {""}
-_PERIODS = (re.compile(r"(19|20)\d\d"), re.compile(r"\d+[-/.]\d+[-/.]\d+"))
+_YEAR = re.compile(r"(19|20)\d\d")
+_DATE_OR_TIME = re.compile(r"\d+[-/.]\d\d?[-/.]\d+.*|\d+:\d\d.*|.*[A-Za-z]{3}.*\d{4}")
+_STARTS_WITH_NUMBER = re.compile(r"\W*\d")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -51,6 +54,8 @@ class Head:
     """It is empty unless the header is one line of several columns."""
     distinct: bool
     """No row can be equal to the header, because some column is not text."""
+    notice: str = ""
+    """Tells the user what was guessed about the header."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -81,11 +86,9 @@ def examine(data: bytes, path: str, options: Options) -> Head | None:
         rows = rows[_title_rows(rows, path, options) :]
     first = rows[0]
     has_header = options["header"] if "header" in options else _has_header(rows, path, options)
-    width = _width(rows, options, has_header=has_header)
+    width = _width(rows, dialect.rows(text), options, has_header=has_header)
     above = first.end if has_header else int(bool(sep))
     repeatable = has_header and width > 1
-    if repeatable and "header" not in options:
-        _refuse_second_header(rows, path, options)
     spaced = stated is None and width > 1 and _is_spaced(b"".join(lines[first.start : rows[-1].end]), dialect)
     return Head(
         layout=Layout(
@@ -95,7 +98,8 @@ def examine(data: bytes, path: str, options: Options) -> Head | None:
         prefix=b"".join(lines[:above]),
         newline=b"\r\n" if lines[first.end - 1].endswith(b"\r\n") else b"\n",
         header_line=lines[first.start].rstrip(b"\r\n") if repeatable and first.end == first.start + 1 else b"",
-        distinct=_is_evident_header(rows),
+        distinct=_is_evident_header(rows) or _names_periods(rows),
+        notice="" if "header" in options else _describe_guess(rows, path, options, has_header=has_header),
     )
 
 
@@ -196,7 +200,7 @@ def _title_rows(rows: Sequence[_Row], path: str, options: Options) -> int:
     if all(row.cells[0].startswith("# ") for row in rows[:at]) and names:
         return at
     titles = certain and not any(is_typed(row.cells[0]) for row in rows[:at])
-    if titles and (_is_evident_header(rows[at:]) or (apart and names)):
+    if titles and (_is_evident_header(rows[at:]) or _names_periods(rows[at:]) or (apart and names)):
         return at
     if certain and (options.get("null_padding") or (len(rows[0].cells) == width and not names)):
         return 0
@@ -209,17 +213,25 @@ def _refuse_title_of_one_column(rows: Sequence[_Row], path: str) -> None:
             raise _unclear_start(path, rows[at].start)
 
 
-def _refuse_second_header(rows: Sequence[_Row], path: str, options: Options) -> None:
-    """A row of units below the names would count as a row, and turn the numbers into text."""
+def _describe_guess(rows: Sequence[_Row], path: str, options: Options, *, has_header: bool) -> str:
+    """Returns a notice if the first lines could be read in another way."""
+    line = options.get("skip", 0) + rows[0].start + 1
+    if not has_header:
+        named = options.keys() & {"columns", "names"}
+        return "" if named else f"line {line} of {path} is read as data; set header => true if it is the header"
+    if any(map(is_typed, rows[0].cells)):
+        return f"line {line} of {path} is read as the header; set header => false if it is data"
     if len(rows) < 3 or rows[1].cells == rows[0].cells or options.keys() & {"all_varchar", "columns", "types"}:
-        return
-    if set(rows[1].cells).isdisjoint(filter(None, options.get("nullstr", ()))) and _is_evident_header(rows[1:]):
-        above = options.get("skip", 0) + rows[1].start
-        hint = (
-            f"if it is a data row, set header => true; otherwise set skip => {above} to use it as the header, and "
-            "rename its columns with the names option"
-        )
-        raise Failure.INVALID_FILE.error(f"line {above + 1} of {path} may contain units or a second header", hint=hint)
+        return ""
+    has_nulls = set(rows[1].cells) & set(filter(None, options.get("nullstr", ())))
+    has_words = not any(map(is_typed, rows[1].cells)) and _has_word_above_values(rows[1:])
+    if has_nulls or not (has_words or _names_periods(rows[1:])):
+        return ""
+    above = options.get("skip", 0) + rows[1].start
+    return (
+        f"line {above + 1} of {path} is read as data, which can make its columns text; "
+        f"if it contains units or a second header, set skip => {above} and names"
+    )
 
 
 def _unclear_start(path: str, line: int) -> DwError:
@@ -243,6 +255,34 @@ def _names_typed_column(rows: Sequence[_Row]) -> bool:
     return any((values := _below(rows, at)) and all(map(is_typed, values)) for at in named)
 
 
+def _has_word_above_values(rows: Sequence[_Row]) -> bool:
+    """Is `_names_typed_column`, but takes cells like +1.5 and <5 for values."""
+    words = ["" if _STARTS_WITH_NUMBER.match(cell) else cell for cell in rows[0].cells]
+    return _names_typed_column([replace(rows[0], cells=words), *rows[1:]])
+
+
+def _names_periods(rows: Sequence[_Row]) -> bool:
+    """Tells whether the first row has dates, times or a series of years above values of another kind."""
+    typed = {at: cell for at, cell in enumerate(rows[0].cells) if is_typed(cell)}
+    columns = (values for at in typed if (values := _below(rows, at)))
+    if all(map(_DATE_OR_TIME.fullmatch, typed.values())):
+        below = list(chain.from_iterable(columns))
+        differs = not any(is_typed(value) and _DATE_OR_TIME.fullmatch(value) for value in below)
+        return bool(below) and differs and (len(typed) > 1 or all(map(is_typed, below)))
+    if len(typed) < 2 or not all(map(_has_four_digits, typed.values())) or not any(map(_YEAR.match, typed.values())):
+        return False
+    steps = {later - earlier for earlier, later in pairwise(map(int, typed.values()))}
+    below = list(chain.from_iterable(columns))
+    if len(steps) == 1 and 0 < abs(min(steps)) <= (YEARS_APART_MAX if len(typed) > 2 else 1):
+        return 2 * sum(bool(_YEAR.fullmatch(value)) for value in below) < len(below) if below else len(typed) > 2
+    ordered = min(steps) > 0 or max(steps) < 0
+    return ordered and all(map(_YEAR.match, typed.values())) and bool(below) and not any(map(_has_four_digits, below))
+
+
+def _has_four_digits(cell: str) -> bool:
+    return len(cell) == 4 and cell.isdecimal()
+
+
 def _is_evident_header(rows: Sequence[_Row]) -> bool:
     """Tells whether the first row is all text, while some column below it is not."""
     return not any(map(is_typed, rows[0].cells)) and _names_typed_column(rows)
@@ -262,24 +302,32 @@ def _has_header(rows: Sequence[_Row], path: str, options: Options) -> bool:
     if not typed and (not (given or unnamed) or given & set(map(str.lower, cells)) or _names_typed_column(rows)):
         return True
     if typed:
-        # Years, days and pandas' column numbers also serve as names.
-        labels = (len(typed) > 1 and list(typed.values()) == list(map(str, range(len(typed))))) or all(
-            any(period.fullmatch(cell) and not all(map(period.fullmatch, _below(rows, at))) for period in _PERIODS)
-            for at, cell in typed.items()
-        )
-        if labels == _names_typed_column(rows):
-            return labels
+        if _names_periods(rows) or _has_word_above_values(rows):
+            return True
+        numbered = len(typed) > 1 and list(typed.values()) == list(map(str, range(len(typed))))
+        columns = [values for at in typed if (values := _below(rows, at))]
+        if numbered:  # pandas numbers the columns that have no names, and leaves the name of its index empty
+            integers = any(value.lstrip("-").isdecimal() for values in columns for value in values)
+            return not cells[0] or _names_typed_column(rows) or (bool(columns) and not integers)
+        years = columns and all(map(_YEAR.fullmatch, typed.values()))
+        if not years or any(all(map(_YEAR.fullmatch, values)) for values in columns):
+            return False
+        if _names_typed_column(rows):
+            return True
     message = f"line {options.get('skip', 0) + rows[0].start + 1} of {path} could be a header or a data row"
     raise Failure.INVALID_FILE.error(message, hint="set header => true or header => false")
 
 
-def _width(rows: Sequence[_Row], options: Options, *, has_header: bool) -> int:
+def _width(
+    rows: Sequence[_Row], all_rows: Iterable[tuple[int, list[str]]], options: Options, *, has_header: bool
+) -> int:
     if "columns" in options:
         return len(options["columns"])
     if options.get("null_padding"):
         return max(len(options.get("names", ())), *(len(row.cells) for row in rows))
     width = len(rows[0].cells)
-    if has_header and not {"header", "names"} & options.keys():  # spreadsheets add empty columns
-        while not any(any(row.cells[width - 1 : width]) for row in rows):
-            width -= 1
+    if has_header and not rows[0].cells[-1] and not {"header", "names"} & options.keys():
+        # Spreadsheets add empty columns.
+        table = (fields[:width] for end, fields in all_rows if end > rows[0].start)
+        return max(at for fields in table for at, field in enumerate(fields, 1) if field.strip())
     return width

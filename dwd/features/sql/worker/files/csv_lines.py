@@ -7,11 +7,12 @@ from __future__ import annotations
 
 import csv
 import io
+import math
 import re
 from collections import deque
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
-from itertools import chain
+from itertools import chain, product
 
 import re2
 
@@ -24,6 +25,9 @@ from dwd.features.sql.worker.files.system import in_chunks
 LINE_BYTES_MAX = 2_000_000
 """The default of the option max_line_size."""
 LOOK_BACK_BYTES = 4 * KIB
+SUMMED_BLOCKS = 3
+SUM_TOLERANCE = 0.01
+"""The rows of a report are often rounded, so they differ a little from their total."""
 _UNIT_SEPARATOR = "\x1f"
 _TOTAL = "(?:grand |sub-?)?totals?|sum|(?:gesamt|zwischen)?summe|(?:ins)?gesamt|gesamtergebnis|totale|totaal|somme|suma"
 _BYTEWISE = re2.Options()
@@ -67,6 +71,7 @@ class LineNormalizer:
         self, dialect: Dialect, newline: bytes, *, header: bytes, keep_empty: bool, keep_totals: bool = True
     ) -> None:
         self._newline, self._quote = newline, dialect.quote.encode()
+        self._delimiter = dialect.delimiter.encode()
         delimiter, quote, escape = (
             _literal(one.encode()) for one in (dialect.delimiter, dialect.quote, dialect.escape)
         )
@@ -93,9 +98,17 @@ class LineNormalizer:
         self._uniform = re2.compile(f"(?:{field}(?:{delimiter}{field})*{_literal(newline)})*".encode(), _BYTEWISE)
 
     def blocks(
-        self, chunks: Iterable[bytes], path: str, line_bytes_max: int, *, lenient: bool = False
+        self,
+        chunks: Iterable[bytes],
+        path: str,
+        line_bytes_max: int,
+        *,
+        lenient: bool = False,
+        on_skip: Callable[[], None] | None = None,
     ) -> Iterator[bytes]:
         """Yields whole rows. A row that is too long raises sql.invalid_file, or is left out if `lenient` is set.
+
+        Calls `on_skip` when it blanks a line of several fields.
 
         Hazard: DuckDB may report no error for a line that is longer than its buffer, so none must reach it.
         """
@@ -105,7 +118,7 @@ class LineNormalizer:
             end = self._end_of_rows(data)
             if end:
                 start = self._end_of_first_row(data) if skipped else 0
-                yield self._normalized(data[start:end])
+                yield self._normalized(data[start:end], on_skip)
                 skipped = b""
             rest = data[end:]
             if len(rest) > line_bytes_max:
@@ -116,7 +129,7 @@ class LineNormalizer:
             if not self._end_of_rows(rest + b"\n"):  # a quote that never ends would hide all later rows
                 raise _too_long(path, skipped, line_bytes_max)
         elif rest := rest.removesuffix(b"\x1a"):  # the end of a file in DOS
-            yield self._normalized(rest.removesuffix(b"\r") + self._newline)
+            yield self._normalized(rest.removesuffix(b"\r") + self._newline, on_skip)
 
     def _shortened(self, row: bytes) -> bytes:
         """Returns a few bytes after which the rest of an unfinished row is parsed as it is after `row`."""
@@ -139,7 +152,13 @@ class LineNormalizer:
             end = _line_start(data, unclosed.start())
         return end
 
-    def _normalized(self, rows: bytes) -> bytes:
+    def _normalized(self, rows: bytes, on_skip: Callable[[], None] | None) -> bytes:
+        kept = self._rewrite_lines(rows)
+        if on_skip and kept != rows and kept.count(self._delimiter) < rows.count(self._delimiter):
+            on_skip()
+        return kept
+
+    def _rewrite_lines(self, rows: bytes) -> bytes:
         if first := self._unwanted_first.match(rows):
             rows = rows[first.end() :]
         uniform = (b"\r" not in rows if self._newline == b"\n" else _has_only_crlf(rows)) or self._uniform.fullmatch(
@@ -150,17 +169,50 @@ class LineNormalizer:
         return self._tokens.sub(lambda token: token[1] or self._newline, rows)
 
 
-def refusing_totals(blocks: Iterable[bytes], dialect: Dialect, path: str) -> Iterator[bytes]:
-    """Raises sql.invalid_file if the last row looks like the totals of the others, which a sum would count twice."""
-    last = b""
+def refusing_totals(
+    blocks: Iterable[bytes], dialect: Dialect, path: str, notify: Callable[[str], None] | None = None
+) -> Iterator[bytes]:
+    """Raises sql.invalid_file if the last row holds the totals of the others, which a sum would count twice.
+
+    A row that is only named like a total gets a notice.
+    """
+    tail: deque[bytes] = deque(maxlen=SUMMED_BLOCKS)
+    whole = True
     for block in blocks:
-        last = block if block and not block.isspace() else last
+        if block and not block.isspace():
+            whole = len(tail) < SUMMED_BLOCKS
+            tail.append(block)
         yield block
-    line = last.rstrip(b"\r\n").rpartition(b"\n")[2]
-    if re2.fullmatch(_totals(dialect).encode(), line, _BYTEWISE):
-        message = f"the last line of {path} may contain totals: {line[:40].decode(errors='replace')!r}"
-        hint = "set keep_totals => false to skip all such rows, or keep_totals => true to keep them"
-        raise Failure.INVALID_FILE.error(message, hint=hint)
+    line = tail[-1].rstrip(b"\r\n").rpartition(b"\n")[2] if tail else b""
+    if not re2.fullmatch(_totals(dialect).encode(), line, _BYTEWISE):
+        return
+    start = line[:40].decode(errors="replace")
+    hint = "set keep_totals => false to skip all such rows, or keep_totals => true to keep them"
+    others = re.sub(rf"(?m)^{_totals(dialect)}\r?$".encode(), b"", b"".join(tail))
+    *rows, totals = (fields for _, fields in dialect.rows((others + line).decode(errors="replace")))
+    if _adds_up(rows, totals, whole=whole):
+        raise Failure.INVALID_FILE.error(f"the last line of {path} may contain totals: {start!r}", hint=hint)
+    if notify:
+        notify(f"the last line of {path} is read as data, although it is named like a total: {start!r}; {hint}")
+
+
+def _adds_up(rows: list[list[str]], totals: list[str], *, whole: bool) -> bool:
+    """Tells whether some total is the sum of its column. It may exceed the sum unless `rows` are the whole table."""
+    for (at, cell), decimal in product(enumerate(totals), ".,"):
+        if total := abs(_parse_amount(cell, decimal)):
+            added = abs(sum(_parse_amount(row[at], decimal) for row in rows if at < len(row)))
+            if math.isclose(total, added, rel_tol=SUM_TOLERANCE) or (not whole and total > added):
+                return True
+    return False
+
+
+def _parse_amount(cell: str, decimal: str) -> float:
+    """Returns the number in a cell, without its unit and grouping, or 0 if it has none."""
+    try:
+        amount = float(re.sub(rf"[^0-9{decimal}]", "", cell).replace(",", "."))
+    except ValueError:
+        return 0
+    return -amount if "-" in cell or "(" in cell else amount
 
 
 def refusing_header(blocks: Iterable[bytes], line: bytes, path: str) -> Iterator[bytes]:

@@ -26,7 +26,15 @@ from dwd.features.sql.worker.files.csv_lines import (
 )
 from dwd.features.sql.worker.files.expressions import call, choose, expression, refusal
 from dwd.features.sql.worker.files.inference import Candidates, NumbersAsText, common_type
-from dwd.features.sql.worker.files.notations import BOOLEANS, DATES_WITH_NAMES, NUMBERS, temporal_notations
+from dwd.features.sql.worker.files.notations import (
+    BOOLEANS,
+    DATES_WITH_NAMES,
+    NUMBERS,
+    SHORT_DATES,
+    SYMMETRIC_DATES,
+    Notation,
+    temporal_notations,
+)
 from dwd.features.sql.worker.files.source import Source, differs_from_sample, unique_names
 
 HEAD_BYTES_MAX = 4 * MIB
@@ -49,6 +57,7 @@ def bind_csv(source: Source) -> None:
             raise Failure.INVALID_FILE.error(message, hint="set header and names, or set union_by_name => true")
         names |= {name.lower(): name for name in group.names if name.lower() not in names}
         group.settle_decimals()
+        group.settle_dotted_dates()
     if unknown := groups[0].declared.keys() - names.keys():
         message = f"{groups[0].first.path} has no column {min(unknown)!r}"
         raise Failure.INVALID_READ.error(
@@ -69,6 +78,8 @@ def _groups(source: Source) -> list[_Group]:
             if head:
                 if head.layout not in groups:
                     groups[head.layout] = _Group(source, head.layout, head.newline, file)
+                if head.notice:
+                    source.query.notify(head.notice)
                 groups[head.layout].sample(file, head, chunks)
         if len(groups) == 1:
             break
@@ -125,8 +136,11 @@ class _Group:
         declared = {**options.get("columns", {}), **options.get("types", {})}
         self.declared = {name.lower(): source.type_named(kind) for name, kind in declared.items()}
         numbers = [one for one in NUMBERS if one.decimal in {"", options.get("decimal_separator", one.decimal)}]
+        short, symmetric = ((), ()) if "dateformat" in options else (SHORT_DATES, SYMMETRIC_DATES)
         temporal = [*temporal_notations(options, "-/."), *DATES_WITH_NAMES]
-        stated_first = sorted((*BOOLEANS, *numbers, *temporal), key=lambda one: bool(one.pattern))
+        stated_first = sorted((*BOOLEANS, *numbers, *short, *symmetric, *temporal), key=_rank_notation)
+        if "timestampformat" not in options:
+            temporal = [*short, *temporal]
         any_type = () if options.get("all_varchar") else stated_first
         self.columns = {
             key: Candidates(notations_for(self.declared[key], numbers, temporal) if key in self.declared else any_type)
@@ -163,17 +177,41 @@ class _Group:
             return
         delimiter = self._layout.dialect.delimiter
         shown = {mark for one in self.columns.values() if len(one.decimals) == 1 for mark in one.decimals}
-        for candidates in self.columns.values():
+        lists = {key for key, column in self.columns.items() if delimiter == "," and _could_be_lists(column)}
+        has_commas = any(column.decimals == {","} for key, column in self.columns.items() if key not in lists)
+        for position, (key, candidates) in enumerate(self.columns.items(), 1):
             best = candidates.best()
-            if candidates.decimals == {","} and delimiter == "," and best and not best.grouping:
-                candidates.doubt("could be a number with a decimal comma or a list")
+            if key in lists:
+                self._leave_undecided(key, position, "could be a number with a decimal comma or a list")
             elif best and len(candidates.decimals) > 1:
-                if len(shown) == 1:
+                why = "is among numbers whose separator could mark decimals or thousands"
+                if len(shown) == 1 and (has_commas or not lists or best.decimal == ","):
                     candidates.settle_decimal(min(shown))
                 elif best.decimal == "." and (delimiter == "," or (delimiter != ";" and not shown)):
                     candidates.settle_decimal(".")
+                elif best.decimal == ",":
+                    self._leave_undecided(key, position, why)
                 else:
-                    candidates.doubt("is among numbers whose separator could mark decimals or thousands")
+                    candidates.doubt(why)
+
+    def settle_dotted_dates(self) -> None:
+        """Leaves values like 22.04.01 undecided, because they may also be versions."""
+        for position, (key, candidates) in enumerate(self.columns.items(), 1):
+            best = candidates.best()
+            if best and best.formats == ("%d.%m.%y",) and "dateformat" not in self._options and best.doubt:
+                self._leave_undecided(key, position, best.doubt, option="dateformat")
+
+    def _leave_undecided(self, key: str, position: int, why: str, option: str = "decimal_separator") -> None:
+        """Keeps a column as text. Refuses its values if the query converts, adds or sorts them."""
+        if key in self.declared or position in self._sorted_positions or self._source.usage.orders(key):
+            self.columns[key].doubt(why)
+        else:
+            self.columns[key].keep_as_text()
+            self._notify(self.names[position - 1], f"is read as text; set the {option} option to convert it")
+
+    def _notify(self, name: str, text: str) -> None:
+        if self._source.usage.needs(name):
+            self._source.query.notify(f"column {name!r} of {self.first.path} {text}")
 
     def relation(self, number: int, scans: int, types: Mapping[str, str]) -> DuckDBPyRelation:
         source, dialect = self._source, self._layout.dialect
@@ -215,11 +253,14 @@ class _Group:
                 hint = "set sample_size => -1 to infer the types from all rows, or specify them with the types option"
                 failure = refusal(f"column {name!r}", text, "is empty in the sampled rows", hint)
                 text = choose(text.try_cast(DOUBLE).isnotnull(), failure, text)
+        notation = candidates.best(kind) if declared is None else candidates.declared()
+        if notation and notation in SHORT_DATES:
+            self._notify(name, "has two-digit years, which are read as 1969 to 2068")
         return Conversion(
             name=name,
             text=text,
             type=self._source.type_named(kind) if declared is None else declared,
-            notation=candidates.best(kind) if declared is None else candidates.declared(),
+            notation=notation,
             option="types",
             declared=declared is not None,
         )
@@ -237,9 +278,9 @@ class _Group:
         blocks = self._blocks(file, head, chunks)
         if head.header_line and not head.distinct and "keep_repeated_headers" not in self._options:
             blocks = refusing_header(blocks, head.header_line + self._newline, file.path)
-        yield from (
-            blocks if "keep_totals" in self._options else refusing_totals(blocks, self._layout.dialect, file.path)
-        )
+        if "keep_totals" not in self._options:
+            blocks = refusing_totals(blocks, self._layout.dialect, file.path, self._source.query.notify)
+        yield from blocks
 
     def _blocks(self, file: File, head: Head, chunks: Iterator[bytes]) -> Iterator[bytes]:
         keep = self._options.get("keep_repeated_headers", not head.distinct)
@@ -251,7 +292,22 @@ class _Group:
             keep_totals=self._options.get("keep_totals", True),
         )
         lenient = self._options.get("ignore_errors", False)
-        return normalizer.blocks(chunks, file.path, self._line_bytes_max, lenient=lenient)
+        notice = (
+            f"empty rows or repeated headers of {file.path} are skipped; see keep_empty_rows and keep_repeated_headers"
+        )
+        stated = self._options.keys() & {"keep_empty_rows", "keep_repeated_headers", "keep_totals"}
+        on_skip = None if stated else partial(self._source.query.notify, notice)
+        return normalizer.blocks(chunks, file.path, self._line_bytes_max, lenient=lenient, on_skip=on_skip)
+
+
+def _rank_notation(notation: Notation) -> tuple[bool, bool]:
+    """Puts the formats of the options first, and regional dates last."""
+    return bool(notation.pattern), bool(notation.formats)
+
+
+def _could_be_lists(column: Candidates) -> bool:
+    best = column.best()
+    return column.decimals == {","} and best is not None and not best.grouping
 
 
 def _names(source: Source, layout: Layout) -> list[str]:

@@ -9,7 +9,14 @@ from dataclasses import replace
 from duckdb import DuckDBPyConnection
 
 from dwd.features.sql.core.errors import Failure
-from dwd.features.sql.worker.files.notations import ANY_FRACTION, EXACT_DIGITS, MISSING, WITH_UNITS, Notation
+from dwd.features.sql.worker.files.notations import (
+    ANY_FRACTION,
+    EXACT_DIGITS,
+    MISSING,
+    SHORT_DATES,
+    WITH_UNITS,
+    Notation,
+)
 
 _ADDRESSES = re.compile(rb"(?:[12]\d\d(?:\.[12]\d\d){3}\n)+")
 _NO_NUMBER, _ONES = re.compile(r"[^-.0-9|]"), str.maketrans("23456789", "11111111")
@@ -60,6 +67,9 @@ class Candidates:
     def settle_decimal(self, decimal: str) -> None:
         self._fitting = [one for one in self._fitting if one.decimal in {"", decimal}]
 
+    def keep_as_text(self) -> None:
+        self._fitting = []
+
     def doubt(self, why: str) -> None:
         self._fitting = [replace(one, doubt=why) for one in self._fitting]
 
@@ -74,6 +84,9 @@ class Candidates:
     def best(self, kind: str | None = None) -> Notation | None:
         """For a given type it needs no evidence, because other files may have shown it."""
         first = next((one for one in (self._fitting if kind else self.notations) if kind in {None, one.type}), None)
+        if first and first in SHORT_DATES:
+            orders = sum(other.type == first.type and other in SHORT_DATES for other in self._fitting)
+            return first if orders == 1 else replace(first, doubt="fits several orders of day, month and year")
         # Dates with dots begin with the day wherever they are usual.
         day_first = first and first.pattern and not first.doubt and "".join(first.formats).startswith(("%d/", "%d-"))
         if first and day_first and any("".join(one.formats).startswith("%m") for one in self.notations):

@@ -221,6 +221,22 @@ def _regional_dates(marks: str) -> Iterator[Notation]:
         )
 
 
+def _short_dates() -> Iterator[Notation]:
+    for mark in "/-":
+        for order in ("dmy", "mdy", "ymd"):
+            pattern = mark.join({"d": _DAY, "m": _MONTH, "y": r"\d\d"}[part] for part in order)
+            padded = mark != "/" or order == "ymd"
+            yield from _dates(
+                pattern.replace("0?", "0") if padded else pattern, mark.join(f"%{part}" for part in order)
+            )
+
+
+def _symmetric_dates() -> Iterator[Notation]:
+    for mark in "/-":
+        days = "|".join(f"0?{number}{mark}0?{number}" for number in range(1, 13))
+        yield from _dates(rf"(?:{days}){mark}[129]\d{{3}}", f"%m{mark}%d{mark}%Y")
+
+
 def _dates_with_names() -> Iterator[Notation]:
     for code, letters in (("%b", 3), ("%B", None)):
         month = f"(?i:{'|'.join(name[:letters] for name in _MONTHS.split())})"
@@ -230,6 +246,10 @@ def _dates_with_names() -> Iterator[Notation]:
 
 
 DATES_WITH_NAMES = tuple(_dates_with_names())
+SHORT_DATES = tuple(_short_dates())
+"""Dates with a two-digit year."""
+SYMMETRIC_DATES = tuple(_symmetric_dates())
+"""Dates like 1/1/2024, which are the same whether the day or the month comes first."""
 BOOLEANS = (
     Notation(type="BOOLEAN", pattern="(?i:true|false)"),
     Notation(type="BOOLEAN", pattern="(?i:true|false|yes|no)", evidence="(?i)yes"),  # NO alone may be Norway
@@ -295,5 +315,5 @@ def is_typed(value: str) -> bool:
 
 _ALL = (*DATES_WITH_NAMES, *BOOLEANS, *NUMBERS, *temporal_notations({}, "-/."))
 _ANY = "|".join([r"[-+]?\d+", *(one.pattern for one in _ALL if one is not BOOLEANS[1])])
-for _pattern in (_ANY, *(one.pattern for one in _ALL)):
+for _pattern in (_ANY, *(one.pattern for one in (*_ALL, *SHORT_DATES, *SYMMETRIC_DATES))):
     _of_lines(_pattern)  # once in the template, and not in each worker

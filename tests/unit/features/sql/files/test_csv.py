@@ -12,7 +12,9 @@ from random import Random  # noqa: TID251 - it has a fixed seed
 import pytest
 
 from dwd.base.errors import DwError
-from dwd.features.sql.worker.files.csv_lines import Dialect, LineNormalizer
+from dwd.features.sql.core.frames import NOTICES_MAX
+from dwd.features.sql.worker.files.csv_layout import examine
+from dwd.features.sql.worker.files.csv_lines import Dialect, LineNormalizer, refusing_totals
 from tests.fakes.sql_in_process import InProcess
 from tests.fakes.sql_worker import Sql
 
@@ -93,14 +95,12 @@ def test_a_column_gets_a_type_only_if_no_value_changes() -> None:
         (b"a\n3/4/2026\n", "column 'a'", "dateformat => '%d/%m/%Y'", (dt.date(2026, 4, 3),)),
         (b"a\n13/04/26\n", "column 'a'", "dateformat => '%d/%m/%y'", (dt.date(2026, 4, 13),)),
         (b"a;b\nx;1.234\n", "column 'b'", "decimal_separator => ','", ("x", 1234)),
-        (b'a,b\nx,"1,2"\n', "column 'b'", "types => {'b': 'VARCHAR'}", ("x", "1,2")),
         (b"name,2023\nx,4\n", "line 1", "header => true", ("x", 4)),
         (b"x,,y\na,b,c\n1,2,3\n", "line 2", "skip => 1", (1, 2, 3)),
         (b"total,5\n\na,b,c\n1,2,3\n", "line 3", "skip => 2", (1, 2, 3)),
         (b"a,b;c\nd,e;f\n", "ambiguous delimiter", "delim => ';'", ("d,e", "f")),
         (b"a,b\nx,1\nSubtotal,1\nTotal,1\n,\n", "last line", "keep_totals => false", ("x", 1)),
         (b'a;b\r\nx;1,5\r\n"Summe:";1,5', "last line", "keep_totals => true", ("Summe:", 1.5)),
-        (b"city,area\n,km2\nBonn,141\n", "line 2", "skip => 1", ("Bonn", 141)),
         (b"a,b\r\nx,y\r\na,b", "repeats the header", "keep_repeated_headers => false", ("x", "y")),
         (b"a,b\na,b\n", "repeats the header", "keep_repeated_headers => true", ("a", "b")),
         (b"x,n/a\ny,2\n", "line 1", "header => false", ("y", "2")),
@@ -161,6 +161,71 @@ def test_options_hold(data: bytes, options: str, rows: list[dict[str, object]]) 
     files = InProcess({"b/t.csv": data})
     found = files.run(f"FROM read('b/*', {options})")
     assert [dict(zip(files.columns, row, strict=True)) for row in found] == rows
+
+
+@pytest.mark.parametrize(
+    ("data", "header"),
+    [
+        (b"store,2024-01-01,2024-01-02\nBonn,4,5", True),
+        (b"store,08:00,09:00\nBonn,4,5", True),
+        (b"country,2011,2012,2013\nAruba,1.7,2000,\nChad,6.5,1990,\nPeru,2.5,,", True),
+        (b"Births\n\ncountry,1990,2005,2010\nAruba,1.7,2,3", True),
+        (b"country,2021,2022,2023", True),
+        (b"dose,0.5,1.0\n1,4,5", True),
+        (b",0,1\n0,4,5", True),
+        (b"0,1\n1,5", False),
+        (b"1,+1.5\n2,-0.25", False),
+        (b"Ann,1950,2010\nBob,1890,1960", False),
+        (b"Ann,2023,2024\nBob,2019,2022", False),
+        (b"Ann,2024-01-01\nBob,open\nEve,2024-01-03", False),
+    ],
+)
+def test_a_first_line_with_numbers_is_judged_by_the_rows_below(data: bytes, header: bool) -> None:
+    head = examine(data, "b/t.csv", {})
+    assert head is not None
+    assert bool(head.layout.header) is header
+    assert f"header => {str(not header).lower()}" in head.notice
+
+
+@pytest.mark.parametrize(
+    ("data", "last", "notice"),
+    [
+        (b"a,b\nx,+1.5\ny,-0.25", ("y", "-0.25"), ""),
+        (b"a,b\nx,B12\ny,101", ("y", "101"), "skip => 1"),
+        (b"a,b,c\nx,2023,2024\ny,4,5", ("y", 4, 5), "second header"),
+        (b"a,b\nOise,828838\nSomme,566252", ("Somme", 566252), "keep_totals"),
+        (b'a,b\n1.125,"1,2"\n2.375,"3,4"', (2.375, "3,4"), "decimal_separator"),
+        (b"a\n1/15/24\n12/31/69", (dt.date(1969, 12, 31),), "1969 to 2068"),
+        (b"a\n22.04.01", ("22.04.01",), "dateformat"),
+        (b"a\n1/1/2023\n1/1/2024", (dt.date(2024, 1, 1),), ""),
+        (b"a,b\n1,2\n,\n", (1, 2), "keep_empty_rows"),
+        pytest.param(b"a,b,,\n" + b"1,2,,\n" * 300 + b"1,2,3,\n", (1, 2, 3), "", id="late unnamed column"),
+    ],
+)
+def test_a_clean_file_is_read_and_a_guess_gets_a_notice(data: bytes, last: tuple[object, ...], notice: str) -> None:
+    files = InProcess({"b/t.csv": data})
+    assert files.run("FROM read('b/*')")[-1] == last
+    assert [notice in text for text in files.notices] == [True] * bool(notice)
+
+
+def test_values_with_commas_are_not_compared_as_text() -> None:
+    with pytest.raises(DwError, match="decimal comma or a list"):
+        InProcess({"b/t.csv": b'a,b\nx,"9,5"\ny,"10,5"'}).run("SELECT max(b) FROM read('b/*')")
+
+
+def test_totals_are_refused_when_only_the_last_rows_are_added() -> None:
+    dialect, rows = Dialect(delimiter=",", quote='"', escape='"', comment=""), [b"x,5\n"] * 10
+    assert len(list(refusing_totals([*rows, b"Somme,6\n"], dialect, "b/t.csv"))) == 11
+    with pytest.raises(DwError, match="totals"):
+        list(refusing_totals([*rows, b"Somme,50\n"], dialect, "b/t.csv"))
+
+
+def test_the_summary_has_a_bounded_number_of_notices(sql: Sql) -> None:
+    files = {f"b/.{number}.csv": b"1,2\n" for number in range(NOTICES_MAX + 2)}
+    notices = sql.run("FROM read('b/*')", files=files).summary.notices
+    assert len(notices) == NOTICES_MAX
+    assert "hidden files such as b/.0.csv" in notices[0]
+    assert notices[-1] == "further notices are omitted"
 
 
 def test_two_reads_of_one_file_keep_their_own_options() -> None:
