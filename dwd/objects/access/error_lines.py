@@ -7,7 +7,7 @@ import re
 
 from dwd.base.errors import InvalidArgument
 
-_TOKEN = re.compile(r'"(?:[^"\\]|\\.)*+"|[{}]')
+_TOKEN = re.compile(r'"(?>[^"\\]|\\.)*+"|[{}]')
 _VALUE_FIELDS = ("action", "resource", "key", "value", "variable", "principal")
 _STATEMENT_DEPTH = 2
 

@@ -105,7 +105,7 @@ def website_document(site: Website) -> bytes:
 
 def _escape_url(text: str) -> str:
     """Escapes only what no URL may contain."""
-    return encode(re.sub("%(?![0-9A-Fa-f]{2})", "%25", text), keep="/?#[]@:!$&'()*+,;=%")
+    return encode(re.sub("%(?![0-9A-Fa-f]{2})", "%25", text), keep="/?#[]@:!$&'(),;=%+*")
 
 
 def _rule(tree: Element) -> RoutingRule:
