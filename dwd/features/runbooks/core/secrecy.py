@@ -11,7 +11,7 @@ from typing import Any
 
 from dwd.base.errors import InvalidArgument
 
-SECRET_FIELDS = frozenset({"identity", "secret", "secret_key", "secret_url", "session_token", "token"})
+SECRET_FIELDS = frozenset({"identity", "secret", "client_secret", "secret_key", "secret_url", "session_token", "token"})
 """Fields of requests and answers of the admin API that hold secrets."""
 _MARK = "<secret "
 
