@@ -101,12 +101,20 @@ def _trim(keep_bytes: int) -> None:
 def _trim_all_heaps() -> None:
     """Also trims the tops of the threads' heaps, which only a large `free` in each of them does.
 
-    New threads are given the arenas in turn.
+    New threads are given the arenas in turn, but only while they all live: an ended thread's arena is reused first.
     """
+    all_started = threading.Barrier(2 * ARENAS_MAX, timeout=LOOK_SECONDS)
+
+    def free_large_buffer() -> None:
+        with suppress(threading.BrokenBarrierError):
+            all_started.wait()
+        bytearray(MIB)
+
+    threads = [threading.Thread(target=free_large_buffer, name="dwd-trim") for _ in range(all_started.parties)]
     with keeping_no_spare_memory(), suppress(RuntimeError):  # no thread can be started
-        for _ in range(ARENAS_MAX):
-            thread = threading.Thread(target=bytearray, args=(MIB,), name="dwd-trim")
+        for thread in threads:
             thread.start()
+        for thread in threads:
             thread.join()
 
 
