@@ -45,8 +45,8 @@ class StartTokens:
         """
         known = self._current.get(str(directory))
         old = known is not None and self._present(directory) not in known
-        if old and not self.has_current_token(directory):  # otherwise two disks only exchanged their paths
-            _log.warning("directory is older than the one this node last used", path=str(directory))
+        if old:
+            _log.warning("directory is older than the one this node last used, or has moved here", path=str(directory))
         return old
 
     def has_used(self, directory: Path) -> bool:
