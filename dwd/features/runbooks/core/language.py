@@ -33,13 +33,6 @@ RESERVED = ("runbook", "order")
 _WORD = re.compile(r"[a-z][a-z0-9_]{0,31}")
 _FORMER_DURATION = re.compile(r"[1-9][0-9]{0,4}(ms|s|m|h|d)")
 """The only spelling that dwd 1.1 reads."""
-_FORMER_CONDITIONS = {
-    ("whole", "result.redundancy.fully_redundant == true"): (
-        "result.redundancy.blocks_degraded == 0 && result.health != 'unavailable'"
-    )
-}
-"""What the runbooks of dwd 1.1 meant, by step id and condition. Since 1.2 that field is also false for single copies,
-which no repair changes. Other steps may rely on this to guard data, so they get the field as it is."""
 _SHAPES = {str: "a string", int: "an integer", bool: "true or false", list: "a list", dict: "a mapping"}
 _COMMON = ("id", "title", "if", "for_each", "on_failure", "optional")
 _FIELDS: Mapping[Action, tuple[str, ...]] = {
@@ -82,6 +75,19 @@ def parse(source: str, verbs: Verbs) -> Runbook:
         message = f"line {problems[0].line}: {problems[0].message}"
         raise InvalidArgument("runbook.invalid", message, hint="run `dwctl runbook lint` to list all problems")
     return runbook
+
+
+def _update_former_condition(step: Step, condition: str) -> str:
+    """Makes a step that was copied from a runbook of dwd 1.1 wait only for repair, as it did there.
+
+    Since 1.2 `fully_redundant` is also false for single copies, which no repair changes. Other steps may rely on this
+    to guard data, so they keep their condition.
+    """
+    is_from_1_2 = step.title == "Wait for full redundancy"
+    is_copied = (step.id == "whole" and not is_from_1_2) or step.title == "Every block has its redundancy"
+    if is_copied and condition == "result.redundancy.fully_redundant == true":
+        return "result.redundancy.blocks_degraded == 0 && result.health != 'unavailable'"
+    return condition
 
 
 class _Reader:
@@ -193,7 +199,7 @@ class _Reader:
         step = replace(
             step,
             subject=subject,
-            expect=_FORMER_CONDITIONS.get((step.id, condition), condition),
+            expect=_update_former_condition(step, condition),
             keep=self._expression(fields, "keep", answered),
             say=self._text(fields, "say", answered),
             force=self._flag(fields, "force"),

@@ -31,9 +31,16 @@ def test_shipped_runbook_is_valid(name: str) -> None:
     assert parse(shipped()[name], VERBS).name == name
 
 
-def test_own_guard_still_requires_full_redundancy() -> None:
+@pytest.mark.parametrize("renamed", ["whole", "Every block has its redundancy"])
+def test_renamed_step_of_1_1_waits_only_for_repair(renamed: str) -> None:
+    source = read_kept("1.1.0", RUNBOOKS)["array-rebuild"].replace(renamed, "repaired")
+    assert "blocks_degraded == 0" in parse(source, VERBS).steps[2].expect
+
+
+@pytest.mark.parametrize("names", ["id: safe", "id: whole, title: Wait for full redundancy"])
+def test_own_guard_still_requires_full_redundancy(names: str) -> None:
     condition = "result.redundancy.fully_redundant == true"
-    (step,) = parse(f"{HEAD}- {{id: safe, check: Admin/ClusterStatus, expect: {condition}}}", VERBS).steps
+    (step,) = parse(f"{HEAD}- {{{names}, check: Admin/ClusterStatus, expect: {condition}}}", VERBS).steps
     assert step.expect == condition
 
 
