@@ -188,10 +188,11 @@ def refusing_totals(
         return
     start = line[:40].decode(errors="replace")
     hint = "set keep_totals => false to skip all such rows, or keep_totals => true to keep them"
-    others = re.sub(rf"(?m)^{_totals(dialect)}\r?$".encode(), b"", b"".join(tail))
-    *rows, totals = (fields for _, fields in dialect.rows((others + line).decode(errors="replace")))
-    if _adds_up(rows, totals, whole=whole):
-        raise Failure.INVALID_FILE.error(f"the last line of {path} may contain totals: {start!r}", hint=hint)
+    *sections, _ = re.split(rf"(?m)^{_totals(dialect)}\r?$".encode(), b"".join(tail))
+    for summed in (sections, sections[-1:]):  # a subtotal covers only the rows after the previous one
+        *rows, totals = (fields for _, fields in dialect.rows(b"".join([*summed, line]).decode(errors="replace")))
+        if _adds_up(rows, totals, whole=whole or len(summed) < len(sections)):
+            raise Failure.INVALID_FILE.error(f"the last line of {path} may contain totals: {start!r}", hint=hint)
     if notify:
         notify(f"the last line of {path} is read as data, although it is named like a total: {start!r}; {hint}")
 

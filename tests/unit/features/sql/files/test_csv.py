@@ -100,6 +100,7 @@ def test_a_column_gets_a_type_only_if_no_value_changes() -> None:
         (b"total,5\n\na,b,c\n1,2,3\n", "line 3", "skip => 2", (1, 2, 3)),
         (b"a,b;c\nd,e;f\n", "ambiguous delimiter", "delim => ';'", ("d,e", "f")),
         (b"a,b\nx,1\nSubtotal,1\nTotal,1\n,\n", "last line", "keep_totals => false", ("x", 1)),
+        (b"a,b\nx,5\nSubtotal,5\ny,7\nSubtotal,7", "last line", "keep_totals => false", ("y", 7)),
         (b'a;b\r\nx;1,5\r\n"Summe:";1,5', "last line", "keep_totals => true", ("Summe:", 1.5)),
         (b"a,b\r\nx,y\r\na,b", "repeats the header", "keep_repeated_headers => false", ("x", "y")),
         (b"a,b\na,b\n", "repeats the header", "keep_repeated_headers => true", ("a", "b")),
