@@ -49,6 +49,9 @@ TIES = {
     "select round((1.0005 / 1 - 1) * 100, 1)": Decimal("0.1"),
     "select 1700000000123453 / 1e6 = 1700000000.123453": True,
     "select epoch_us(to_timestamp(1700000000120001 / 1e6))": 1700000000120001,
+    "select variance(1700000000000000000 + id) from x": 0.5,
+    "select distinct stddev_pop(id - 1700000000123456789) over () from x": 0.5,
+    "select stddev_pop(id * 200000000000000) from x": 1e14,
     "select 2 / 3.0": 0.66666666666667,
     "select 2e-30 / 3": 6.6666666666667e-31,
 }

@@ -12,11 +12,12 @@ from dwd.features.sql.worker.postgres.translation.macros import as_numeric, call
 from dwd.features.sql.worker.postgres.translation.rounding import may_repeat
 from dwd.features.sql.worker.syntax.expressions import call, cast, constant, copied, digits_of, fill
 
-_SQUARE: LiteralString = "CASE WHEN abs($1::DOUBLE) < 1e14::DOUBLE THEN $1 * $1 END"
-"""Ten billion such squares fit into a HUGEINT."""
-_VARIANCE: LiteralString = """CASE WHEN $1 > $5 AND $1 = $4
+_LOW_DIGITS: LiteralString = "$1 % 100000000000000"
+"""Ten billion squares of these fit into a HUGEINT."""
+_SAME_HIGH_DIGITS: LiteralString = "$1 // 100000000000000 = $2 // 100000000000000"
+_VARIANCE: LiteralString = """CASE WHEN $1 > $5 AND $4
     THEN (($3 - $2 // $1 * ($2 + $2 % $1))::DOUBLE - pow(($2 % $1)::DOUBLE, 2) / $1) / ($1 - $5) / $6 END"""
-"""Takes the count, the sum, the sum and the count of the squares, 1 for a sample, and the square of the unit."""
+"""Takes the count, the sum, the sum of squares, whether these suffice, 1 for a sample, and the square of the unit."""
 _SPREAD_SCALE_MAX = 9
 
 
@@ -76,9 +77,11 @@ def _spread(context: Context, value: Node) -> Node | None:
         return None
     units = fill("$1 * $2", cast(value, f"DECIMAL(38,{scale})"), constant(10**scale)) if scale else value
     units = cast(units, "HUGEINT")
-    parts = ("count", value), ("sum", units), ("sum", fill(_SQUARE, units)), ("count", fill(_SQUARE, units))
-    sums = (copied(call(*part, like=context.node)) for part in parts)
-    variance = fill(_VARIANCE, *sums, constant(int("pop" not in name)), constant(100**scale))
+    low = fill(_LOW_DIGITS, units)  # digits that all values share do not affect the variance
+    parts = ("count", value), ("sum", low), ("sum", fill("$1 * $1", low)), ("min", units), ("max", units)
+    *sums, least, greatest = (copied(call(*part, like=context.node)) for part in parts)
+    is_exact = fill(_SAME_HIGH_DIGITS, least, greatest)
+    variance = fill(_VARIANCE, *sums, is_exact, constant(int("pop" not in name)), constant(100**scale))
     return as_numeric(fill("coalesce($1, $2)", variance if "var" in name else call("sqrt", variance), context.node))
 
 
