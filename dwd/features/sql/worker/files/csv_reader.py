@@ -31,6 +31,7 @@ from dwd.features.sql.worker.files.notations import (
     DATES_WITH_NAMES,
     NUMBERS,
     SHORT_DATES,
+    SIGNED_FRACTION,
     SYMMETRIC_DATES,
     Notation,
     temporal_notations,
@@ -151,6 +152,11 @@ class _Group:
         # The position of a column is known only when all files are sampled.
         ordered = inferred if self._sorted_positions else filter(source.usage.orders, inferred)
         self._ordered = {key: NumbersAsText((*numbers, *temporal), source.query.connection) for key in ordered}
+        for position, key in enumerate(self.columns, 1):
+            # Queries that need no number get +1.5 as text, as in earlier releases.
+            needs_number = key in inferred and (position in self._sorted_positions or source.usage.orders(key))
+            if needs_number and options.get("decimal_separator", ".") == ".":
+                self.columns[key] = Candidates((*any_type, SIGNED_FRACTION))
 
     def sample(self, file: File, head: Head, chunks: Iterator[bytes]) -> None:
         count = size = 0

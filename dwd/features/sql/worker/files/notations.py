@@ -268,6 +268,10 @@ NUMBERS = (
     *_fractions(".", "," + _SPACES),
     *_fractions(",", "." + _SPACES),
 )
+SIGNED_FRACTION = Notation(
+    type="DOUBLE", pattern=r"[-+]?(?:0|[1-9]\d*)(?:\.\d{1,6})?", evidence=r"\+(?:0\.|\d+\.(?!\d{3}\b))", decimal="."
+)
+"""Numbers like +1.5. It excludes phone numbers like +1.2025550100, and +1.234 alone, which may be thousands."""
 ANY_FRACTION = Notation(type="DOUBLE PRECISION", pattern=r"[-+]?(?:0|[1-9]\d*)(?:[.,]\d+)?", evidence="[.,]")
 """No column gets this notation, because it would drop digits and plus signs."""
 _UNIT, _FULL_WIDTH = "(?:[$%£¥€₹]|USD|EUR|GBP|CHF)", "\uff0c-\uff0e\uff10-\uff19"

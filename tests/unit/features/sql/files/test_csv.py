@@ -209,6 +209,13 @@ def test_a_clean_file_is_read_and_a_guess_gets_a_notice(data: bytes, last: tuple
     assert [notice in text for text in files.notices] == [True] * bool(notice)
 
 
+def test_fractions_with_plus_signs_are_added_and_sorted_as_numbers() -> None:
+    files = InProcess({"b/t.csv": b"a,b\nx,+10.25\ny,+9\nz,-0.5"})
+    assert files.run("SELECT sum(b), max(b) FROM read('b/*')") == [(18.75, 10.25)]
+    assert files.run("SELECT b FROM read('b/*') ORDER BY 1") == [(-0.5,), (9,), (10.25,)]
+    assert files.run("SELECT sum(replace(b, '+', '')::DOUBLE) FROM read('b/*')") == [(18.75,)]
+
+
 def test_values_with_commas_are_not_compared_as_text() -> None:
     with pytest.raises(DwError, match="decimal comma or a list"):
         InProcess({"b/t.csv": b'a,b\nx,"9,5"\ny,"10,5"'}).run("SELECT max(b) FROM read('b/*')")
@@ -284,7 +291,7 @@ def test_only_the_long_row_is_left_out_wherever_the_chunks_end(long: bytes) -> N
         ("n/a", "SELECT max(b) FROM @", "nullstr => ['', 'n/a']"),
         ("#N/A", "SELECT b AS c FROM @ ORDER BY c DESC", "nullstr => ['', '#N/A']"),
         ("-", "SELECT b FROM @ WHERE b > '9'", "nullstr => ['', '-']"),
-        ("+1.5", "SELECT b FROM @ ORDER BY 1 DESC", "types => {'b': 'DOUBLE'}"),
+        ("+1.2025550100", "SELECT b FROM @ ORDER BY 1 DESC", "types => {'b': 'DOUBLE'}"),
         ("0." + "3" * 28, "SELECT b FROM @ ORDER BY ALL DESC", "types => {'b': 'DOUBLE'}"),
     ],
 )
