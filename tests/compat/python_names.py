@@ -75,6 +75,8 @@ def _describe_call(value: Any) -> Call | None:
         return None
     if inspect.isclass(value) and (issubclass(value, Enum) or getattr(value, "_is_protocol", False)):
         return None
+    if inspect.isclass(value) and hasattr(value, "model_rebuild"):
+        value.model_rebuild()  # until its first use, a pydantic model claims to take any keyword
     try:
         signature = inspect.signature(value)
     except ValueError:  # a class with a built-in constructor
