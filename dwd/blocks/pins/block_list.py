@@ -74,6 +74,7 @@ class BlockList:
         """Returns a page that includes this byte, from the shard if it is not loaded. Raises as the shard does."""
         index = bisect_right(self._pages, position, key=lambda page: page.end)
         if index < len(self._pages):
+            # nosemgrep: unbounded-read - this process compressed the page, in `load`
             return decode_value(BlocksAnswer, zlib.decompress(self._pages[index].compressed))
         return await self._fetch_page(position)
 
