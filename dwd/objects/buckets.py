@@ -70,7 +70,7 @@ async def create_bucket(
         raise PermissionDenied("objects.access_denied", "anonymous requests cannot create buckets")
     caller = add_node_facts(context, caller)
     require_allowed(Action.CREATE_BUCKET, decide_on_cluster(request_of(caller, Action.CREATE_BUCKET, bucket)))
-    owner = _choose_owner(context, caller.user)
+    owner = _choose_owner(context, caller)
     opening = {
         Action.PUT_BUCKET_ACL: grants_more(acl, owner),
         Action.PUT_BUCKET_OWNERSHIP_CONTROLS: ownership not in {None, Ownership.ENFORCED},
@@ -111,10 +111,14 @@ async def create_bucket(
     )
 
 
-def _choose_owner(context: Context, user: str) -> str:
-    """Roles and users from MinIO have only the rights of their policies, so they do not own what they create."""
-    attributes = context.meta.view.iam(Entity.USER, user)
-    return STS_USER if user.startswith(ROLE) or (MINIO_USER in attributes and NO_NEW_BUCKETS in attributes) else user
+def _choose_owner(context: Context, caller: Caller) -> str:
+    """Roles and users from MinIO have only the rights of their policies, so they do not own what they create.
+
+    An admin can still name such a user as the owner.
+    """
+    attributes = context.meta.view.iam(Entity.USER, caller.user)
+    is_from_minio = MINIO_USER in attributes and NO_NEW_BUCKETS in attributes and not caller.admin
+    return STS_USER if caller.user.startswith(ROLE) or is_from_minio else caller.user
 
 
 async def _create(context: Context, caller: Caller, command: CreateBucket, deadline: float) -> Receipt:
