@@ -108,6 +108,7 @@ class Network:
                 connections_max=node_context.descriptors.grpc,
             ),
         )
+        routes.on_unreachable = server.close_unreachable
         network = cls(
             membership=membership,
             routes=routes,

@@ -3,7 +3,8 @@
 * A peer that stops answering (power loss, SIGSTOP, cut cable) is noticed within PING_MS + PING_TIMEOUT_MS, also on
   idle connections; the server must allow pings that often. Seen with grpcio 1.85: keepalive_timeout_ms alone never
   fires, a lost ping then counts only after ping_timeout_ms, a minute by default.
-* Only the calling node pings that strictly. A server cannot tell a node from dwctl behind a slow link.
+* Only the calling node pings that strictly. A server cannot tell a node from dwctl behind a slow link, so it ends a
+  node's streams when its own calls to that node fail (`Routes.on_unreachable`).
 * Messages are bounded by MESSAGE_BYTES_MAX both ways.
 * HTTP/2 frame sizes, windows and write buffers stay gRPC's own: larger ones made no difference that could be measured.
 * The server closes connections past its limit as it accepts them, and those whose handshake takes longer than

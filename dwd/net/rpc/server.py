@@ -134,6 +134,11 @@ class RpcServer:
         error = PermissionDenied("rpc.removed", "this node is no longer a member of the cluster")
         return self._live.end_streams(error, lambda peer: peer.kind is PeerKind.NODE and peer.node_id == node_id)
 
+    def close_unreachable(self, node_id: NodeId) -> int:
+        """Ends and counts the streams of a silent node, which would hold their memory until a ping times out."""
+        error = Unavailable("rpc.unreachable", "the called node cannot reach this node")
+        return self._live.end_streams(error, lambda peer: peer.kind is PeerKind.NODE and peer.node_id == node_id)
+
     def close_denied(self) -> int:
         """End the streams that would not be admitted now: membership changed, or somebody's role, or what their
         callers were admitted by is too old to go by. How many. Runs by itself every SWEEP_SECONDS.

@@ -108,6 +108,8 @@ class Routes:
         self._tasks = Tasks("rpc.routes", log_failure)
         self.channels = Channels(credential, self, on_silence=self.suspect)
         self.is_overloaded: Callable[[NodeId], bool] = lambda _: False
+        self.on_unreachable: Callable[[NodeId], object] | None = None
+        """Called once per outage, when neither a new connection nor the open one reaches a node."""
 
     def address(self, node_id: NodeId) -> str:
         direct, peer = self._direct.address(node_id), self._peers.get(node_id)
@@ -198,10 +200,18 @@ class Routes:
             is_news = found is not None and (peer.failures or found != peer.route)
             peer.failures, peer.tested_at = 0 if found else peer.failures + 1, self._clock.monotonic()
             self._take(node, peer, found or DIRECT)
+            if peer.failures == 1:
+                with suppress(Unavailable):  # this node is stopping
+                    _ = self._tasks.spawn(self._report_if_unreachable(node, peer), name=hex_id(node))
             if is_news:  # this node may lead to those that no route has reached
                 for lost in (one for one in self._peers.values() if one.failures):
                     lost.is_urgent = True
                     lost.woken.set()
+
+    async def _report_if_unreachable(self, node: NodeId, peer: _Peer) -> None:
+        report = self.on_unreachable
+        if report and not await self._still_answers(node, ChannelKind.URGENT, TEST_SECONDS) and peer.failures:
+            report(node)
 
     async def _find(self, node: NodeId, peer: _Peer, *, suspected: bool) -> Route | None:
         present = peer.route
