@@ -22,7 +22,7 @@ INFORMATION_SCHEMA = "information"
 
 NAMES_OF_OIDS = frozenset({"regclass", "regtype", "regnamespace", "regproc"})
 _CLAUSES = frozenset({"select", "from", "where", "group", "having", "order", "limit", "window", "qualify"})
-_ELEMENT = re.compile(r'"(?:[^"\\]++|\\.)*+"?|(?P<bare>[^\s,"{}\\]++(?:\s++[^\s,"{}\\]++)*+)')
+_ELEMENT = re.compile(r'"(?>[^"\\]++|\\.)*+"?|(?P<bare>[^\s,"{}\\]++(?>\s++[^\s,"{}\\]++)*+)')
 _SPECIAL = re.compile(r"['()\[\]]")
 """DuckDB's lists give these a meaning, and PostgreSQL's arrays do not."""
 _EXACT: dict[str, type] = {"bool": bool, "bytea": bytes, "float8": float, "date": dt.date}
