@@ -113,6 +113,7 @@ def send(
 @contextmanager
 def attacked(root: Path) -> Iterator[Target]:
     cluster = Cluster(root, 1)
+    cluster.env["DWD_S3_CUSTOMER_KEYS_OVER_HTTP"] = "false"  # as on an installed node
     cluster.env |= HARDENED
     cluster.options = ("--sql",)
     running.append(cluster)
