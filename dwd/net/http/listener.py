@@ -2,7 +2,8 @@
 
 asyncio accepts whatever comes and knows a connection only after its TLS handshake; here each is counted from the
 moment it is accepted, so that silent ones take no descriptor that the store needs. A refused client is told so. With
-TLS that takes a handshake, so only a few are answered at a time, and the others are closed.
+TLS that takes a handshake, so only a few are answered at a time, and the others wait in the kernel's backlog. Only
+the excess of an address at its own limit is closed, because waiting for it would keep everyone else out.
 
 When there is no descriptor left for a new connection the reserve is spent on turning it away: it would stay in the
 backlog, and the loop would be woken for it again and again.
@@ -23,7 +24,7 @@ import structlog
 from dwd.base.clock import Clock
 from dwd.net.http.limiter import ConnectionLimiter, Permit
 from dwd.net.http.proxies import SIGNATURE_BYTES, SIGNATURES, Sender, TrustedProxies, read_proxy_header
-from dwd.net.http.refusal import RefusalProtocol
+from dwd.net.http.refusal import RefusalProtocol, RefusalSlots
 from dwd.net.http.sockets import listening_sockets, measure_backlog
 from dwd.runtime import tls_transport
 from dwd.runtime.descriptors import RESERVED
@@ -39,8 +40,9 @@ SWEEP_SECONDS = 1.0
 BATCH_MAX = 32
 BATCH_SHARE = 256
 """A batch is about this fraction of the connection limit at most, so that a burst fits beside the transfers."""
-REFUSING_MAX, REFUSING_SHARE = 64, 8
-"""TLS connections that are being refused: at most this many, and this fraction of the connection limit."""
+REFUSAL_BATCH_MAX = 64
+"""The most TLS handshakes that one turn of the loop begins in order to refuse a flood."""
+SLOT_WAIT_SECONDS = 0.01
 REFUSAL_SECONDS = 3.0
 FLOOD_SHARE, FLOOD_KEPT_SHARE = 0.75, 0.05
 """A backlog this full is a flood. The backlog is then kept at the second share, so that every answer is quick."""
@@ -107,8 +109,8 @@ class Listener:
         self._sweep: asyncio.TimerHandle | None = None
         self._unwatch: list[Callable[[], None]] = []
         self._said_at = self._flooded_at = float("-inf")
-        self._unsaid = self._refusing = 0
-        self._refusing_max = min(REFUSING_MAX, 1 + gate.limits.connections // REFUSING_SHARE)
+        self._unsaid = 0
+        self._slots, self._refuses_with_tls = RefusalSlots(gate), tls is not None and bool(refusal)
         self._batch_max = min(BATCH_MAX, max(1, gate.limits.connections // BATCH_SHARE))
 
     async def start(self) -> int:
@@ -167,6 +169,7 @@ class Listener:
 
     def _sweep_later(self) -> None:
         self._gate.sweep()
+        self._slots.evict_silent()
         self._sweep = asyncio.get_running_loop().call_later(SWEEP_SECONDS, self._sweep_later)
 
     def _accept_batch(self, listening: socket.socket) -> None:
@@ -176,6 +179,10 @@ class Listener:
         """
         is_flooded = self._gate.count >= FLOOD_OPEN_MIN and self._refuse_flood(listening)
         for _ in range(1 if is_flooded else min(self._batch_max, 1 + self._gate.count // BATCH_MAX)):
+            if self._slots.is_listener_full():
+                self._slots.evict_silent()
+                self._pause(listening, SLOT_WAIT_SECONDS)
+                break
             if not self._accept(listening):
                 break
 
@@ -187,11 +194,14 @@ class Listener:
         (waiting, limit), now = measure_backlog(listening), self._clock.monotonic()
         if waiting <= FLOOD_SHARE * limit and now - self._flooded_at >= FLOOD_SECONDS:
             return False
+        excess = waiting - int(FLOOD_KEPT_SHARE * limit)
+        if self._refuses_with_tls:
+            excess = min(excess, REFUSAL_BATCH_MAX, self._slots.count_free())
         with contextlib.suppress(OSError):  # `_accept` meets the same error next
-            for _ in range(waiting - int(FLOOD_KEPT_SHARE * limit)):
+            for _ in range(excess):
                 accepted, address = listening.accept()
                 accepted.setblocking(False)
-                self._close_in_order(accepted)
+                self._start_refusal(accepted, str(address[0]))
                 self._flooded_at = now
                 self._gate.count_refusal()
                 self._say("rejecting connections: they arrive too fast", address=str(address[0]))
@@ -205,7 +215,8 @@ class Listener:
             return False
         except OSError as error:
             if meaning(error.errno) is not Meaning.SHORT or not self._turn_away(listening):
-                self._pause(listening, error)
+                self._say("briefly not accepting connections", error=errno.errorcode.get(error.errno or 0, str(error)))
+                self._pause(listening, PAUSE_SECONDS)
             return False
         self._admit(accepted, str(address[0]))
         return True
@@ -221,12 +232,16 @@ class Listener:
             connecting.task.add_done_callback(connecting.close_if_unstarted)
             return
         self._say("rejecting connections: the limit is reached", address=address, open=self._gate.count)
-        if self._tls is None or not self._refusal or self._refusing >= self._refusing_max:
+        self._start_refusal(accepted, address)
+
+    def _start_refusal(self, accepted: socket.socket, address: str) -> None:
+        if not self._refuses_with_tls or self._slots.count_free() <= 0:
             self._close_in_order(accepted)
             return
-        self._refusing += 1
+        has_header = self._proxies is not None and self._proxies.proxy_protocol and self._proxies.trusts(address)
+        self._slots.connections.add(accepted)
         refusing = self._tasks.spawn(self._refuse(accepted, has_header=has_header), name="refuse")
-        refusing.add_done_callback(connecting.close_if_unstarted)
+        refusing.add_done_callback(_Connecting(accepted).close_if_unstarted)
 
     async def _connect(self, accepted: socket.socket, place: Permit, *, has_header: bool) -> None:
         try:
@@ -251,7 +266,7 @@ class Listener:
             if not is_attached:
                 accepted.close()
         finally:
-            self._refusing -= 1
+            self._slots.connections.discard(accepted)
 
     async def _read_sender(self, accepted: socket.socket, *, has_header: bool) -> Sender | None:
         """Consumes the PROXY header, if there is one. Returns its client if that can be trusted. Raises OSError."""
@@ -287,8 +302,7 @@ class Listener:
         RESERVED.refill()
         return True
 
-    def _pause(self, listening: socket.socket, error: OSError) -> None:
-        self._say("briefly not accepting connections", error=errno.errorcode.get(error.errno or 0, str(error)))
+    def _pause(self, listening: socket.socket, seconds: float) -> None:
         loop = asyncio.get_running_loop()
         loop.remove_reader(listening)
 
@@ -296,7 +310,7 @@ class Listener:
             if listening in self._sockets:
                 loop.add_reader(listening, self._accept_batch, listening)
 
-        loop.call_later(PAUSE_SECONDS, resume)
+        loop.call_later(seconds, resume)
 
     def _close_in_order(self, accepted: socket.socket) -> None:
         """Answer and close. What the client sent by now is taken first: else it might see a reset, and no answer."""

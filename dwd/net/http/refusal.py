@@ -3,11 +3,45 @@
 from __future__ import annotations
 
 import asyncio
+import socket
+from contextlib import suppress
 from typing import cast
 
 from dwd.base.units import KIB
+from dwd.net.http.limiter import ConnectionLimiter
+from dwd.net.http.sockets import has_sent_nothing
 
 DISCARDED_BYTES_MAX = 256 * KIB
+RESERVED_MAX, RESERVED_SHARE = 64, 8
+"""Refusals beyond the connection limit: at most this many, and this fraction of the limit."""
+SLOTS_MAX = 256
+SILENT_SECONDS = 1.0
+
+
+class RefusalSlots:
+    """Bounds the TLS connections that are being refused. They have a reserve, and borrow half of the unused permits."""
+
+    def __init__(self, limiter: ConnectionLimiter) -> None:
+        self._limiter = limiter
+        self._reserved = min(RESERVED_MAX, 1 + limiter.limits.connections // RESERVED_SHARE)
+        self.connections: set[socket.socket] = set()
+
+    def count_free(self) -> int:
+        return min(SLOTS_MAX, self._reserved + self._count_unused_permits() // 2) - len(self.connections)
+
+    def is_listener_full(self) -> bool:
+        """Returns whether all permits and the reserve are in use. One address at its own limit cannot cause that."""
+        return len(self.connections) >= self._reserved + self._count_unused_permits()
+
+    def evict_silent(self) -> None:
+        """Ends the connections that have not begun their handshakes in time. Their tasks then free the slots."""
+        for connection in self.connections:
+            if has_sent_nothing(connection, SILENT_SECONDS):
+                with suppress(OSError):
+                    connection.shutdown(socket.SHUT_RDWR)
+
+    def _count_unused_permits(self) -> int:
+        return self._limiter.limits.connections - self._limiter.count
 
 
 class RefusalProtocol(asyncio.Protocol):

@@ -10,6 +10,8 @@ from contextlib import ExitStack
 
 _BACKLOG = struct.Struct("=24xII")
 """`tcpi_unacked` and `tcpi_sacked` of `struct tcp_info`, in which a listening socket reports its backlog."""
+_RECEIVED = struct.Struct("=52xI72xQ")
+"""`tcpi_last_data_recv`, in milliseconds, and `tcpi_bytes_received`."""
 
 
 async def listening_sockets(host: str, port: int, backlog: int, *, copies: int = 1) -> list[socket.socket]:
@@ -43,6 +45,15 @@ def measure_backlog(listening: socket.socket) -> tuple[int, int]:
     except (OSError, struct.error):
         return 0, 0
     return waiting, limit
+
+
+def has_sent_nothing(connection: socket.socket, seconds: float) -> bool:
+    """Returns whether the client connected at least `seconds` ago, and never sent a byte. Backlog time counts."""
+    try:
+        age_ms, size = _RECEIVED.unpack(connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _RECEIVED.size))
+    except (OSError, struct.error):
+        return False
+    return bool(not size and age_ms >= seconds * 1_000)
 
 
 def is_loopback(address: str) -> bool:

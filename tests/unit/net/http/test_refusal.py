@@ -1,10 +1,12 @@
-"""Beyond the connection limit, a TLS listener answers a bounded number of clients with 503."""
+"""Beyond the connection limit, a TLS listener answers every client with 503, a bounded number at a time."""
 
 from __future__ import annotations
 
 import asyncio
+import socket
 import ssl
-from contextlib import closing
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, closing
 from pathlib import Path
 from unittest.mock import Mock
 
@@ -21,29 +23,55 @@ from tests.s3.certificate import self_signed
 HOST = "127.0.0.1"
 
 
-async def read_silently(port: int) -> bytes:
-    reader, writer = await asyncio.open_connection(HOST, port)
-    with closing(writer):
-        return await reader.read()
-
-
-async def test_refusals_are_answered_and_bounded(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(listener_module, "REFUSAL_SECONDS", 600)
-    (certificate, key), tls, clock = self_signed(tmp_path), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), SystemClock()
+@asynccontextmanager
+async def open_full_listener(
+    directory: Path, *, connections: int = 1
+) -> AsyncIterator[tuple[Listener, int, ssl.SSLContext]]:
+    (certificate, key), tls, clock = self_signed(directory), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), SystemClock()
     tls.load_cert_chain(certificate, key)
-    limiter = ConnectionLimiter("test", ConnectionLimits(connections=1, per_address=1), clock)
+    limiter = ConnectionLimiter("test", ConnectionLimits(connections=connections, per_address=1), clock)
     limiter.enter(HOST, Mock()).began()
-    listener = Listener(limiter, Mock(), host=HOST, port=0, clock=clock, tls=tls, plain_too=True, refusal=BUSY_RESPONSE)
-    port = await listener.start()
+    listener = Listener(
+        limiter, Mock(), host=HOST, port=0, clock=clock, tls=tls, plain_too=True, backlog=6, refusal=BUSY_RESPONSE
+    )
     try:
-        for client_tls in (ssl.create_default_context(cafile=certificate), None):
-            reader, writer = await asyncio.open_connection(HOST, port, ssl=client_tls)
-            with closing(writer):
-                writer.write(b"GET / HTTP/1.1\r\nHost: x\r\n\r\n")
-                assert await reader.readuntil(b"\r\n\r\n") == BUSY_RESPONSE
-                assert await asyncio.wait_for(read_silently(port), 5) == b""
-            await until(lambda: not listener._refusing)
-        monkeypatch.setattr(listener_module, "REFUSAL_SECONDS", 0)
-        assert (await asyncio.wait_for(read_silently(port), 5), listener._refusing) == (b"", 0)
+        async with asyncio.timeout(8):
+            yield listener, await listener.start(), ssl.create_default_context(cafile=certificate)
     finally:
         await listener.close()
+
+
+async def request(client: socket.socket, tls: ssl.SSLContext | None, listener: Listener) -> bytes:
+    reader, writer = await asyncio.open_connection(sock=client, ssl=tls, server_hostname=HOST if tls else None)
+    with closing(writer):
+        writer.write(b"GET / HTTP/1.1\r\nHost: x\r\n\r\n")
+        response = await reader.readuntil(b"\r\n\r\n")
+        assert len(listener._slots.connections) == 1
+        return response
+
+
+@pytest.mark.parametrize("flood_from", [0, 256])
+async def test_excess_waits_for_its_refusal(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, flood_from: int) -> None:
+    monkeypatch.setattr(listener_module, "FLOOD_OPEN_MIN", flood_from)
+    async with open_full_listener(tmp_path) as (listener, port, tls):
+        requests = [request(socket.create_connection((HOST, port)), context, listener) for context in (tls, None) * 3]
+        assert await asyncio.gather(*requests) == [BUSY_RESPONSE] * 6
+
+
+@pytest.mark.parametrize("limit", ["refusal.SILENT_SECONDS", "listener.REFUSAL_SECONDS"])
+async def test_silent_client_loses_its_slot(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, limit: str) -> None:
+    for name in ("refusal.SILENT_SECONDS", "listener.REFUSAL_SECONDS", "listener.SWEEP_SECONDS"):
+        monkeypatch.setattr(f"dwd.net.http.{name}", 0 if name == limit else 600)
+    async with open_full_listener(tmp_path) as (listener, port, _):
+        with socket.create_connection((HOST, port)) as silent, socket.create_connection((HOST, port)):
+            silent.setblocking(False)
+            assert await asyncio.get_running_loop().sock_recv(silent, 1) == b""
+        await until(lambda: not listener._slots.connections)
+
+
+async def test_one_address_cannot_make_the_others_wait(tmp_path: Path) -> None:
+    async with open_full_listener(tmp_path, connections=2) as (listener, port, _):
+        with socket.create_connection((HOST, port)), socket.create_connection((HOST, port)) as excess:
+            excess.setblocking(False)
+            assert await asyncio.get_running_loop().sock_recv(excess, 1) == b""
+            assert (listener._slots.count_free(), listener._slots.is_listener_full()) == (0, False)
