@@ -38,6 +38,7 @@ TLS_HANDSHAKE = b"\x16"
 SHUTDOWN_SECONDS = 5.0
 SWEEP_SECONDS = 1.0
 BATCH_MAX = 32
+BACKLOG_SHARE = 16
 BATCH_SHARE = 256
 """A batch is about this fraction of the connection limit at most, so that a burst fits beside the transfers."""
 REFUSAL_BATCH_MAX = 64
@@ -173,18 +174,24 @@ class Listener:
         self._sweep = asyncio.get_running_loop().call_later(SWEEP_SECONDS, self._sweep_later)
 
     def _accept_batch(self, listening: socket.socket) -> None:
-        """Accepts few connections a turn of the loop, since each costs some 0.2 ms, and requests take a dozen turns.
-
-        With many open connections the turns are long, so it accepts more, or the backlog would wait for seconds.
-        """
+        """Accepts few connections a turn of the loop, since each brings work, and requests take a dozen turns."""
         is_flooded = self._gate.count >= FLOOD_OPEN_MIN and self._refuse_flood(listening)
-        for _ in range(1 if is_flooded else min(self._batch_max, 1 + self._gate.count // BATCH_MAX)):
+        for _ in range(1 if is_flooded else self._choose_batch(listening)):
             if self._slots.is_listener_full():
                 self._slots.evict_silent()
                 self._pause(listening, SLOT_WAIT_SECONDS)
                 break
             if not self._accept(listening):
                 break
+
+    def _choose_batch(self, listening: socket.socket) -> int:
+        """With many open connections the turns are long, so batches grow, or the backlog would wait for seconds.
+
+        A batch takes only part of the backlog. If it took all that arrived in a long turn, the next would be long too.
+        """
+        batch = min(self._batch_max, 1 + self._gate.count // BATCH_MAX)
+        waiting, limit = measure_backlog(listening) if batch > 1 else (0, 0)
+        return min(batch, 1 + waiting // BACKLOG_SHARE) if limit else batch
 
     def _refuse_flood(self, listening: socket.socket) -> bool:
         """Refuses connections that arrive faster than the CPU serves them, and returns whether they do.

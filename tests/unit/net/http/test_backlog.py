@@ -6,6 +6,7 @@ import asyncio
 import socket
 from contextlib import ExitStack
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
@@ -35,3 +36,19 @@ async def test_excess_is_refused_when_the_backlog_is_nearly_full(
             answers.append(await asyncio.get_running_loop().sock_recv(client, 3))
     await listener.close()
     assert answers == [b"503"] * refused + [b"200"] * (arrivals - refused)
+
+
+@pytest.mark.parametrize(("arrivals", "batch"), [(10, 1), (40, 3)])
+async def test_one_turn_accepts_only_part_of_a_burst(arrivals: int, batch: int) -> None:
+    clock = ManualClock()
+    limiter = ConnectionLimiter("test", ConnectionLimits(), clock)
+    permits = [limiter.enter("127.0.0.2", Mock()) for _ in range(500)]
+    listener = Listener(limiter, lambda _: Greeter(), host="127.0.0.1", port=0, clock=clock)
+    with socket.create_server(("127.0.0.1", 0)) as listening, ExitStack() as closing:
+        listener.start_on([listening])
+        for _ in range(arrivals):
+            closing.enter_context(socket.create_connection(listening.getsockname()))
+        listener._accept_batch(listening)
+        accepted = limiter.count - len(permits)
+        await listener.close()
+    assert accepted == batch
