@@ -151,8 +151,6 @@ class S3Server:
         listener = Listener(
             self._limiter,
             self._http.protocol,
-            host=options.host,
-            port=options.port,
             clock=self._clock,
             tls=options.tls,
             plain_too=options.plain_too,

@@ -82,6 +82,7 @@ MakeProtocol = Callable[[Permit], asyncio.BaseProtocol]
 class Listener:
     """`start` and `close` are called once each, on the same event loop. `refusal` is written to who is turned away.
 
+    Only `start` uses `host` and `port`.
     With `plain_too`, the first byte of each connection decides whether `tls` is used for it.
     `health_checkers` may send a PROXY header, which is skipped. Where it is optional, their clients could forge it.
     """
@@ -91,8 +92,8 @@ class Listener:
         gate: ConnectionLimiter,
         make: MakeProtocol,
         *,
-        host: str,
-        port: int,
+        host: str = "127.0.0.1",
+        port: int = 0,
         clock: Clock,
         tls: ssl.SSLContext | None = None,
         plain_too: bool = False,
