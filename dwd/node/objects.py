@@ -7,6 +7,7 @@ from contextlib import asynccontextmanager
 
 import structlog
 
+from dwd.api.s3.document_buffers import DOCUMENTS
 from dwd.base.errors import DwError
 from dwd.base.settings.declaration import TIER
 from dwd.blocks.devices.fragments import FragmentRouter
@@ -15,6 +16,7 @@ from dwd.features.compliance.classification.write_screen import WriteScreen
 from dwd.meta.client import MetaClient
 from dwd.net.keys.vault import VaultKeys
 from dwd.node.blocks.control_topology import ControlTopology
+from dwd.node.config.settings import Settings
 from dwd.node.context import ProcessContext
 from dwd.objects.access_rules import Rules
 from dwd.objects.at_rest import ObjectKeys
@@ -23,6 +25,7 @@ from dwd.objects.memory_budgets import MemoryBudgets
 from dwd.objects.put_batcher import PutBatcher
 from dwd.objects.quotas import Quotas
 from dwd.objects.tiering.remote_tiers import RemoteTiers
+from dwd.objects.upload_budgets import DEFAULT_PARTIAL_BYTES, PARTIAL_BLOCKS
 from dwd.objects.vault.logins import SharedLogins
 from dwd.runtime.tasks import Tasks
 from dwd.runtime.threads import started_pool
@@ -49,9 +52,16 @@ def block_store(
     )
 
 
+def limit_upload_memory(settings: Settings) -> None:
+    """Sizes the buffers that all listeners of this process share."""
+    PARTIAL_BLOCKS.set_limit(settings.limits.slow_upload_bytes_total or DEFAULT_PARTIAL_BYTES)
+    DOCUMENTS.limit = settings.limits.document_bytes_total
+
+
 @asynccontextmanager
 async def open_objects(process: ProcessContext, meta: MetaClient, store: ErasureBlockStore) -> AsyncIterator[Context]:
     """Put together what the object API of this node works with: requests and jobs share its memory."""
+    limit_upload_memory(process.settings)
     get_token = SharedLogins(meta, process.keyring, process.clock).get_token
     hashing = started_pool(HASH_THREADS, "dwd-hash")
     try:

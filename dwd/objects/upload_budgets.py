@@ -11,12 +11,14 @@ UNCOUNTED_BYTES = 256 * KIB
 """Every upload may buffer this much, however short memory is."""
 PARTIAL_BYTES_MAX = 256 * MIB
 MEMORY_SHARE = 64
-"""Partial blocks of one process use at most this fraction of the machine's memory."""
+"""By default, partial blocks of one process use at most this fraction of the machine's memory."""
 SMALL_UPLOAD_BYTES = MIB
 """An upload up to this size does not queue behind larger ones."""
 SMALL_WRITES_BYTES_MAX = 4 * MIB
 
-PARTIAL_BLOCKS = ByteBudget(SystemClock(), min(PARTIAL_BYTES_MAX, memory_bytes() // MEMORY_SHARE))
+DEFAULT_PARTIAL_BYTES = min(PARTIAL_BYTES_MAX, memory_bytes() // MEMORY_SHARE)
+
+PARTIAL_BLOCKS = ByteBudget(SystemClock(), DEFAULT_PARTIAL_BYTES)
 """Covers the blocks that are still arriving."""
 SMALL_WRITES = ByteBudget(SystemClock(), SMALL_WRITES_BYTES_MAX)
 """Covers the writes of small uploads while larger ones use up `MemoryBudgets.writing`."""

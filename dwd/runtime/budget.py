@@ -168,6 +168,10 @@ class ByteBudget:
         """Bytes that the next one may have without waiting; 0 while others wait."""
         return 0 if self._waiting else max(0, self._window - self._used)
 
+    def set_limit(self, limit: int) -> None:
+        """Replaces all limits with this one. Call it before the budget is used."""
+        self._limit = self._window = self._window_min = self._of_one_max = limit
+
     def soon(self, seconds: float) -> float:
         """A deadline that many seconds from now."""
         return self._clock.monotonic() + seconds

@@ -22,7 +22,7 @@ from dwd.api.s3.core.chunked import ChunkData, ChunkedDecoder, Event
 from dwd.api.s3.core.payload import PUT_BYTES_MAX, Framing, PayloadPlan, too_large
 from dwd.api.s3.core.pieces import Pieces
 from dwd.api.s3.core.verification import ChunkSigning, Verifier
-from dwd.api.s3.document_buffers import DocumentBuffers
+from dwd.api.s3.document_buffers import DOCUMENTS
 from dwd.base.errors import InvalidArgument, InvariantViolation
 from dwd.base.limits import BLOCK_BYTES
 from dwd.base.units import KIB
@@ -41,9 +41,6 @@ HEAD_BYTES = 256 * KIB
 FILL_STEPS = 4
 PIECE_BYTES, PIECE_SECONDS = 64 * KIB, 10.0
 """The bytes of a slow client are passed on when there are so many, or with the first that arrive after so long."""
-
-_DOCUMENTS = DocumentBuffers()
-"""All listeners of a process share it."""
 
 if SMALL_BODY_BYTES > OFFLOAD_BYTES:
     raise InvariantViolation("small bodies must be verified inline")
@@ -187,7 +184,7 @@ class UploadBody:
         """Returns a whole document. Raises InvalidArgument s3.malformed_xml if it is too long, and Busy."""
         if (self._length or 0) <= bytes_max:
             async with aclosing(self.chunks()) as chunks:
-                if (document := await _DOCUMENTS.read(chunks, bytes_max)) is not None:
+                if (document := await DOCUMENTS.read(chunks, bytes_max)) is not None:
                     return document
         raise InvalidArgument("s3.malformed_xml", "The XML you provided is too long.", max_size_allowed=bytes_max)
 

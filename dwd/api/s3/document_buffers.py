@@ -25,7 +25,7 @@ class DocumentBuffers:
     """Drops the documents that arrive most slowly when all together exceed the limit."""
 
     def __init__(self, limit: int = BUFFERED_BYTES_MAX) -> None:
-        self._limit = limit
+        self.limit = limit
         self._large: set[_Document] = set()
 
     @property
@@ -54,9 +54,13 @@ class DocumentBuffers:
             self._drop(document)
 
     def _drop_slowest(self, now: float) -> None:
-        while self.used > self._limit:
+        while self.used > self.limit:
             self._drop(min(self._large, key=lambda document: len(document.data) / max(1.0, now - document.began)))
 
     def _drop(self, document: _Document) -> None:
         self._large.discard(document)
         document.data, document.is_dropped = bytearray(), True
+
+
+DOCUMENTS = DocumentBuffers()
+"""All listeners of a process share these buffers."""

@@ -42,6 +42,7 @@ def gateway_options(
         plain_too=settings.tls.s3_plain_too,
         gate=_gate(settings, connections, among),
         requests_max=divide_limit(settings.s3.requests_max, among, least=WORKER_REQUESTS_MIN),
+        filling_bytes_max=settings.limits.fast_upload_bytes_total,
         place_seconds=settings.limits.queue_seconds,
         idle_seconds=settings.limits.client_idle_seconds,
         bucket_log_seconds=settings.s3.bucket_log_seconds,

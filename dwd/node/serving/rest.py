@@ -82,6 +82,7 @@ def _options(node_context: NodeContext, tls: ReloadingTls | None) -> RestOptions
             transfers=choose_transfers(settings, connections),
             bytes_per_second_min=settings.limits.stalled_bytes_per_second,
         ),
+        filling_bytes_max=settings.limits.fast_upload_bytes_total // 2,
         place_seconds=settings.limits.queue_seconds,
         idle_seconds=settings.limits.client_idle_seconds,
         requests_max=settings.rest.requests_max,

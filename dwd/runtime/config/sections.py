@@ -488,6 +488,27 @@ class Limits(Section):
             "than three quarters of its connections. 0: one per MiB of memory."
         ),
     )
+    slow_upload_bytes_total: Size = Field(
+        default=0,
+        ge=0,
+        le=64 * GIB,
+        description=(
+            "Memory per process for the partial blocks of slow uploads. Above it, they store shorter blocks. 0: 1/64 "
+            "of memory, at most 256 MiB."
+        ),
+    )
+    fast_upload_bytes_total: Size = Field(
+        default=128 * MIB,
+        ge=16 * MIB,
+        le=64 * GIB,
+        description="Memory per process for receiving whole blocks from fast S3 clients. REST gets another half of it.",
+    )
+    document_bytes_total: Size = Field(
+        default=64 * MIB,
+        ge=16 * MIB,
+        le=64 * GIB,
+        description="Memory per process for XML and JSON bodies over 256 KiB. Above it, the slowest get 503.",
+    )
     queue_seconds: float = Field(
         default=5.0, ge=0.0, le=60.0, description="How long a request over requests_max waits before it gets 503."
     )

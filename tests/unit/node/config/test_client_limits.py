@@ -4,10 +4,13 @@ from __future__ import annotations
 
 import pytest
 
+from dwd.api.s3.document_buffers import DOCUMENTS
 from dwd.base.units import GIB, MIB
 from dwd.node.config.descriptors import fd_budget
 from dwd.node.config.settings import Settings
+from dwd.node.objects import limit_upload_memory
 from dwd.node.serving.gateway_options import gateway_options
+from dwd.objects.upload_budgets import DEFAULT_PARTIAL_BYTES, PARTIAL_BLOCKS
 
 
 @pytest.mark.parametrize(
@@ -37,3 +40,15 @@ def test_defaults_grow_only_into_spare_descriptors(monkeypatch: pytest.MonkeyPat
     budget = fd_budget(Settings(), 12_000)
     assert (budget.short, budget.grpc) == (False, 2_048)
     assert 11_998 <= budget.store + budget.s3 + budget.grpc + budget.admin + budget.sql <= 12_000
+
+
+def test_upload_memory_follows_the_settings() -> None:
+    limits = {"slow_upload_bytes_total": GIB, "fast_upload_bytes_total": "20MiB", "document_bytes_total": "30MiB"}
+    settings = Settings.model_validate({"limits": limits})
+    assert gateway_options(settings, 100, None).filling_bytes_max == 20 * MIB
+    try:
+        limit_upload_memory(settings)
+        assert (PARTIAL_BLOCKS.free + PARTIAL_BLOCKS.used, DOCUMENTS.limit) == (GIB, 30 * MIB)
+    finally:
+        limit_upload_memory(Settings.model_validate({}))
+    assert (PARTIAL_BLOCKS.limit, DOCUMENTS.limit) == (DEFAULT_PARTIAL_BYTES, 64 * MIB)
