@@ -36,12 +36,23 @@ async def _start(method: str, protocol: asyncio.BaseProtocol, **arguments: Any) 
     if (library := _library()) is None:
         _ = await getattr(loop, method)(lambda: protocol, **arguments)
         return
+    if loop.get_exception_handler() is None:
+        loop.set_exception_handler(_report_loop_error)
     try:
         _ = await getattr(library, method)(loop, lambda: handshake, **arguments)
     except BaseException:
         if handshake.transport is not None:  # it would go on using the descriptor that the caller now closes
             handshake.transport.abort()
         raise
+
+
+def _report_loop_error(loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
+    """Skips a peer that left during the handshake, which the caller already gets as an OSError.
+
+    aiofastnet 1.2 takes that for a bug, because it passes the exception's class where it expects an instance.
+    """
+    if context.get("exception") is not ConnectionResetError:
+        loop.default_exception_handler(context)
 
 
 class _Handshake(asyncio.Protocol):

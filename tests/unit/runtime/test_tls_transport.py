@@ -114,3 +114,22 @@ def test_bytes_count_as_unsent_until_the_socket_has_taken_them(contexts) -> None
         return unsent
 
     assert uvloop.run(run()) > 0
+
+
+@pytest.mark.parametrize("is_server", [True, False])
+def test_peer_that_leaves_during_the_handshake_is_not_logged(contexts, caplog, is_server) -> None:
+    async def run() -> None:
+        near, far = connected()
+        with near, far:
+            near.shutdown(socket.SHUT_WR)
+            handshake = (
+                tls_transport.accept(End(), far, contexts[0])
+                if is_server
+                else tls_transport.connect(End(), far, contexts[1], "127.0.0.1")
+            )
+            with pytest.raises((ConnectionResetError, ssl.SSLError)):
+                await handshake
+        asyncio.get_running_loop().call_exception_handler({"message": "another error"})
+
+    uvloop.run(run())
+    assert caplog.messages == ["another error"]
