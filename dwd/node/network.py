@@ -106,6 +106,7 @@ class Network:
                 calls_max=bounds.calls_max,
                 calls_per_peer_max=bounds.calls_per_peer_max,
                 connections_max=node_context.descriptors.grpc,
+                wide_area=True,
             ),
         )
         routes.on_unreachable = server.close_unreachable

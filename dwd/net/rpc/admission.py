@@ -61,4 +61,4 @@ class Limits:
     connections_max: int = 2_048
     """TCP connections, in the handshake or after it; more are closed as they come."""
     wide_area: bool = False
-    """Ignored, and kept for programs written for 1.2. Every server allows for slow links."""
+    """Callers may be behind slow links, and get more time to answer a ping."""

@@ -3,8 +3,8 @@
 * A peer that stops answering (power loss, SIGSTOP, cut cable) is noticed within PING_MS + PING_TIMEOUT_MS, also on
   idle connections; the server must allow pings that often. Seen with grpcio 1.85: keepalive_timeout_ms alone never
   fires, a lost ping then counts only after ping_timeout_ms, a minute by default.
-* Only the calling node pings that strictly. A server cannot tell a node from dwctl behind a slow link, so it ends a
-  node's streams when its own calls to that node fail (`Routes.on_unreachable`).
+* A node's server cannot tell a node from dwctl behind a slow link, so it uses `wide_area`. It ends a node's streams
+  when its own calls to that node fail (`Routes.on_unreachable`).
 * Messages are bounded by MESSAGE_BYTES_MAX both ways.
 * HTTP/2 frame sizes, windows and write buffers stay gRPC's own: larger ones made no difference that could be measured.
 * The server closes connections past its limit as it accepts them, and those whose handshake takes longer than
@@ -58,11 +58,10 @@ _WIDE_AREA: tuple[tuple[str, int | str], ...] = (
     ("grpc.min_reconnect_backoff_ms", 5_000),
     ("grpc.max_reconnect_backoff_ms", 1_000),
 )
-"""Between regions."""
+"""For links that may be slow."""
 
 
 def server_options(*, streams_per_connection: int, connections_max: int, wide_area: bool = False) -> Options:
-    del wide_area  # programs written for 1.2 pass it
     options = (
         *_BOTH,
         ("grpc.so_reuseport", 0),
@@ -71,9 +70,8 @@ def server_options(*, streams_per_connection: int, connections_max: int, wide_ar
         ("grpc.server_handshake_timeout_ms", HANDSHAKE_MS),
         ("grpc.http2.min_recv_ping_interval_without_data_ms", PING_INTERVAL_ALLOWED_MS),
         ("grpc.http2.max_ping_strikes", 0),
-        *SLOW_LINK_KEEPALIVE,
     )
-    return tuple(dict(options).items())
+    return _widened(options) if wide_area else options
 
 
 def channel_options(server_name: str, *, wide_area: bool = False) -> Options:

@@ -88,6 +88,7 @@ class RpcServer:
             options=server_options(
                 streams_per_connection=bounds.streams_per_connection,
                 connections_max=bounds.connections_max,
+                wide_area=bounds.wide_area,
             ),
         )
 

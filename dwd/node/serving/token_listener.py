@@ -21,7 +21,7 @@ from dwd.node.context import NodeContext
 from dwd.node.identity.certificate import NodeCertificate
 from dwd.node.metadata import Metadata
 
-LIMITS = Limits(calls_max=128, calls_per_peer_max=64, streams_per_connection=16, connections_max=64)
+LIMITS = Limits(calls_max=128, calls_per_peer_max=64, streams_per_connection=16, connections_max=64, wide_area=True)
 
 
 class TokenAdmission:

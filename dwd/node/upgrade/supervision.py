@@ -38,7 +38,7 @@ from dwd.runtime.notify import WATCHDOG_SHARE, Notifier
 from dwd.runtime.observability import logs
 from dwd.runtime.os_files import OsFiles
 
-LIMITS = Limits(calls_max=64, calls_per_peer_max=16, streams_per_connection=16, connections_max=128)
+LIMITS = Limits(calls_max=64, calls_per_peer_max=16, streams_per_connection=16, connections_max=128, wide_area=True)
 RELOAD_SECONDS = 2.0
 """How soon the supervisor shows a certificate that its daemon has renewed."""
 _log = structlog.get_logger("dwd.slots")

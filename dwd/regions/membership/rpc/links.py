@@ -44,7 +44,7 @@ SHUNNED_SECONDS = 5.0
 LEAVE_SECONDS = 60.0
 """How long calls may go on over channels that were replaced."""
 KNOCK_SECONDS = 10.0
-LIMITS = Limits(calls_max=512, calls_per_peer_max=256, connections_max=256)
+LIMITS = Limits(calls_max=512, calls_per_peer_max=256, connections_max=256, wide_area=True)
 
 _log = structlog.get_logger("dwd.federation")
 
