@@ -21,6 +21,7 @@ from dwd.features.runbooks.core.admin_port import Verbs
 from dwd.features.runbooks.core.document import Node, read_document
 from dwd.features.runbooks.core.model import APPROVALS_MAX, JOB_KIND, Action, Parameter, Runbook, Step
 from dwd.features.runbooks.core.parameters import TYPES
+from dwd.features.runbooks.core.repair_waits import update_repair_waits
 from dwd.features.runbooks.core.secrecy import SECRET_FIELDS
 from dwd.features.runbooks.core.templates import FILLED_BYTES_MAX, pieces, references, sole_expression
 
@@ -65,7 +66,9 @@ def lint(source: str, verbs: Verbs) -> tuple[Runbook | None, list[Problem]]:
         return None, [Problem(line=int(str(error.fields["line"])), message=error.message)]
     reader = _Reader(verbs)
     runbook = reader.runbook(root)
-    return None if reader.problems else runbook, sorted(reader.problems)[:PROBLEMS_MAX]
+    if reader.problems:
+        return None, sorted(reader.problems)[:PROBLEMS_MAX]
+    return replace(runbook, steps=update_repair_waits(runbook.steps)), []
 
 
 def parse(source: str, verbs: Verbs) -> Runbook:
@@ -75,19 +78,6 @@ def parse(source: str, verbs: Verbs) -> Runbook:
         message = f"line {problems[0].line}: {problems[0].message}"
         raise InvalidArgument("runbook.invalid", message, hint="run `dwctl runbook lint` to list all problems")
     return runbook
-
-
-def _update_former_condition(step: Step, condition: str) -> str:
-    """Makes a step that was copied from a runbook of dwd 1.1 wait only for repair, as it did there.
-
-    Since 1.2 `fully_redundant` is also false for single copies, which no repair changes. Other steps may rely on this
-    to guard data, so they keep their condition.
-    """
-    is_from_1_2 = step.title == "Wait for full redundancy"
-    is_copied = (step.id == "whole" and not is_from_1_2) or step.title == "Every block has its redundancy"
-    if is_copied and condition == "result.redundancy.fully_redundant == true":
-        return "result.redundancy.blocks_degraded == 0 && result.health != 'unavailable'"
-    return condition
 
 
 class _Reader:
@@ -195,11 +185,10 @@ class _Reader:
         subject = "" if step.action is Action.WAIT else self._get(fields, step.action, "")
         method = self._verbs.methods.get(subject)
         answered = names | ({f"result.{one}" for one in ("", *method.answers)} if method else {"result"})
-        condition = self._expression(fields, "expect", answered)
         step = replace(
             step,
             subject=subject,
-            expect=_update_former_condition(step, condition),
+            expect=self._expression(fields, "expect", answered),
             keep=self._expression(fields, "keep", answered),
             say=self._text(fields, "say", answered),
             force=self._flag(fields, "force"),

@@ -23,6 +23,7 @@ from tests.compat.programs import RUNBOOKS, read_kept
 VERBS = known_verbs()
 HEAD = "name: a\nparameters: {key: {secret: true}, n: {type: integer, required: true}, l: {type: list}}\nsteps:\n"
 BOMB = "[&a0 x, " + ", ".join(f"&a{n + 1} [{f'*a{n}, ' * 9}]" for n in range(12)) + "]"
+DRAIN = "{do: device.drain, with: {device: a}}"
 TEN = "[0,1,2,3,4,5,6,7,8,9]"
 
 
@@ -31,17 +32,32 @@ def test_shipped_runbook_is_valid(name: str) -> None:
     assert parse(shipped()[name], VERBS).name == name
 
 
-@pytest.mark.parametrize("renamed", ["whole", "Every block has its redundancy"])
-def test_renamed_step_of_1_1_waits_only_for_repair(renamed: str) -> None:
-    source = read_kept("1.1.0", RUNBOOKS)["array-rebuild"].replace(renamed, "repaired")
-    assert "blocks_degraded == 0" in parse(source, VERBS).steps[2].expect
+@pytest.mark.parametrize("name", ["node-replacement", "array-rebuild"])
+def test_renamed_step_of_1_1_waits_only_for_repair(name: str) -> None:
+    source = re.sub("whole|Every block has its redundancy", "repaired", read_kept("1.1.0", RUNBOOKS)[name])
+    (step,) = (step for step in parse(source, VERBS).steps if step.id == "repaired")
+    assert "blocks_degraded == 0" in step.expect
 
 
-@pytest.mark.parametrize("names", ["id: safe", "id: whole, title: Wait for full redundancy"])
-def test_own_guard_still_requires_full_redundancy(names: str) -> None:
-    condition = "result.redundancy.fully_redundant == true"
-    (step,) = parse(f"{HEAD}- {{{names}, check: Admin/ClusterStatus, expect: {condition}}}", VERBS).steps
-    assert step.expect == condition
+@pytest.mark.parametrize(
+    ("before", "timeout", "after", "is_guard"),
+    [
+        (DRAIN, "timeout: 1h", "{notify: done}", False),
+        (DRAIN, "timeout: 1h", "{do: device.retire, with: {device: a}}", False),
+        (DRAIN, "timeout: 1h", "{do: device.retire, with: {device: a}, force: true}", True),
+        (DRAIN, "timeout: 1h", "{run: 'true'}", True),
+        (DRAIN, "timeout: 1h", "{ask: Pull the disk}", True),
+        (DRAIN, "", "{notify: done}", True),
+        ("{wait: 1s}", "timeout: 1h", DRAIN, True),
+    ],
+)
+def test_only_a_guard_requires_full_redundancy(before: str, timeout: str, after: str, *, is_guard: bool) -> None:
+    condition = "result.redundancy.fully_redundant && result.layout_epoch > 0"
+    check = f"{{id: whole, check: Admin/ClusterStatus, expect: {condition}, {timeout}}}"
+    (step,) = parse(f"{HEAD}- {before}\n- steps: [{check}]\n- {after}", VERBS).steps[1].children
+    status = ClusterStatusReply(layout_epoch=1, redundancy=Redundancy(blocks_degraded=0, single_copy_buckets=1))
+    assess_health(status)
+    assert value_of(step.expect, {"result": as_document(status), "steps": {}}) is not is_guard
 
 
 @pytest.mark.parametrize("sources", [shipped(), read_kept("1.1.0", RUNBOOKS)], ids=["shipped", "1.1.0"])

@@ -1,0 +1,52 @@
+"""Lets runbooks of dwd 1.1 wait for repair with `fully_redundant`.
+
+Since 1.2 that field is also false for single copies, which no repair changes. A runbook does not name its release, so
+the meaning follows from the check's place. It waits for repair if data was moved before it, and the next action has
+its own safety checks. Anywhere else it may guard single copies, and keeps its condition.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Sequence
+from dataclasses import replace
+
+from dwd.features.runbooks.core.model import Action, Step
+
+_MOVING_JOBS = frozenset({"device.drain", "node.replace"})
+_SAFE_JOBS = _MOVING_JOBS | {"cluster.verify", "device.retire"}
+_FULLY_REDUNDANT = frozenset({"result.redundancy.fully_redundant", "result.redundancy.fully_redundant==true"})
+_REPAIRED = "result.redundancy.blocks_degraded == 0 && result.health != 'unavailable'"
+
+
+def update_repair_waits(steps: Sequence[Step]) -> tuple[Step, ...]:
+    """Returns the steps, with 1.1's meaning of `fully_redundant` in those that wait for repair."""
+    ordered = list(_flatten(steps))
+    waits = {step.id for at, step in enumerate(ordered) if _waits_for_repair(step, ordered[:at], ordered[at + 1 :])}
+    return tuple(_update_step(step, waits) for step in steps)
+
+
+def _flatten(steps: Sequence[Step]) -> Iterator[Step]:
+    for step in steps:
+        yield step
+        yield from _flatten(step.children)
+
+
+def _waits_for_repair(step: Step, before: Sequence[Step], after: Sequence[Step]) -> bool:
+    if step.verb != "Admin/ClusterStatus" or not step.timeout_ms:
+        return False
+    guarded = next((later for later in after if later.action in {Action.DO, Action.RUN, Action.ASK}), None)
+    is_safe = guarded is None or (guarded.verb in _SAFE_JOBS and not guarded.force)
+    return is_safe and any(earlier.verb in _MOVING_JOBS for earlier in before)
+
+
+def _update_step(step: Step, waits: Collection[str]) -> Step:
+    terms = step.expect.split("&&")
+    if step.id in waits:
+        terms = [_REPAIRED if "".join(term.split()) in _FULLY_REDUNDANT else term for term in terms]
+    return replace(
+        step,
+        expect="&&".join(terms),
+        children=tuple(_update_step(child, waits) for child in step.children),
+        on_failure=update_repair_waits(step.on_failure),
+        undo=update_repair_waits(step.undo),
+    )
