@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Iterable
 from contextlib import AsyncExitStack, asynccontextmanager
 from functools import partial
 
@@ -92,7 +92,7 @@ LEADER_SILENCE_SECONDS = 3.0
 
 @frozen
 class Background:
-    """`start` sets the workers to work, once the node knows its addresses."""
+    """`start` starts the workers, once the node knows its addresses. Programs of 1.2 omit `disks` and `copy`."""
 
     node_context: NodeContext
     network: Network
@@ -103,7 +103,7 @@ class Background:
     router: FragmentRouter
     catalogue: ClientCatalogue
     healing: HealContext
-    disks: DeviceMembership
+    disks: DeviceMembership | None = None
     reports: NodeBlockReports
     objects: ObjectService
     object_context: Context
@@ -119,7 +119,7 @@ class Background:
     tasks: Tasks
     workers: WorkerRunner
     finder: Finder
-    copy: MetadataCopy
+    copy: MetadataCopy | None = None
 
     @classmethod
     @asynccontextmanager
@@ -206,14 +206,14 @@ class Background:
         begin()
         self.regions.start(self.jobs)
 
-    def _run(self, *workers: Worker, pace: float = PACE_DEFAULT, wakes_on: frozenset[Part] = frozenset()) -> None:
+    def _run(self, *workers: Worker | None, pace: float = PACE_DEFAULT, wakes_on: Iterable[Part] = ()) -> None:
         """Starts workers, and wakes them whenever one of these parts of the control group changes.
 
         `PACE_FULL` is for those that mostly wait for other nodes, and whose delay puts a group at risk.
         """
-        for worker in workers:
+        for worker in filter(None, workers):
             self.workers.add(worker, pace=pace)
-            self.metadata.client.view.watch(partial(self.workers.wake, worker.name), wakes_on)
+            self.metadata.client.view.watch(partial(self.workers.wake, worker.name), frozenset(wakes_on))
 
     def _start_local_workers(self) -> None:
         context, clocks = self.node_context, GrpcClocks(self.network.channels, self.node_context.clock)
@@ -291,7 +291,7 @@ class Background:
                 databases=self.metadata.databases,
                 meta=meta,
                 clock=clock,
-                before_end=self.copy.flush,
+                before_end=self.copy.flush if self.copy else None,
             ),
             VersionWorker(host=host, client=meta, clock=clock, finalizing=partial(is_finalizing, meta)),
             UpkeepWorker(client=meta, clock=clock, may_drain=self._build_pin_guard().may_drain),

@@ -10,6 +10,7 @@ from functools import partial
 from dwd.api.admin.tokens import role_of_bearer
 from dwd.base.version import VERSION
 from dwd.features.context import FeatureContext
+from dwd.meta.copy_status import CopyStatus
 from dwd.meta.core.control.rows import Role
 from dwd.net.pki.peers import Peer, PeerKind
 from dwd.node.background import Background
@@ -87,7 +88,8 @@ def _components(background: Background) -> Iterator[object]:
     yield from (node.identity, node.descriptors, node.ports.alert_rules, installation_of(node))
     yield from (metadata.databases, metadata.audit, metadata.trail_parts, background.network.server)
     yield from (background.store, background.router, background.purges, background.remotes)
-    yield from (background.runner, background.failover, background.object_context, background.copy.status)
+    yield from (background.runner, background.failover, background.object_context)
+    yield background.copy.status if background.copy else CopyStatus(node.clock)
 
 
 def _role_of(network: Network, metadata: Metadata, peer: Peer) -> Role:

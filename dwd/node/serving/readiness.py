@@ -105,7 +105,7 @@ def health_of(node: NodeId, network: Network, metadata: Metadata, background: Ba
 
     health.add_started("certificate", network.certificate.check)
     health.add_started("control", control)
-    health.add_started("layout", lambda: layout() or background.disks.why_starting())
+    health.add_started("layout", lambda: layout() or (background.disks.why_starting() if background.disks else ""))
     health.add_ready("devices", lambda: why_no_devices(metadata.client.view.topology_or_none(), node))
     health.add_ready("draining", lambda: why_draining(metadata.client.view.topology_or_none(), node))
     health.add_ready("space", lambda: why_no_space(metadata.host, metadata.client.disk_shortages, node))
