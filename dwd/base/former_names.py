@@ -4,9 +4,14 @@ from __future__ import annotations
 
 from dwd.base import escaping
 from dwd.base.errors import VersionRefused
+from dwd.base.limits import ORPHAN_GRACE_SECONDS
 from dwd.base.releases import PREVIOUS_SERIES, SERIES, THIS_SERIES, require_not_later, series_at
 
 BACKOFF_DOUBLINGS_MAX = 7
+BYTES_PER_SECOND_MIN = 60_000
+FORM_SECONDS = 10.0
+PASS_SECONDS = ORPHAN_GRACE_SECONDS + 60.0
+ROOM_SECONDS = 600.0
 
 
 def require_in_window(version: int, what: str, *, series: str = "") -> None:

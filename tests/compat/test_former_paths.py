@@ -64,6 +64,7 @@ def test_former_name_keeps_its_meaning_when_several_modules_were_merged():
 def test_function_loads_on_demand_when_its_module_became_a_package(package, name, current):
     script = (
         f"import sys, {package}; assert '{current}' not in sys.modules;"
+        f"assert {package}.{name};"
         f"from {package} import {name}; assert {name} is sys.modules['{current}'].{name}"
     )
     subprocess.run([sys.executable, "-c", script], check=True)

@@ -11,6 +11,7 @@ from dwd.api.rest.mounts import MountRequest
 from dwd.api.s3.core.head import parse_query
 from dwd.api.s3.exchange import Reply
 from dwd.base.errors import DwError, InvalidArgument
+from dwd.base.former_paths import offer_moved_names
 from dwd.base.units import KIB
 
 FORM_BYTES_MAX = 64 * KIB
@@ -45,3 +46,6 @@ async def read_form(incoming: MountRequest) -> Arguments:
     if len(data) > FORM_BYTES_MAX:
         raise InvalidArgument("rest.body_too_large", f"a form can be at most {FORM_BYTES_MAX} bytes")
     return Arguments(reversed(parse_query(data.decode(errors="replace"))))
+
+
+offer_moved_names(__name__)

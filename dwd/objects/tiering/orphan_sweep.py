@@ -15,6 +15,7 @@ from collections.abc import Sequence
 import structlog
 
 from dwd.base.clock import Clock
+from dwd.base.former_paths import offer_moved_names
 from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, BlockId
 from dwd.base.limits import CALL_SECONDS, ORPHAN_GRACE_SECONDS
@@ -121,3 +122,6 @@ class TierSweep:
             for owned in answer.blocks:
                 del unowned[owned.stored.block]
         return tuple(unowned.values())
+
+
+offer_moved_names(__name__)
