@@ -1,4 +1,4 @@
-"""Lists the Python names of the packages that programs embed, and finds those of a listing that no longer work.
+"""Lists the Python names of dwd and dwctl, and finds those of a listing that no longer work.
 
 Run as a script in the root of a release's source, it prints that release's listing as JSON.
 """
@@ -16,7 +16,8 @@ from importlib import import_module
 from pathlib import Path
 from typing import Any
 
-PACKAGES = ("base", "raft", "blocks", "runtime")
+PACKAGES = ("dwd", "dwctl")
+GENERATED = Path("dwd/pb")
 Call = dict[str, Any]
 Listing = dict[str, Call | None]
 """How each MODULE:NAME and MODULE:CLASS.MEMBER is called. It is None for constants, fields and properties."""
@@ -102,7 +103,7 @@ def _describe_call(value: Any) -> Call | None:
 
 
 def _list_own_bases(value: Any) -> list[type]:
-    return [base for base in getattr(value, "__mro__", ()) if base.__module__.startswith("dwd.")]
+    return [base for base in getattr(value, "__mro__", ()) if base.__module__.startswith(PACKAGES)]
 
 
 def _has_instance_attribute(owner: Any, name: str) -> bool:
@@ -116,8 +117,9 @@ def main() -> None:
     sys.path[0] = str(Path.cwd())
     listing: Listing = {}
     for package in PACKAGES:
-        for path in Path("dwd", package).rglob("[!_]*.py"):
-            listing |= list_module(import_module(".".join(path.with_suffix("").parts)))
+        for path in Path(package).rglob("[!_]*.py"):
+            if not path.is_relative_to(GENERATED):
+                listing |= list_module(import_module(".".join(path.with_suffix("").parts)))
     json.dump(listing, sys.stdout, sort_keys=True)
 
 

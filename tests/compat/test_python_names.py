@@ -1,4 +1,4 @@
-"""The Python names of dwd.base, raft, blocks and runtime can be used as in each release from 1.1 on."""
+"""Python names can be used as in each release. The listing of 1.1 covers only dwd.base, raft, blocks and runtime."""
 
 import json
 import lzma
@@ -10,6 +10,20 @@ import pytest
 from tests.compat.python_names import find_breaks, list_module
 from tests.compat.releases import KEPT, PYTHON_NAMES, RELEASES
 
+WORKER = "dwd.features.sql.worker"
+TRANSLATION = f"{WORKER}.postgres.translation"
+TIE_MODULES = ("digits", "fingerprints", "hidden_columns", "keys", "numerics", "precision", "quotients", "statistics")
+TIE_BREAKS = {
+    f"{WORKER}.executor:Compiled does not take with_checks",
+    f"{WORKER}.executor:Compiled.with_checks is missing",
+    f"{WORKER}.syntax.expressions:has_more_nodes is missing",
+    f"{TRANSLATION}.casts:significant does not take scale",
+    f"{TRANSLATION}.casts:significant does not take scale as argument 3",
+    f"{TRANSLATION}.context:Context does not take checks_quotients",
+    f"{TRANSLATION}.context:Context.is_ungrouped is missing",
+    f"{TRANSLATION}.translator:translated does not take checks_quotients",
+}
+"""With these and `TIE_MODULES`, 1.2 refused valid queries whose quotients were tied."""
 SAMPLE = """
 LIMIT, OTHER = 1, 2
 def read(key, offset=0, *, deadline): ...
@@ -24,7 +38,9 @@ class Store:
 def test_no_released_name_or_parameter_is_lost(release):
     listing = json.loads(lzma.decompress((KEPT / release / PYTHON_NAMES).read_bytes()))
     assert len(listing) > 2000
-    breaks = list(find_breaks(listing))
+    removed = tuple(f"{TRANSLATION}.{module}:" for module in TIE_MODULES)
+    listing = {path: call for path, call in listing.items() if not path.startswith(removed)}
+    breaks = sorted(set(find_breaks(listing)) - TIE_BREAKS)
     assert not breaks, "\n".join(["Bring these back (docs/compatibility.md).", *breaks])
 
 
