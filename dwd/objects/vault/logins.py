@@ -3,8 +3,9 @@
 Vault locks a role after five failed logins, and forgets them only after 15 minutes without another. So one process logs
 in at a time, and all learn of a refusal.
 
-Hazard: while the control group cannot be written, processes use the token and the refusals that they last saw. If that
-token expires, each logs in by itself, so that objects stay readable.
+Without a quorum, processes use the token that they last saw, and none logs in. Nodes refuse S3 requests then anyway.
+
+Hazard: if control has a quorum but no room for the record, each process logs in by itself, so objects stay readable.
 Source: Vault's manual, "User lockout".
 """
 
@@ -18,7 +19,7 @@ from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, field, replace
 
 from dwd.base.clock import Clock
-from dwd.base.errors import Conflict, DwError, Unavailable
+from dwd.base.errors import Conflict, DeadlineExceeded, DwError, OutcomeUnknown, Unavailable
 from dwd.base.frozen import frozen
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.records.commands import ABSENT
@@ -157,11 +158,15 @@ class SharedLogins:
             raise
 
     async def _write(self, transit: Transit, role: _Role, state: LoginState) -> bool:
-        """Returns False only if another process has written first."""
+        """Returns False only if another process has written first. Raises Unavailable for a claim without a quorum."""
         name, token = _name_role(transit), role.token.encode() or None
         try:
             role.revision = await self._records.put(name, state, expected=role.revision, secret=token)
         except DwError as error:
+            if state.claimed_unix_ms and isinstance(error, Unavailable | DeadlineExceeded | OutcomeUnknown):
+                failure = f"logins to Vault wait for the control group: {error.message}"
+                role.state = replace(role.state, failed_unix_ms=self._clock.unix_ms(), failure=failure)
+                raise Unavailable(vault.KMS_UNAVAILABLE, failure) from error
             return not (isinstance(error, Conflict) and error.code == "meta.record_changed")
         return True
 

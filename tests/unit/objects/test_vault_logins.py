@@ -13,7 +13,7 @@ import pytest
 from aiohttp import web
 from aiohttp.test_utils import TestServer
 
-from dwd.base.errors import Unavailable
+from dwd.base.errors import NoSpace, Unavailable
 from dwd.base.json_form import to_json
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.commands import CreateNamedKey
@@ -94,7 +94,7 @@ async def test_processes_share_one_login_and_one_refusal(site: Site) -> None:
 
 async def test_keys_are_fetched_when_control_cannot_be_written(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     async def refuse(*_: object, **__: object) -> None:
-        raise Unavailable("meta.no_leader", "there is no leader")
+        raise NoSpace("raft.no_space", "the disk is full")
 
     monkeypatch.setattr(site.meta, "control", refuse)
     assert await site.count_successes(site.transit) == 8
@@ -153,3 +153,16 @@ async def test_token_and_refusal_are_shared_without_a_quorum(site: Site, monkeyp
         monkeypatch.setattr(site.meta, method, AsyncMock(side_effect=Unavailable("meta.no_leader", "no leader")))
     assert [await site.count_successes(transit) for transit in (site.transit, wrong)] == [8, 0]
     assert site.calls.count("login") == 2
+
+
+async def test_no_process_logs_in_until_the_quorum_is_back(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    await site.count_successes(site.transit)
+    site.secret, site.tokens = "new", set()
+    site.clock.advance(60)
+    with monkeypatch.context() as outage:
+        for method in ("control", "read"):
+            outage.setattr(site.meta, method, AsyncMock(side_effect=Unavailable("meta.no_leader", "no leader")))
+        assert (await site.count_successes(site.transit), site.calls.count("login")) == (0, 1)
+    site.secret = "good"
+    site.clock.advance(vault.RETRY_SECONDS + 1)
+    assert (await site.count_successes(site.transit), site.calls.count("login")) == (8, 2)
