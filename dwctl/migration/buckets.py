@@ -155,7 +155,7 @@ class BucketPlanner:
             plan.omissions.append(f"bucket {name}: its policy, so it is private: {problem}")
             return
         if checked.public:
-            plan.notes.append(f"bucket {name} is public, as in MinIO; users may also do what the public may")
+            plan.notes.append(f"bucket {name} is public, as in MinIO; where {_COMPATIBLE} is off, also to users")
         limits = dict.fromkeys(["versions and ACLs need actions of their own", *narrowings(document)])
         plan.notes.append(f"under the policy of bucket {name}, {'; '.join(limits)}")
         if translated.denies:

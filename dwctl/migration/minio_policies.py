@@ -260,7 +260,7 @@ def _confine_to_anonymous(statements: list[Statement]) -> tuple[list[Statement],
     """Returns the statements of a bucket policy, and whether a Deny among them still applies to signed requests.
 
     `mc anonymous` cannot remove an Allow with an added condition, so one that it might edit applies to users too.
-    Every Deny then has to apply to them as well, or they would get more than the public does.
+    Only objects.minio_compatible prevents that. Every Deny is then shared too, or users could get more than the public.
     """
     denials = [statement for statement in statements if statement["Effect"] == "Deny"]
     shared = list(filter(_is_editable_by_mc, statements))

@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import replace
 
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.rows import BucketRow
 from dwd.objects.access.decide import BucketRules
-from dwd.objects.access.stored_format import KINDS, bucket_rules
+from dwd.objects.access.policy import Policy, Statement
+from dwd.objects.access.principals import ANONYMOUS
+from dwd.objects.access.stored_format import KINDS, POLICY, bucket_rules
 from dwd.objects.settings import MINIO_COMPATIBLE
 from dwd.runtime.turns import in_turns
 
@@ -23,7 +26,7 @@ class Rules:
 
     def __init__(self, meta: MetaClient) -> None:
         self._meta = meta
-        self._known: dict[str, tuple[str, Mapping[str, bytes], BucketRules]] = {}
+        self._known: dict[str, tuple[str, Mapping[str, bytes], BucketRules, bool]] = {}
 
     def documents(self, bucket: str) -> Mapping[str, bytes]:
         return self._meta.view.documents(bucket)
@@ -39,13 +42,24 @@ class Rules:
             await freshness.ensure()
         documents = self.documents(row.name)
         known = self._known.get(row.name)
-        if known is not None and known[0] == row.owner and _same(known[1], documents):
+        as_minio = POLICY in documents and self.is_minio_compatible(row.name)
+        if known is not None and known[0] == row.owner and known[3] == as_minio and _same(known[1], documents):
             return known[2]
         rules = await in_turns(bucket_rules(row.name, row.owner, documents))
+        if as_minio and rules.policy is not None:
+            rules = replace(rules, policy=Policy(tuple(map(_limit_to_unsigned, rules.policy.statements))))
         if len(self._known) >= REMEMBERED_MAX:
             self._known.clear()
-        self._known[row.name] = (row.owner, documents, rules)
+        self._known[row.name] = (row.owner, documents, rules, as_minio)
         return rules
+
+
+def _limit_to_unsigned(statement: Statement) -> Statement:
+    """In MinIO, an Allow for everyone gives nothing to signed requests. Users that it also names keep it."""
+    named = statement.principals
+    if not (statement.allows and named.everyone):
+        return statement
+    return replace(statement, principals=replace(named, everyone=False, users=named.users | {ANONYMOUS.user}))
 
 
 def _same(one: Mapping[str, bytes], other: Mapping[str, bytes]) -> bool:

@@ -200,16 +200,6 @@ def node(minio: SingleMinIO, tmp_path_factory: pytest.TempPathFactory) -> Iterat
         yield started
 
 
-def is_public(endpoint: str, key: str, request: Request) -> bool:
-    """Returns whether MinIO allows each part of the request either without a key, or with this one."""
-    source = request.headers.get("x-amz-copy-source")
-    parts = [Request("GET", source), Request("PUT", request.target, body="x")] if source else [request]
-    if request.target.endswith("?attributes"):  # they tell no more than the object does
-        parts = [Request("GET", request.target.removesuffix("?attributes"))]
-    private = [part for part in parts if not is_allowed(endpoint, ANONYMOUS, part)]
-    return private != parts and all(is_allowed(endpoint, key, part) for part in private)
-
-
 @pytest.mark.parametrize("seed", SEEDS)
 def test_move_opens_nothing_and_names_each_new_refusal(minio: SingleMinIO, node: Node, seed: int) -> None:
     rng, old, new = Random(seed), minio.s3["endpoint"], f"http://{node.s3}"
@@ -224,8 +214,6 @@ def test_move_opens_nothing_and_names_each_new_refusal(minio: SingleMinIO, node:
         notes = " ".join(note for note in plan["notes"] if any(f"{name}," in note for name in holders[key]))
         if before == after:
             counts["allowed by both" if after else "refused by both"] += 1
-        elif after and key != ANONYMOUS and is_public(old, key, request):
-            counts["public, and now also allowed with a key"] += 1
         elif before and request.named_by and re.search(request.named_by, notes):
             counts["newly refused, and named"] += 1
         else:
@@ -234,6 +222,8 @@ def test_move_opens_nothing_and_names_each_new_refusal(minio: SingleMinIO, node:
     assert not faults, "\n".join(faults)
     assert min(counts["allowed by both"], counts["refused by both"]) > 400
 
+    shown = minio.mc("anonymous", "get", "new/site", new=node.s3_settings() | {"endpoint": new})
+    assert shown.replace("new/", "old/") == minio.mc("anonymous", "get", "old/site")
     minio.mc("anonymous", "set", "none", "new/site/img", new=node.s3_settings() | {"endpoint": new})
     minio.mc("anonymous", "set", "none", "new/site", new=node.s3_settings() | {"endpoint": new})
     assert [request for request in list_requests() if is_allowed(new, ANONYMOUS, request)] == []
