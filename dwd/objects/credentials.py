@@ -14,6 +14,7 @@ from dwd.meta.freshness import Freshness
 from dwd.meta.view import ControlView
 from dwd.net.keys.access_keys import PURPOSE, decrypt_secret
 from dwd.net.keys.keyring import Keyring
+from dwd.objects.access.context import UNVERIFIED_EMAIL
 from dwd.objects.access.facts import Said
 from dwd.objects.access.principals import ROLE
 from dwd.objects.authentication import Credential
@@ -132,6 +133,8 @@ class ControlCredentials:
 
     def _list_condition_keys(self, session: Session) -> Said:
         keys = {f"jwt:{name}": values for name, values in session.claims}
+        if f"jwt:{UNVERIFIED_EMAIL}" in keys:
+            del keys["jwt:email"]
         issued_unix_ms = session.issued_unix_ms or session.expires_unix_ms - _UNDATED_SESSION_MS
         keys["aws:tokenissuetime"] = (datetime.fromtimestamp(issued_unix_ms / 1_000, UTC).isoformat(),)
         if session.role:

@@ -9,6 +9,9 @@ from dwd.base.errors import InvalidArgument
 VALUE_CHARS_MAX = 2_048
 """A value that policies compare. It bounds the time that a hostile pattern can take (`dwd.objects.access.patterns`)."""
 
+UNVERIFIED_EMAIL = "unverified-email"
+"""The claim under which a session has an address that its provider has not verified. Policies cannot name it."""
+
 Find = Callable[[str], tuple[str, ...]]
 """The values of a condition key, its name in lower case; none where the request does not have it."""
 
@@ -35,3 +38,10 @@ class Context:
                     key=key[:128],
                 )
         return found
+
+    def trust_email(self) -> Context | None:
+        """Returns the context with the unverified address as `jwt:email`, or None if there is no such address."""
+        if not (address := self.values(f"jwt:{UNVERIFIED_EMAIL}")):
+            return None
+        changed = {"jwt:email": address, f"jwt:{UNVERIFIED_EMAIL}": ()}
+        return Context(lambda key: changed[key] if key in changed else self.values(key))

@@ -12,6 +12,8 @@ objects but not read them.
 A conflicting version from another region may get a key of its own. Nothing is allowed on that key which is not allowed
 on the one that it was written to.
 
+An unverified email address can only take access away: the request must be allowed both with and without it.
+
 Source: AWS "How Amazon S3 authorizes a request", "Policy evaluation logic".
 """
 
@@ -103,6 +105,11 @@ class Request:
         """As policies name it behind `arn:aws:s3:::`."""
         return self.bucket if self.key is None else f"{self.bucket}/{self.key}"
 
+    def trust_email(self) -> Request | None:
+        """See `Context.trust_email`. Only the sessions of roles have an address."""
+        context = self.context.trust_email() if self.principal.user.startswith(ROLE) else None
+        return None if context is None else replace(self, context=context)
+
 
 _KEEPING_POLICY = frozenset({Action.GET_BUCKET_POLICY, Action.PUT_BUCKET_POLICY, Action.DELETE_BUCKET_POLICY})
 _ON_UPLOADS = frozenset({Action.ABORT_MULTIPART_UPLOAD, Action.LIST_MULTIPART_UPLOAD_PARTS})
@@ -126,6 +133,8 @@ def decide(request: Request, rules: BucketRules) -> Decision:
     decision = _refusal(request, rules, owns=owns) or _permission(request, rules, owns=owns)
     if not decision.allowed and decision.reason is not Reason.POLICY_DENIES:
         decision = _own_permission(request) or decision
+    if decision.allowed and (with_email := request.trust_email()):
+        decision = decide(with_email, rules)
     has_policies = rules.policy is not None or request.rights is not None
     if not has_policies or not decision.allowed or request.key is None or CONFLICT_MARK not in request.key:
         return decision
@@ -135,6 +144,8 @@ def decide(request: Request, rules: BucketRules) -> Decision:
 
 def decide_on_cluster(request: Request) -> Decision:
     """Decides an action that concerns no existing bucket."""
+    if (with_email := request.trust_email()) and not (decision := decide_on_cluster(with_email)).allowed:
+        return decision
     rights = request.rights
     if rights is not None and (refusal := _own_refusal(request, rights)):
         return refusal

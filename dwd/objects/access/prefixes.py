@@ -15,6 +15,8 @@ _OF_OBJECT = "s3:existingobjecttag/"
 
 def allows_all(request: Request, rules: BucketRules, *, exact: bool) -> bool:
     """Takes the key as a prefix unless it is `exact`. The answer holds whatever tags the objects have."""
+    if (with_email := request.trust_email()) and not allows_all(with_email, rules, exact=exact):
+        return False
     rights, empty = request.rights, Policy(())
     policies = [rules.policy or empty, *((rights.attached, *rights.limits) if rights else ())]
     certain = [found for one in policies if (found := _certain(one, request, exact=exact)) is not None]

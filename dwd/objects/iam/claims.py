@@ -7,7 +7,8 @@ from __future__ import annotations
 
 import json
 
-from dwd.objects.access.context import VALUE_CHARS_MAX
+from dwd.objects.access.context import UNVERIFIED_EMAIL, VALUE_CHARS_MAX
+from dwd.objects.access.keys import CLAIMS
 from dwd.objects.iam.oidc import Claims
 
 EMAIL_CLAIMS = ("email", "email_verified", "xms_edov")
@@ -20,6 +21,18 @@ def read_claim(claims: Claims, name: str) -> tuple[str, ...]:
     """
     if name == "email" and claims.get("email_verified", claims.get("xms_edov")) not in (True, "true", "True", "1"):
         return ()
+    return _read_texts(claims, name)
+
+
+def list_session_claims(claims: Claims) -> tuple[tuple[str, tuple[str, ...]], ...]:
+    """An unverified address is also kept as `email`, so that nodes of 1.2 apply a Deny to it."""
+    kept = {name: values for name in sorted(CLAIMS) if (values := _read_texts(claims, name))}
+    if "email" in kept and not read_claim(claims, "email"):
+        kept[UNVERIFIED_EMAIL] = kept["email"]
+    return tuple(kept.items())
+
+
+def _read_texts(claims: Claims, name: str) -> tuple[str, ...]:
     claim = _follow_path(claims, name)
     values = (item for item in (claim if isinstance(claim, list) else [claim]) if isinstance(item, str | int | float))
     texts = (value if isinstance(value, str) else json.dumps(value) for value in values)

@@ -31,14 +31,13 @@ from dwd.meta.core.control.queries import ListAccessKeys
 from dwd.meta.core.control.rows import Standing
 from dwd.net.keys.access_keys import PURPOSE, AccessKey, decrypt_secret, encrypt_secret, new_access_key
 from dwd.net.keys.keyring import Keyring
-from dwd.objects.access import keys
 from dwd.objects.access.document import read_policy
 from dwd.objects.access.patterns import Pattern, parts_of
 from dwd.objects.access.policy import EXTENDED_VERSION
 from dwd.objects.access.principals import role_named
 from dwd.objects.authentication import Credential
 from dwd.objects.iam import session_groups
-from dwd.objects.iam.claims import read_claim
+from dwd.objects.iam.claims import list_session_claims, read_claim
 from dwd.objects.iam.oidc import Claims, Provider, TokenVerifier
 from dwd.objects.iam.placeholder_role import is_placeholder_role
 from dwd.objects.iam.sessions import SESSION_PREFIX, Issued, Session, SessionRequest, digest_of, seal
@@ -85,7 +84,7 @@ class SessionIssuer:
         is_usable = 0 < len(subject) <= SUBJECT_CHARACTERS_MAX and subject.isprintable()
         if not is_usable or not meets(claims, json.loads(role[CLAIMS])):
             raise _not_trusted(request)
-        kept = tuple((claim, values) for claim in sorted(keys.CLAIMS) if (values := read_claim(claims, claim)))
+        kept = list_session_claims(claims)
         session = replace(await self._session(request, name, role), provider=provider, claims=kept)
         try:
             return await self._issue(session)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import io
+import json
 import uuid
 from collections.abc import AsyncIterator
 from pathlib import Path
@@ -227,6 +228,23 @@ async def test_claims_count_as_providers_issue_them(world: World, provider: Prov
         ({}, DENIED),
     ):
         assert await exchange(world, provider.token(**claims, **proof)) == outcome
+
+
+async def test_unverified_email_only_takes_access_away(world: World, provider: Provider) -> None:
+    for effect, operator, pattern, outcomes in (
+        ("Deny", "StringLike", "ann@*", (DENIED, DENIED)),
+        ("Deny", "StringLike", "bob@*", (OK, OK)),
+        ("Deny", "StringNotLike", "ann@*", (OK, DENIED)),
+        ("Allow", "StringLike", "ann@*", (OK, DENIED)),
+        ("Allow", "StringNotLike", "ann@*", (DENIED, DENIED)),
+    ):
+        limit = json.loads(policy((effect, "GetObject", "one/*"), Condition={operator: {"jwt:email": pattern}}))
+        if effect == "Deny":
+            limit["Statement"].append({"Effect": "Allow", "Action": "s3:*", "Resource": "*"})
+        for is_verified, outcome in zip((True, False), outcomes, strict=True):
+            token = provider.token(email="ann@example.com", email_verified=is_verified)
+            session = await Client(world, "", "").session(WEB, **ROLE, WebIdentityToken=token, Policy=json.dumps(limit))
+            assert await session.get("one/a/k") == outcome, (effect, operator, is_verified)
 
 
 async def test_no_deny_is_missed_when_the_groups_do_not_fit_a_session(world: World, provider: Provider) -> None:
