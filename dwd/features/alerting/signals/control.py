@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import zlib
 from collections.abc import Collection, Iterable
+from contextlib import suppress
 
 from dwd.api.admin.operators import alarm_of_operator
 from dwd.base.clock import Clock
@@ -16,12 +17,16 @@ from dwd.meta.core.absences import AbsenceKind, absences
 from dwd.meta.core.control.job_rows import JobRow, JobState
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import Liveness, OperatorRow
+from dwd.meta.jobs.core.retries import is_retrying
 from dwd.meta.records import Records
 from dwd.net.pki.renewal import WARN, Alarm
+from dwd.objects.transfer.core.progress import decode_status
 
 STALLS_VERSION = 19
 SAVED_AFTER_MS = 60_000
 """Shorter stalls are not worth a write."""
+_GRACE_STEP = 2
+"""The step in which a CA rotation waits for operators. In the others it waits for nodes and regions."""
 
 
 def of_members(topology: Topology, now_ms: int) -> Values:
@@ -54,7 +59,7 @@ class SavedStalls:
 class Stalls:
     """Times how long each job has stood still. A row does not say that, for every renewed lease changes its time.
 
-    `waiting` names the kinds of jobs that wait by design. Those count only while they are paused.
+    `waiting` names the kinds of jobs that wait by design. Those count only while they are paused or failing.
     """
 
     def __init__(self, waiting: Collection[str], meta: MetaClient, clock: Clock) -> None:
@@ -65,9 +70,8 @@ class Stalls:
     def of_jobs(self, live: Iterable[JobRow], now_ms: int) -> Values:
         before, self._since = self._since | self._saved(), {}
         for row in live:
-            paused, since_ms = row.state is JobState.PAUSED, now_ms
-            if paused or row.kind not in self._waiting:
-                place = f"{row.job} {paused} {row.step} {row.done} {zlib.crc32(row.cursor)}"
+            since_ms = now_ms
+            if place := self._find_place(row, before):
                 since_ms = self._since[place] = before.get(place, stamp_ms(row.updated))
             yield gauges.JOB_STALLED, max(0, now_ms - since_ms) / 1000, {"job_id": job_name(row.job), "kind": row.kind}
 
@@ -76,6 +80,25 @@ class Stalls:
         long = {place: since for place, since in self._since.items() if now_ms - since >= SAVED_AFTER_MS}
         if long != self._saved() and self._meta.version(CONTROL_GROUP) >= STALLS_VERSION:
             await self._records.put("all", SavedStalls(since=long))
+
+    def _find_place(self, row: JobRow, stalled: Collection[str]) -> str:
+        """Returns a text that changes with the job's progress, or nothing while it waits by design.
+
+        Each attempt clears the last failure from the row, so a place that is `stalled` stays so.
+        """
+        paused = row.state is JobState.PAUSED
+        place = f"{row.job} {paused} {row.step} {row.done} {zlib.crc32(row.cursor)}"
+        if paused or row.kind not in self._waiting:
+            return place
+        if row.kind == "authority.rotate":
+            return place if row.step != _GRACE_STEP or is_retrying(row.blocker) else ""
+        if row.kind == "bucket.mirror":
+            with suppress(ValueError, KeyError, TypeError):  # the job fails on a cursor that cannot be read
+                status = decode_status(row.cursor)
+                last_sync = f"{row.job} in sync at {status.in_step_ms}"
+                if status.tally.failed or last_sync in stalled:
+                    return last_sync
+        return place if is_retrying(row.blocker) or place in stalled else ""
 
     def _saved(self) -> dict[str, int]:
         return next((kept.value.since for kept in self._records.known(self._meta.view)), {})

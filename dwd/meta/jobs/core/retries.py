@@ -48,6 +48,11 @@ def is_transition(kind: str) -> bool:
     return kind.startswith(_TRANSITION_KINDS)
 
 
+def is_retrying(blocker: str) -> bool:
+    """Returns whether the blocker reports a failed attempt."""
+    return blocker.endswith("; retrying") or _SPENT.fullmatch(blocker) is not None
+
+
 class RetryTime:
     """Measures how long a job has been failing at one position. Times are monotonic seconds."""
 
