@@ -80,6 +80,8 @@ class StepExecutor:
         self._number = 0
         self._shards_fenced = False
         self.entries: dict[str, Entry] = {}
+        self.failure = ""
+        """The error of a call to the control group that is being retried."""
 
     async def resume(self) -> None:
         """Reads what earlier runners recorded, and fences any calls that they may still make."""
@@ -318,11 +320,15 @@ class StepExecutor:
         """Retries until the control group answers or the lease is lost: an election must not leave a step in doubt."""
         while True:
             try:
-                return await act()
+                answer = await act()
             except DwError as error:
                 if not error.retryable:
                     raise
-            await self._job.wait(LOOK_SECONDS_MAX / 4)
+                seconds, self.failure = LOOK_SECONDS_MAX if self.failure else LOOK_SECONDS_MAX / 4, error.message
+                await self._job.wait(seconds)
+            else:
+                self.failure = ""
+                return answer
 
     async def _rest(self, entry: Entry) -> None:
         """Sleeps for a quarter of the time that the attempt has taken, within bounds."""

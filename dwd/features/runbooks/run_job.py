@@ -156,6 +156,8 @@ async def _until_one_ends(job: RunningJob, executor: StepExecutor, working: set[
         await asyncio.wait(working, timeout=REPORT_SECONDS, return_when=asyncio.FIRST_COMPLETED)
         waiting = [one for one in executor.entries.values() if one.state in OPEN]
         blocker = "; ".join(f"{one.path}: {next_move(one, job_name(job.id)) or one.state}" for one in waiting)
+        if executor.failure:
+            blocker = f"a call that is being retried: {executor.failure}; {blocker}".removesuffix("; ")
         if blocker != said:
             said = blocker
             await job.report(done=len(executor.entries) - len(waiting), blocker=blocker)

@@ -94,7 +94,7 @@ class SeedKind:
 
     async def _receive(self, job: RunningJob) -> None:
         """Returns once all buckets are known and seeded. Each region queues everything, but one copy is sent."""
-        parts, total = self._parts, job.plan.total
+        parts, total, left_before = self._parts, job.plan.total, 0
         while True:
             federation, began = await self._federation(), parts.clock.monotonic()
             left, blocker = 0, ""
@@ -107,7 +107,8 @@ class SeedKind:
                 blocker = f"bucket {bucket}, which still reads through to other regions"
             left = left if blocker else 0
             total = max(total, left)
-            await job.report(done=total - left, total=total, blocker="" if left else blocker)
+            await job.report(done=total - left, total=total, blocker=blocker if left in {0, left_before} else "")
+            left_before = left
             if not blocker:
                 return
             await job.wait(max(LOOK_SECONDS, REST_FACTOR * (parts.clock.monotonic() - began)))
