@@ -169,7 +169,12 @@ class Sweep:
         there = await matches(self._target, sent, prefix=self._prefix, after=self.tally.after) if sent else {}
         lost = set()
         for one in sent:
-            found = there.get(one.key) or await self._target.find(one.key)
+            try:
+                found = there.get(one.key) or await self._target.find(one.key)
+            except DwError as error:  # a copy that is neither listed nor readable must not block a mirror
+                if not self._is_mirror or is_outage(error):
+                    raise
+                found = None
             if found is None or found.size != one.size:
                 lost.add(one.key)
         return lost
