@@ -12,6 +12,7 @@ from dwd.api.s3.core.versions import deletion_headers
 from dwd.base import errors
 from dwd.base.card_numbers import mask_card_numbers
 from dwd.base.errors import DwError
+from dwd.base.fixed_limits import is_fixed_limit
 from dwd.base.formats.compliance import REFUSAL
 from dwd.base.frozen import frozen
 from dwd.objects.s3protocol.xml_write import document, element
@@ -185,6 +186,8 @@ def s3_error(error: DwError) -> S3Error:
     found = BY_CODE.get(error.code)
     if found is not None:
         return found
+    if is_fixed_limit(error):
+        return S3Error("InvalidRequest", 400)
     # Clients show only the message, and it has to name the control and the way out.
     if isinstance(error, errors.PermissionDenied) and error.code.startswith((REFUSAL, "classification.", "crypto.")):
         return S3Error("AccessDenied", 403, f"{error.message}; {error.hint}")

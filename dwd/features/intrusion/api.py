@@ -8,7 +8,7 @@ from typing import Any
 import grpc
 
 from dwd.base.choices import parse_choice
-from dwd.base.errors import Conflict, DwError, InvalidArgument, NotFound
+from dwd.base.errors import Busy, DwError, InvalidArgument, NotFound
 from dwd.base.formats.audit.records import Record
 from dwd.base.units import DAY_SECONDS
 from dwd.features.context import FeatureContext
@@ -181,7 +181,7 @@ async def allow(
     author: str,
     now_ms: int,
 ) -> Allowance:
-    """Adds the target to the allow-list, replacing any earlier entry. Raises InvalidArgument, Conflict."""
+    """Adds the target to the allow-list, replacing any earlier entry. Raises InvalidArgument, Busy."""
     target = _canonical(target)
     if not (parse_cidr(target) or target.startswith(_ACCOUNTS) or store.credential(target)):
         raise InvalidArgument(
@@ -194,7 +194,7 @@ async def allow(
     listed = [kept for records in store.allow_lists async for kept in records.each()]
     if sum(kept.value.holds(now_ms) for kept in listed if kept.name != target) >= ALLOWANCES_MAX:
         hint = "remove an entry, or specify a network instead of individual addresses"
-        raise Conflict("security.allowances", f"the allow-list is limited to {ALLOWANCES_MAX} entries", hint=hint)
+        raise Busy("security.allowances", f"the allow-list is limited to {ALLOWANCES_MAX} entries", hint=hint)
     made = Allowance(target=target, detectors=chosen, until_ms=until_ms, comment=comment, author=author)
     for kept in listed:
         records = store.list_for(kept.value)

@@ -12,7 +12,7 @@ from __future__ import annotations
 import re
 from functools import cache
 
-from dwd.base.errors import Busy, Conflict, DwError
+from dwd.base.errors import DwError
 
 _MESSAGES = {
     # Nodes, devices and layouts
@@ -175,31 +175,11 @@ _EVENTS = {
     },
     "job.taken_over": {"{0} went on at {1}, because {2} fell silent": "{0} resumed on {1} because {2} timed out"},
 }
-_FIXED_LIMITS = frozenset(
-    {
-        "iam.limit",
-        "meta.access_keys",
-        "meta.api_tokens",
-        "meta.authorities",
-        "meta.buckets",
-        "meta.devices",
-        "meta.documents",
-        "meta.named_keys",
-        "meta.nodes",
-        "meta.operators",
-        "meta.remotes",
-        "meta.settings",
-        "meta.users",
-    }
-)
-"""These refusals are stored as Busy, but waiting does not help."""
 
 
 def reworded_error(error: DwError) -> DwError:
     """Returns a copy of a command's refusal, with the message and hint that users should see."""
     message, hint = _reworded(error.message, _MESSAGES), _reworded(error.hint, _HINTS)
-    if isinstance(error, Busy) and error.code in _FIXED_LIMITS:
-        return Conflict(error.code, message, hint=hint or "this limit is fixed; remove one first", **error.fields)
     return type(error)(error.code, message, hint=hint, **error.fields)
 
 

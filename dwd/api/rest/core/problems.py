@@ -14,6 +14,7 @@ from typing import Any
 
 from dwd.base import errors
 from dwd.base.errors import DwError
+from dwd.base.fixed_limits import is_fixed_limit
 from dwd.base.frozen import frozen
 
 MEDIA_TYPE = "application/problem+json"
@@ -145,6 +146,9 @@ def problem_headers(problem: Mapping[str, Any]) -> dict[str, str]:
 def problem_of(error: DwError, request_id: str, *, for_operator: bool, repeatable: bool = True) -> dict[str, Any]:
     """Returns the fields of a `models.Problem`. A `repeatable` request does no harm if it takes effect twice."""
     code, message = error.code, error.message
+    if is_fixed_limit(error):
+        hint = error.hint or "this limit is fixed; remove one first"
+        error = errors.Conflict(code, message, hint=hint, **error.fields)
     if code in _SHARED:
         code, words = _SHARED[code]
         message = words or message

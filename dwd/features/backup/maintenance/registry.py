@@ -7,7 +7,7 @@ import secrets
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 
-from dwd.base.errors import AlreadyExists, Conflict, InvalidArgument
+from dwd.base.errors import AlreadyExists, Busy, Conflict, InvalidArgument
 from dwd.base.frozen import frozen
 from dwd.base.ids import Stamp, job_name
 from dwd.features.backup.catalogue import repo_lock
@@ -57,7 +57,7 @@ class RepoSpec:
 async def add_repo(dr: DrContext, spec: RepoSpec, probe: Probe | None = None) -> Repository:
     """Makes or attaches a repository. One that is attached already may be attached again, to take it over.
 
-    Raises InvalidArgument, AlreadyExists, Conflict, and what opening or creating a repository raises.
+    Raises InvalidArgument, AlreadyExists, Busy, and what opening or creating a repository raises.
     """
     check_name(spec.name, "repository")
     known = {kept.name: kept async for kept in repos(dr).each()}
@@ -66,7 +66,7 @@ async def add_repo(dr: DrContext, spec: RepoSpec, probe: Probe | None = None) ->
     if old is not None and not (spec.identity and spec.take_over):
         raise taken
     if len(known) >= REPOS_MAX:
-        raise Conflict(
+        raise Busy(
             "backup.repos", f"a cluster can have at most {REPOS_MAX} repositories", hint="remove a repository first"
         )
     repository = await _reached(dr, spec, probe)

@@ -166,7 +166,7 @@ class AlertsServicer:
         raise NotImplementedError('Method not implemented!')
 
     def AddSilence(self, request, context):
-        """Adds a silence, which suppresses notifications of matching alerts for a time. Errors: InvalidArgument, Conflict.
+        """Adds a silence, which suppresses notifications for matching alerts for a period. Errors: InvalidArgument, Busy.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -201,7 +201,7 @@ class AlertsServicer:
         raise NotImplementedError('Method not implemented!')
 
     def SetEscalation(self, request, context):
-        """Adds or replaces an escalation policy. Errors: InvalidArgument, NotFound (channel), Conflict.
+        """Adds or replaces an escalation policy. Errors: InvalidArgument, NotFound (channel), Busy.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

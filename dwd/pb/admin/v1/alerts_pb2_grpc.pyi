@@ -48,7 +48,7 @@ class AlertsStub:
     ListSilences: _grpc.UnaryUnaryMultiCallable[_alerts_pb2.ListSilencesRequest, _alerts_pb2.ListSilencesReply]
     """Lists the silences that have not expired, including silences for nodes in maintenance."""
     AddSilence: _grpc.UnaryUnaryMultiCallable[_alerts_pb2.AddSilenceRequest, _alerts_pb2.SilenceInfo]
-    """Adds a silence, which suppresses notifications of matching alerts for a time. Errors: InvalidArgument, Conflict."""
+    """Adds a silence, which suppresses notifications for matching alerts for a period. Errors: InvalidArgument, Busy."""
     EndSilence: _grpc.UnaryUnaryMultiCallable[_alerts_pb2.EndSilenceRequest, _alerts_pb2.SilenceInfo]
     """Expires a silence immediately. Errors: NotFound."""
     ListAlertRules: _grpc.UnaryUnaryMultiCallable[_alerts_pb2.ListAlertRulesRequest, _alerts_pb2.ListAlertRulesReply]
@@ -58,7 +58,7 @@ class AlertsStub:
     ListEscalations: _grpc.UnaryUnaryMultiCallable[_alerts_pb2.ListEscalationsRequest, _alerts_pb2.ListEscalationsReply]
     """Lists the escalation policies in evaluation order."""
     SetEscalation: _grpc.UnaryUnaryMultiCallable[_alerts_pb2.EscalationInfo, _alerts_pb2.EscalationInfo]
-    """Adds or replaces an escalation policy. Errors: InvalidArgument, NotFound (channel), Conflict."""
+    """Adds or replaces an escalation policy. Errors: InvalidArgument, NotFound (channel), Busy."""
     RemoveEscalation: _grpc.UnaryUnaryMultiCallable[_alerts_pb2.RemoveEscalationRequest, _alerts_pb2.RemoveEscalationReply]
     """Removes an escalation policy. Errors: NotFound."""
     ListDeliveries: _grpc.UnaryUnaryMultiCallable[_alerts_pb2.ListDeliveriesRequest, _alerts_pb2.ListDeliveriesReply]
@@ -88,7 +88,7 @@ class AlertsAsyncStub(AlertsStub):
     ListSilences: _aio.UnaryUnaryMultiCallable[_alerts_pb2.ListSilencesRequest, _alerts_pb2.ListSilencesReply]  # type: ignore[assignment]
     """Lists the silences that have not expired, including silences for nodes in maintenance."""
     AddSilence: _aio.UnaryUnaryMultiCallable[_alerts_pb2.AddSilenceRequest, _alerts_pb2.SilenceInfo]  # type: ignore[assignment]
-    """Adds a silence, which suppresses notifications of matching alerts for a time. Errors: InvalidArgument, Conflict."""
+    """Adds a silence, which suppresses notifications for matching alerts for a period. Errors: InvalidArgument, Busy."""
     EndSilence: _aio.UnaryUnaryMultiCallable[_alerts_pb2.EndSilenceRequest, _alerts_pb2.SilenceInfo]  # type: ignore[assignment]
     """Expires a silence immediately. Errors: NotFound."""
     ListAlertRules: _aio.UnaryUnaryMultiCallable[_alerts_pb2.ListAlertRulesRequest, _alerts_pb2.ListAlertRulesReply]  # type: ignore[assignment]
@@ -98,7 +98,7 @@ class AlertsAsyncStub(AlertsStub):
     ListEscalations: _aio.UnaryUnaryMultiCallable[_alerts_pb2.ListEscalationsRequest, _alerts_pb2.ListEscalationsReply]  # type: ignore[assignment]
     """Lists the escalation policies in evaluation order."""
     SetEscalation: _aio.UnaryUnaryMultiCallable[_alerts_pb2.EscalationInfo, _alerts_pb2.EscalationInfo]  # type: ignore[assignment]
-    """Adds or replaces an escalation policy. Errors: InvalidArgument, NotFound (channel), Conflict."""
+    """Adds or replaces an escalation policy. Errors: InvalidArgument, NotFound (channel), Busy."""
     RemoveEscalation: _aio.UnaryUnaryMultiCallable[_alerts_pb2.RemoveEscalationRequest, _alerts_pb2.RemoveEscalationReply]  # type: ignore[assignment]
     """Removes an escalation policy. Errors: NotFound."""
     ListDeliveries: _aio.UnaryUnaryMultiCallable[_alerts_pb2.ListDeliveriesRequest, _alerts_pb2.ListDeliveriesReply]  # type: ignore[assignment]
@@ -167,7 +167,7 @@ class AlertsServicer(metaclass=_abc_1.ABCMeta):
         request: _alerts_pb2.AddSilenceRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_alerts_pb2.SilenceInfo, _abc.Awaitable[_alerts_pb2.SilenceInfo]]:
-        """Adds a silence, which suppresses notifications of matching alerts for a time. Errors: InvalidArgument, Conflict."""
+        """Adds a silence, which suppresses notifications for matching alerts for a period. Errors: InvalidArgument, Busy."""
 
     @_abc_1.abstractmethod
     def EndSilence(
@@ -207,7 +207,7 @@ class AlertsServicer(metaclass=_abc_1.ABCMeta):
         request: _alerts_pb2.EscalationInfo,
         context: _ServicerContext,
     ) -> _typing.Union[_alerts_pb2.EscalationInfo, _abc.Awaitable[_alerts_pb2.EscalationInfo]]:
-        """Adds or replaces an escalation policy. Errors: InvalidArgument, NotFound (channel), Conflict."""
+        """Adds or replaces an escalation policy. Errors: InvalidArgument, NotFound (channel), Busy."""
 
     @_abc_1.abstractmethod
     def RemoveEscalation(

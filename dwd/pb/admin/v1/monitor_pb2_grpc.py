@@ -121,7 +121,7 @@ class MonitorServicer:
         raise NotImplementedError('Method not implemented!')
 
     def AddAllowance(self, request, context):
-        """Exempts a target from attack detection and lockouts. Errors: InvalidArgument, Conflict (the list is full).
+        """Exempts a target from attack detection and lockouts. Errors: InvalidArgument, Busy (the list is full).
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

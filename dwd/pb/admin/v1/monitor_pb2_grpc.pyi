@@ -43,7 +43,7 @@ class MonitorStub:
     """Removes and returns the lockouts that match the target. Errors: InvalidArgument, NotFound."""
     ListAllowances: _grpc.UnaryUnaryMultiCallable[_monitor_pb2.ListAllowancesRequest, _monitor_pb2.ListAllowancesReply]
     AddAllowance: _grpc.UnaryUnaryMultiCallable[_monitor_pb2.AddAllowanceRequest, _monitor_pb2.Allowance]
-    """Exempts a target from attack detection and lockouts. Errors: InvalidArgument, Conflict (the list is full)."""
+    """Exempts a target from attack detection and lockouts. Errors: InvalidArgument, Busy (the list is full)."""
     RemoveAllowance: _grpc.UnaryUnaryMultiCallable[_monitor_pb2.RemoveAllowanceRequest, _monitor_pb2.Allowance]
     """Removes an exemption. Errors: InvalidArgument, NotFound."""
     ReportRequests: _grpc.UnaryUnaryMultiCallable[_monitor_pb2.ReportRequestsRequest, _monitor_pb2.ReportRequestsReply]
@@ -70,7 +70,7 @@ class MonitorAsyncStub(MonitorStub):
     """Removes and returns the lockouts that match the target. Errors: InvalidArgument, NotFound."""
     ListAllowances: _aio.UnaryUnaryMultiCallable[_monitor_pb2.ListAllowancesRequest, _monitor_pb2.ListAllowancesReply]  # type: ignore[assignment]
     AddAllowance: _aio.UnaryUnaryMultiCallable[_monitor_pb2.AddAllowanceRequest, _monitor_pb2.Allowance]  # type: ignore[assignment]
-    """Exempts a target from attack detection and lockouts. Errors: InvalidArgument, Conflict (the list is full)."""
+    """Exempts a target from attack detection and lockouts. Errors: InvalidArgument, Busy (the list is full)."""
     RemoveAllowance: _aio.UnaryUnaryMultiCallable[_monitor_pb2.RemoveAllowanceRequest, _monitor_pb2.Allowance]  # type: ignore[assignment]
     """Removes an exemption. Errors: InvalidArgument, NotFound."""
     ReportRequests: _aio.UnaryUnaryMultiCallable[_monitor_pb2.ReportRequestsRequest, _monitor_pb2.ReportRequestsReply]  # type: ignore[assignment]
@@ -130,7 +130,7 @@ class MonitorServicer(metaclass=_abc_1.ABCMeta):
         request: _monitor_pb2.AddAllowanceRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_monitor_pb2.Allowance, _abc.Awaitable[_monitor_pb2.Allowance]]:
-        """Exempts a target from attack detection and lockouts. Errors: InvalidArgument, Conflict (the list is full)."""
+        """Exempts a target from attack detection and lockouts. Errors: InvalidArgument, Busy (the list is full)."""
 
     @_abc_1.abstractmethod
     def RemoveAllowance(

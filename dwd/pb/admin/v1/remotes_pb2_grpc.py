@@ -73,7 +73,7 @@ class RemotesServicer:
 
     def SetRemote(self, request, context):
         """Adds or updates a remote. Without an endpoint, an existing remote keeps its endpoint and gets the new credentials.
-        Errors: InvalidArgument, Conflict (too many remotes, or the version of the control group is too old, or the
+        Errors: InvalidArgument, Busy (too many remotes), Conflict (the version of the control group is too old, or the
         endpoint would change while it stores blocks of a storage class).
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)

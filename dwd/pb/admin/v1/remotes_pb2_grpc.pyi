@@ -37,7 +37,7 @@ class RemotesStub:
     def __new__(cls, channel: _aio.Channel) -> RemotesAsyncStub: ...
     SetRemote: _grpc.UnaryUnaryMultiCallable[_remotes_pb2.SetRemoteRequest, _remotes_pb2.RemoteInfo]
     """Adds or updates a remote. Without an endpoint, an existing remote keeps its endpoint and gets the new credentials.
-    Errors: InvalidArgument, Conflict (too many remotes, or the version of the control group is too old, or the
+    Errors: InvalidArgument, Busy (too many remotes), Conflict (the version of the control group is too old, or the
     endpoint would change while it stores blocks of a storage class).
     """
     ListRemotes: _grpc.UnaryUnaryMultiCallable[_remotes_pb2.ListRemotesRequest, _remotes_pb2.ListRemotesReply]
@@ -56,7 +56,7 @@ class RemotesAsyncStub(RemotesStub):
     def __init__(self, channel: _aio.Channel) -> None: ...
     SetRemote: _aio.UnaryUnaryMultiCallable[_remotes_pb2.SetRemoteRequest, _remotes_pb2.RemoteInfo]  # type: ignore[assignment]
     """Adds or updates a remote. Without an endpoint, an existing remote keeps its endpoint and gets the new credentials.
-    Errors: InvalidArgument, Conflict (too many remotes, or the version of the control group is too old, or the
+    Errors: InvalidArgument, Busy (too many remotes), Conflict (the version of the control group is too old, or the
     endpoint would change while it stores blocks of a storage class).
     """
     ListRemotes: _aio.UnaryUnaryMultiCallable[_remotes_pb2.ListRemotesRequest, _remotes_pb2.ListRemotesReply]  # type: ignore[assignment]
@@ -78,7 +78,7 @@ class RemotesServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_remotes_pb2.RemoteInfo, _abc.Awaitable[_remotes_pb2.RemoteInfo]]:
         """Adds or updates a remote. Without an endpoint, an existing remote keeps its endpoint and gets the new credentials.
-        Errors: InvalidArgument, Conflict (too many remotes, or the version of the control group is too old, or the
+        Errors: InvalidArgument, Busy (too many remotes), Conflict (the version of the control group is too old, or the
         endpoint would change while it stores blocks of a storage class).
         """
 

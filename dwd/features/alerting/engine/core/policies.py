@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Mapping, Sequence
 
-from dwd.base.errors import Conflict, InvalidArgument, NotFound
+from dwd.base.errors import Busy, InvalidArgument, NotFound
 from dwd.base.units import DAY_SECONDS
 from dwd.features.alerting.channels.core.channel import Channel
 from dwd.features.alerting.core.matchers import all_match
@@ -67,7 +67,7 @@ def next_step_ms(policy: Policy, waited_ms: int) -> int | None:
 
 
 def set_policy(draft: Draft, policy: Policy, channels: Iterable[str], *, by: str) -> None:
-    """Raises InvalidArgument, NotFound, Conflict."""
+    """Raises InvalidArgument, NotFound, Busy."""
     _check(policy)
     known = {ALL, *channels}
     for name in (name for step in policy.steps for name in step.channels if name not in known):
@@ -75,7 +75,7 @@ def set_policy(draft: Draft, policy: Policy, channels: Iterable[str], *, by: str
         raise NotFound("alert.no_such_channel", message, hint="see `dwctl alert channels list`")
     if policy.name not in draft.policies and len(draft.policies) >= POLICIES_MAX:
         hint = "see `dwctl alert escalation list`"
-        raise Conflict("escalation.too_many", f"at most {POLICIES_MAX} escalation policies are allowed", hint=hint)
+        raise Busy("escalation.too_many", f"at most {POLICIES_MAX} escalation policies are allowed", hint=hint)
     draft.policies[policy.name] = policy
     events.add_event(draft, "escalation", f"Escalation policy {policy.name} was set", by=by)
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 
-from dwd.base.errors import Conflict, InvalidArgument, NotFound
+from dwd.base.errors import Busy, InvalidArgument, NotFound
 from dwd.base.units import DAY_MS, format_time
 from dwd.features.alerting.core.matchers import Matcher, all_match
 from dwd.features.alerting.core.rule import Rule
@@ -74,7 +74,7 @@ def maintenance_silences(topology: Topology) -> tuple[Silence, ...]:
 
 
 def add_silence(draft: Draft, wanted: Silence) -> Silence:
-    """Returns the silence with its number. Raises InvalidArgument, Conflict."""
+    """Returns the silence with its number. Raises InvalidArgument, Busy."""
     checked_comment(wanted.comment)
     if not wanted.maintenance and all_match(wanted.matchers, {}):
         hint = "specify a label, such as rule=NodeDown or node=n3; only --maintenance can mute all alerts"
@@ -88,7 +88,7 @@ def add_silence(draft: Draft, wanted: Silence) -> Silence:
         message = "a silence must end in the future and start within a year"
         raise InvalidArgument("silence.time", message, hint=f"the cluster time is {format_time(draft.unix_ms)}")
     if len(draft.silences) >= SILENCES_MAX:
-        raise Conflict(
+        raise Busy(
             "silence.too_many", f"at most {SILENCES_MAX} silences are allowed", hint="see `dwctl alert silence list`"
         )
     # A window that began in the past would excuse failures after the fact.
