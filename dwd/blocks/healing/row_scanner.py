@@ -10,6 +10,7 @@ import structlog
 from dwd.base.blocks import StoredBlock, placement_of
 from dwd.base.clock import Clock
 from dwd.base.errors import Unavailable
+from dwd.base.frozen import frozen
 from dwd.base.ids import BlockId, DeviceId, GroupId, LogIndex, NodeId
 from dwd.blocks.healing.auto_profiles import AutoProfiles
 from dwd.blocks.healing.core.needs import BlockNeeds, ClusterState, Urgency, add_conversion, maker_of, needs_of
@@ -69,39 +70,34 @@ class Walk:
         return bool(self.after) and (placement_of(block), block) <= (placement_of(self.after), self.after)
 
 
+@frozen
 class RowScanner:
     """Holds no state of its own. Without `profiles`, no block is converted."""
 
-    def __init__(
-        self,
-        *,
-        catalogue: BlockCatalogue,
-        topology: Topology,
-        queue: HealQueue,
-        presence: Presence,
-        profiles: AutoProfiles | None,
-        clock: Clock,
-    ) -> None:
-        self._catalogue, self._topology, self._queue = catalogue, topology, queue
-        self._presence, self._profiles, self._clock = presence, profiles, clock
+    catalogue: BlockCatalogue
+    topology: Topology
+    queue: HealQueue
+    presence: Presence
+    profiles: AutoProfiles | None
+    clock: Clock
 
     async def scan_page(self, walk: Walk, limit: int) -> bool:
         """Scans the next page, and returns whether more follow. Raises whatever the catalogue raises."""
-        group, deadline = walk.group, self._clock.monotonic() + PAGE_SECONDS
+        group, deadline = walk.group, self.clock.monotonic() + PAGE_SECONDS
         if walk.full:
-            page = await self._catalogue.block_page(
+            page = await self.catalogue.block_page(
                 group, first=0, last=LAST_PLACEMENT, after=walk.after, limit=limit, deadline=deadline
             )
         else:
-            page = await self._catalogue.repair_page(group, after=walk.after, limit=limit, deadline=deadline)
-        changed = await self._presence.check(group, page.blocks, walk.asking)
+            page = await self.catalogue.repair_page(group, after=walk.after, limit=limit, deadline=deadline)
+        changed = await self.presence.check(group, page.blocks, walk.asking)
         rows, nodes = {owned.stored.block: owned for owned in (*page.blocks, *changed)}, self._map_nodes()
-        deferred = sum(repair.code == "blocks.no_space" for repair in self._queue.parked.values())
+        deferred = sum(repair.code == "blocks.no_space" for repair in self.queue.parked.values())
         walk.is_out_of_space = deferred >= NO_SPACE_DEFERRED_MAX
         behind = tuple(owned.stored for owned in rows.values() if self._scan_row(owned, walk, nodes))
         if behind:
-            deadline = self._clock.monotonic() + PAGE_SECONDS
-            _ = await self._catalogue.advance(group, behind, walk.world.epoch, deadline=deadline)
+            deadline = self.clock.monotonic() + PAGE_SECONDS
+            _ = await self.catalogue.advance(group, behind, walk.world.epoch, deadline=deadline)
         if page.more and page.blocks:
             walk.after = page.blocks[-1].stored.block
             return True
@@ -112,20 +108,20 @@ class RowScanner:
     ) -> BlockNeeds | None:
         """Returns what the block needs under its present scheme, or None if its layout is unknown here."""
         fragments = parse_scheme(row.profile).fragments
-        layout = self._topology.layout_of(row.layout_epoch)
+        layout = self.topology.layout_of(row.layout_epoch)
         if layout is None:
             _log.warning("block has an unknown layout", block=row.block.hex(), epoch=row.layout_epoch)
             return None
         try:
-            where = locations(self._topology, row)
+            where = locations(self.topology, row)
         except Unavailable:
             return None
-        target = self._topology.layout().places(row.block, fragments)
+        target = self.topology.layout().places(row.block, fragments)
         return needs_of(row, where, layout.places(row.block, fragments), target, world, nodes or self._map_nodes())
 
     def include_conversion(self, owned: OwnedBlock, needs: BlockNeeds, walk: Walk) -> BlockNeeds:
         """Returns `needs` with the conversion that `auto` can make now, and notes a required one in the walk."""
-        conversion = None if self._profiles is None else self._profiles.plan_conversion(owned)
+        conversion = None if self.profiles is None else self.profiles.plan_conversion(owned)
         if conversion is None:
             return needs
         if conversion.is_required:
@@ -139,7 +135,7 @@ class RowScanner:
         return add_conversion(needs, size, is_required=conversion.is_required)
 
     def _map_nodes(self) -> dict[DeviceId, NodeId]:
-        return {device: view.node for device, view in self._topology.devices().items()}
+        return {device: view.node for device, view in self.topology.devices().items()}
 
     def _scan_row(self, owned: OwnedBlock, walk: Walk, nodes: Mapping[DeviceId, NodeId]) -> bool:
         """Counts and queues one block. Returns True if only its row's epoch is behind."""
@@ -154,7 +150,7 @@ class RowScanner:
             walk.counting.degrade(owned.bucket)
             return False
         needs = self.include_conversion(owned, needs, walk)
-        since_ms = self._find_degraded_since(row, walk, needs) if needs.degraded else self._clock.unix_ms()
+        since_ms = self._find_degraded_since(row, walk, needs) if needs.degraded else self.clock.unix_ms()
         walk.counting.count(row, needs, since_ms)
         walk.counting.survive(owned.bucket, needs.survives)
         if needs.degraded:
@@ -171,13 +167,13 @@ class RowScanner:
                 target=nodes.get(maker_of(row, homes)) if homes else None,
             )
             walk.met_unmarked_work |= not row.not_as_wanted
-            _ = self._queue.offer(item)
+            _ = self.queue.offer(item)
         return needs.advance
 
     def _find_degraded_since(self, row: StoredBlock, walk: Walk, needs: BlockNeeds) -> int:
         """Returns when the block became degraded: at the latest when the last of its devices went down."""
-        now = self._clock.unix_ms()
-        views = map(self._topology.devices().get, locations(self._topology, row).values())
+        now = self.clock.unix_ms()
+        views = map(self.topology.devices().get, locations(self.topology, row).values())
         down_since = [view.down_since_ms for view in views if view and view.health is not DeviceHealth.UP]
         walk.met_down_device |= bool(down_since)
         exposed_since = walk.exposed_before.get(row.block, now) if needs.exposed else now
