@@ -140,8 +140,8 @@ class GcWorker:
         self._after[group] = answer.rows[-1].stored.block if answer.more and answer.rows else FROM_THE_START
         rows = [row for row in answer.rows if not self._is_blocked(group, row)]
         kept = await self._find_kept(rows)
-        rows = [row for row in rows if row.stored.block not in kept]
         new_rows = sum(row.stored.block not in self._waiting for row in rows)
+        rows = [row for row in rows if row.stored.block not in kept]
         while pause := self._rows.take(new_rows):  # noqa: ASYNC110 - a rate limit, not a poll
             await asyncio.sleep(pause)
         here = [row.stored for row in rows if not is_remote_tier(row.stored.profile)]

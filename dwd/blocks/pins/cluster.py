@@ -14,10 +14,10 @@ from dwd.base.ids import NodeId, hex_id
 from dwd.blocks.pins.messages import PinAnswer, PinQuery, merge_answers
 from dwd.runtime.concurrency import map_concurrent
 
-SILENCE_SECONDS = 60.0
-"""A node that fails for this long counts as having no pins. Its reads would have timed out by then."""
+SILENCE_SECONDS = 3_600.0
+"""A node that fails for this long counts as having no pins. Until then, it may have pinned anything."""
 RETRY_SECONDS = 30.0
-"""Such a node is then asked only this often, because each attempt may take until its timeout."""
+"""The longest pause before a failing node is asked again. Each attempt may take until its timeout."""
 FORGET_SECONDS = 180.0
 """Failures further apart than this belong to separate outages."""
 
@@ -26,7 +26,6 @@ _log = structlog.get_logger("dwd.blocks")
 
 @dataclass(slots=True)
 class _Contact:
-    last_pinned: float = -math.inf
     first_failed: float = -math.inf
     last_failed: float = -math.inf
     is_skipped: bool = False
@@ -36,9 +35,16 @@ class _Contact:
     def is_given_up(self) -> bool:
         return self.last_failed > self.first_failed + SILENCE_SECONDS
 
+    @property
+    def retry_at(self) -> float:
+        """The pause grows with the outage."""
+        if self.last_failed == self.first_failed:
+            return -math.inf
+        return self.last_failed + min(RETRY_SECONDS, self.last_failed - self.first_failed)
+
 
 class ClusterPins:
-    """`nodes` returns the members of the cluster, each with whether it is up."""
+    """`nodes` returns the members of the cluster, each with whether it may still have downloads."""
 
     def __init__(
         self,
@@ -50,10 +56,10 @@ class ClusterPins:
         self._contacts: dict[NodeId, _Contact] = {}
 
     async def ask(self, query: PinQuery) -> PinAnswer:
-        """Raises Unavailable while it is waiting for a node. One that is down counts only if it just had pins."""
-        nodes, recently = self._nodes(), self._clock.monotonic() - SILENCE_SECONDS
+        """Raises Unavailable while it is waiting for a node."""
+        nodes = self._nodes()
         contacts = self._contacts = {node: self._contacts.get(node) or _Contact() for node in nodes}
-        asked = [node for node, is_up in nodes.items() if is_up or contacts[node].last_pinned > recently]
+        asked = [node for node, may_have_pins in nodes.items() if may_have_pins]
         for node in nodes.keys() - asked:
             if not contacts[node].is_skipped:
                 contacts[node].is_skipped = True
@@ -64,9 +70,8 @@ class ClusterPins:
         return merge_answers(list(filter(None, answers)))
 
     async def _try_node(self, node: NodeId, contact: _Contact, query: PinQuery) -> PinAnswer | None:
-        now = self._clock.monotonic()
-        if contact.is_given_up and now < contact.last_failed + RETRY_SECONDS:
-            return PinAnswer()
+        if self._clock.monotonic() < contact.retry_at:
+            return PinAnswer() if query.checks_space or contact.is_given_up else None
         try:
             answer = await self._ask_node(node, query)
         except VersionRefused:  # release 1.2 has no pins
@@ -75,8 +80,6 @@ class ClusterPins:
             return PinAnswer() if query.checks_space or self._note_failure(node, contact, error) else None
         contact.first_failed = contact.last_failed = -math.inf
         contact.is_skipped = False
-        if answer.pinned:
-            contact.last_pinned = now
         return answer
 
     def _note_failure(self, node: NodeId, contact: _Contact, error: DwError) -> bool:

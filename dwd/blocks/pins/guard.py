@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
+from contextlib import suppress
 
 import structlog
 
@@ -35,16 +36,15 @@ class PinGuard:
     async def find_kept(
         self, rows: Sequence[GcRow], devices_of: Callable[[StoredBlock], Iterable[DeviceId]]
     ) -> set[BlockId]:
-        """Returns the blocks that must not be deleted yet: all of them while the pins are unknown."""
+        """Returns the blocks that must not be deleted yet. While the pins are unknown, all count as pinned."""
         blocks = tuple(row.stored.block for row in rows)
         try:
             pinned = set((await self._ask(PinQuery(blocks=blocks))).pinned)
-            if pinned and self._clock.monotonic() >= self._space_due:
-                self._full_devices = set((await self._ask(PinQuery(checks_space=True))).full_devices)
-                self._space_due = self._clock.monotonic() + SPACE_SECONDS
         except DwError:
-            return set(blocks)
-        rows, full = [row for row in rows if row.stored.block in pinned], self._full_devices
+            pinned = set(blocks)
+        if not pinned:
+            return pinned
+        rows, full = [row for row in rows if row.stored.block in pinned], await self._find_full_devices()
         oldest_ms = self._clock.unix_ms() - 1000 * PIN_SECONDS_MAX
         overdue = {row.stored.block for row in rows if stamp_ms(row.since) < oldest_ms}
         crowding = {row.stored.block for row in rows if full and not full.isdisjoint(devices_of(row.stored))}
@@ -58,7 +58,9 @@ class PinGuard:
         try:
             must_wait = (await self._ask(PinQuery(draining_shards=(shard,)))).is_loading
         except DwError:
-            must_wait = True
+            if has_full_device := bool(await self._find_full_devices()):
+                _log.warning("removing block lists despite a silent node", reason="device nearly full", shard=shard)
+            return has_full_device
         now, limit = self._clock.monotonic(), DRAIN_WAIT_SECONDS_MAX
         self._drain_waits = {group: wait for group, wait in self._drain_waits.items() if now - wait[1] < limit}
         first, last = self._drain_waits.pop(shard, (now, now))
@@ -68,3 +70,10 @@ class PinGuard:
         if last < first + limit <= now:
             _log.warning("no longer waiting for downloads to load their block lists", shard=shard)
         return first + limit <= now
+
+    async def _find_full_devices(self) -> set[DeviceId]:
+        if self._clock.monotonic() >= self._space_due:
+            with suppress(DwError):
+                self._full_devices = set((await self._ask(PinQuery(checks_space=True))).full_devices)
+            self._space_due = self._clock.monotonic() + SPACE_SECONDS
+        return self._full_devices

@@ -2,17 +2,24 @@
 
 from __future__ import annotations
 
-from dwd.base.ids import NodeId
+from dwd.base.ids import NodeId, stamp_ms
 from dwd.blocks.devices.ports import DeviceService
-from dwd.blocks.pins.cluster import ClusterPins
+from dwd.blocks.pins.cluster import SILENCE_SECONDS, ClusterPins
 from dwd.blocks.pins.messages import PinAnswer, PinQuery
 from dwd.blocks.pins.rpc.service import ask_peer, serve_pins
-from dwd.meta.core.control.rows import Liveness
+from dwd.meta.core.control.rows import Liveness, NodeRow, NodeStanding
 from dwd.node.network import Network
 from dwd.objects.context import Context
 
 NEARLY_FULL_RESERVES = 1.5
 """Pins end when a device's free space falls to this multiple of its reserve, which is before it refuses writes."""
+
+
+def may_have_pins(row: NodeRow, unix_ms: int) -> bool:
+    """A node that is down may only be paused or cut off. One that an operator has drained is taken to be stopped."""
+    if row.liveness is not Liveness.DOWN:
+        return True
+    return row.standing is NodeStanding.ACTIVE and unix_ms - stamp_ms(row.liveness_since) < 1000 * SILENCE_SECONDS
 
 
 def connect_pins(own_node: NodeId, network: Network, context: Context, devices: DeviceService) -> None:
@@ -30,7 +37,7 @@ def connect_pins(own_node: NodeId, network: Network, context: Context, devices: 
 
     def list_nodes() -> dict[NodeId, bool]:
         rows = context.meta.view.topology().nodes
-        return {row.node: row.liveness is not Liveness.DOWN for row in rows} | {own_node: True}
+        return {row.node: may_have_pins(row, context.clock.unix_ms()) for row in rows} | {own_node: True}
 
     serve_pins(network.server, answer)
     context.pins.ask_cluster = ClusterPins(list_nodes, ask_node, context.clock).ask
