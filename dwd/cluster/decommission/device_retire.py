@@ -11,6 +11,7 @@ from dwd.base.ids import DeviceId
 from dwd.base.units import format_bytes
 from dwd.cluster.decommission.device_drain import remaining, row_now
 from dwd.cluster.decommission.device_facts import decode_device, device_of, encode_device, is_forced, named
+from dwd.cluster.decommission.downloads import wait_for_downloads
 from dwd.cluster.decommission.gather import Survey
 from dwd.meta.core.control.commands import SetDeviceState
 from dwd.meta.core.control.lookup import node_name
@@ -72,6 +73,7 @@ class DeviceRetireKind:
     async def run(self, job: RunningJob) -> None:
         """Checks again, since the device may have been reactivated after planning."""
         device, name = decode_device(job.plan)
+        await wait_for_downloads(job, self._survey, (device,), forced=is_forced(job.plan))
         row = await row_now(self._survey, device)
         if row is not None and row.state is not DeviceState.RETIRED and not is_forced(job.plan):
             refusal = await self._refusal(row, name)

@@ -1,12 +1,15 @@
-"""Keeps a drain running while downloads of deleted objects read its devices. Repair does not move garbage."""
+"""Delays a drain or retirement while downloads of deleted objects read its devices. Repair does not move garbage."""
 
 from __future__ import annotations
 
 from collections.abc import Collection
 from dataclasses import replace
 
-from dwd.base.ids import DeviceId, Stamp
-from dwd.blocks.pins.messages import PinQuery
+from dwd.base.blocks import StoredBlock
+from dwd.base.errors import Unavailable
+from dwd.base.ids import BlockId, DeviceId, Stamp
+from dwd.blocks.pins.messages import AskPins, PinQuery
+from dwd.blocks.placement.core.profiles import parse_scheme
 from dwd.blocks.placement.core.remote_tiers import is_remote_tier
 from dwd.blocks.placement.topology import DeviceHealth
 from dwd.blocks.reader import locations
@@ -18,8 +21,13 @@ POLL_SECONDS = 5.0
 _ALL_GARBAGE = GcPage(before=Stamp((1 << 63) - 1), limit=QUERY_PAGE_MAX)
 
 
-async def wait_for_downloads(job: RunningJob, survey: Survey, devices: Collection[DeviceId]) -> None:
-    """Waits until no pinned garbage is on those of the devices that are up. Raises Unavailable."""
+async def wait_for_downloads(
+    job: RunningJob, survey: Survey, devices: Collection[DeviceId], *, forced: bool = False
+) -> None:
+    """Waits until no pinned garbage is on those of the devices that are up. Raises Unavailable.
+
+    If `forced`, only blocks count that the other devices have too few fragments of.
+    """
     if survey.ask_pins is None:
         return
     for group in survey.meta.shards():
@@ -27,17 +35,33 @@ async def wait_for_downloads(job: RunningJob, survey: Survey, devices: Collectio
         while readable := _select_up(survey, devices):
             page = await survey.meta.read_group(group, query, deadline=survey.clock.monotonic() + ASK_SECONDS)
             local = (row.stored for row in page.rows if not is_remote_tier(row.stored.profile))
-            blocks = tuple(
-                row.block for row in local if readable.intersection(locations(survey.topology, row).values())
-            )
-            if blocks and (await survey.ask_pins(PinQuery(blocks=blocks))).pinned:
-                await job.report(blocker="downloads that still read old blocks, for up to 12 hours")
+            blocks = tuple(row.block for row in local if _needs_devices(survey, row, readable, forced=forced))
+            if blocks and (blocker := await _find_blocker(survey.ask_pins, blocks)):
+                await job.report(blocker=blocker)
                 await job.wait(POLL_SECONDS)
             elif page.more and page.rows:
                 query = replace(query, after=page.rows[-1].stored.block)
                 await job.report()
             else:
                 break
+
+
+def _needs_devices(survey: Survey, row: StoredBlock, leaving: set[DeviceId], *, forced: bool) -> bool:
+    holders = list(locations(survey.topology, row).values())
+    if leaving.isdisjoint(holders):
+        return False
+    if not forced:
+        return True
+    staying = _select_up(survey, holders) - leaving
+    return sum(device in staying for device in holders) < parse_scheme(row.profile).data
+
+
+async def _find_blocker(ask_pins: AskPins, blocks: tuple[BlockId, ...]) -> str:
+    try:
+        pinned = (await ask_pins(PinQuery(blocks=blocks))).pinned
+    except Unavailable:
+        return "a silent node whose downloads may read old blocks, for up to an hour"
+    return "downloads that still read old blocks, for up to 12 hours" if pinned else ""
 
 
 def _select_up(survey: Survey, devices: Collection[DeviceId]) -> set[DeviceId]:

@@ -18,6 +18,7 @@ from dwd.base.ids import hex_id
 from dwd.base.units import first_few
 from dwd.cluster.decommission.arguments import Details, check_departure, details_of, encode_details, node_alone
 from dwd.cluster.decommission.core.departure import Departure
+from dwd.cluster.decommission.downloads import wait_for_downloads
 from dwd.cluster.decommission.gather import Survey
 from dwd.cluster.decommission.mover import Mover
 from dwd.meta.core.control.commands import RemoveNode, SetDeviceState
@@ -92,6 +93,7 @@ class RemoveKind:
 
     async def _give_up(self, job: RunningJob, details: Details) -> None:
         """Leaves LOST and RETIRED devices as they are. Does nothing if the node is already gone."""
+        await wait_for_downloads(job, self._survey, self._mover.living_devices(details.node_id), forced=True)
         row = await self._mover.row(details.node_id)
         if row is None:
             return
