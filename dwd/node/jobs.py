@@ -7,6 +7,7 @@ from dwd.blocks.devices.pacing import CEILING_BYTES
 from dwd.blocks.healing.profile_job import ProfileKind
 from dwd.blocks.healing.recount import Recount
 from dwd.blocks.healing.verify_job import VerifyKind
+from dwd.blocks.pins.guard import PinGuard
 from dwd.blocks.store import ErasureBlockStore
 from dwd.cluster.decommission.device_drain import DeviceDrainKind, DeviceUndrainKind
 from dwd.cluster.decommission.device_retire import DeviceRetireKind
@@ -49,6 +50,7 @@ def job_kinds(context: FeatureContext) -> tuple[JobKind, ...]:
     places = BucketOpener(
         objects=context.objects, remotes=context.get(Remotes), clock=clock, context=context.get(Context)
     )
+    pin_guard = PinGuard(context.get(Context).pins.ask_cluster, clock)
     nodes = Nodes(meta, GrpcCertificates(context.channels), clock)
     return (
         VerifyKind(meta=meta, recount=recount, found=store.reports, clock=clock),
@@ -70,7 +72,7 @@ def job_kinds(context: FeatureContext) -> tuple[JobKind, ...]:
         CopyKind(places),
         *emptying_kinds(meta, clock, regions.failover.gate.pending_senders),
         SplitKind(Steps(meta, clock)),
-        MergeKind(Steps(meta, clock)),
+        MergeKind(Steps(meta, clock, pin_guard.may_drain)),
         MoveKind(meta=meta, survey=context.shards.survey, clock=clock),
         ImportKind(places),
         MirrorKind(places),

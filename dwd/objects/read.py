@@ -13,9 +13,11 @@ from __future__ import annotations
 
 import asyncio
 from bisect import bisect_right
-from collections.abc import AsyncGenerator, Sequence
+from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from contextlib import aclosing
 from dataclasses import replace
+from functools import partial
+from typing import TypeVar
 
 from dwd.base import backoff
 from dwd.base.blocks import Owner
@@ -46,6 +48,10 @@ from dwd.objects.version_ids import wanted_version
 from dwd.runtime.budget import LEND_SECONDS
 from dwd.runtime.files import Buffer
 
+T = TypeVar("T")
+
+OUTAGE_STEPS = 10
+"""A read that began waits this many times STEP_SECONDS for a partition or pause to end."""
 SPANS_MAX = 2
 """Of one reader: the one being sent and the one behind it."""
 AGAIN_SECONDS_MIN = 0.05
@@ -238,10 +244,13 @@ class Reader:
         end, pin = self._range.end, Pin(self._context.pins, self._row.bucket, self._answer.blocks)
         with pin, SpanQueue(held, self._range, self._answer.blocks) as queue:
             spans, pin.rest = queue.spans, self._open_rest() if self._answer.more else None
+            if pin.rest:
+                await self._context.pins.load_before_merge(pin.rest)
             while spans or queue.position < end:
                 while queue.position < end and (not spans or (len(spans) < SPANS_MAX and queue.may_read_ahead())):
                     if pin.rest and not queue.blocks:
-                        queue.blocks.extend((await pin.rest.read_page(queue.position)).blocks)
+                        page = await self._retry_if_begun(queue.position, partial(pin.rest.read_page, queue.position))
+                        queue.blocks.extend(page.blocks)
                     if (span := await queue.append_next()) is None:
                         name, position = f"{self._row.bucket}/{self._row.key}", queue.position
                         raise Corrupt("objects.blocks_missing", f"{name}: the metadata has no block at byte {position}")
@@ -276,12 +285,27 @@ class Reader:
         if span.lease is not None:
             span.lease.lend_after(LEND_SECONDS)
         began = self._context.clock.monotonic() if span.tier else 0.0
-        pieces = await self._plain(span.placed, span.position, span.length)
+        pieces = await self._retry_if_begun(
+            span.position, partial(self._plain, span.placed, span.position, span.length)
+        )
         if span.tier:
             self._context.budgets.held.record_tier_read(span.tier, span.length, self._context.clock.monotonic() - began)
         if span.lease is not None:
             span.lease.keep()
         return list(pieces)
+
+    async def _retry_if_begun(self, position: int, step: Callable[[], Awaitable[T]]) -> T:
+        """Repeats a failed step, except for the first bytes, where the client can still get an error."""
+        if position > self._range.start:
+            last_attempt = self._context.clock.monotonic() + OUTAGE_STEPS * STEP_SECONDS
+            while self._context.clock.monotonic() < last_attempt:
+                try:
+                    return await step()
+                except (Busy, DeadlineExceeded, Unavailable) as error:
+                    if error.code == AWAY:
+                        raise
+                await asyncio.sleep(AGAIN_SECONDS_MAX)
+        return await step()
 
     async def _plain(self, placed: PlacedBlock, position: int, length: int) -> Sequence[Buffer]:
         stored = placed.content

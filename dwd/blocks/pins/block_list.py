@@ -3,19 +3,19 @@
 from __future__ import annotations
 
 import asyncio
+import math
 import struct
 import zlib
 from bisect import bisect_left, bisect_right
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
-
-import structlog
 
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError, NotFound
 from dwd.base.frozen import frozen
 from dwd.base.ids import BLOCK_ID_BYTES, BlockId, GroupId
+from dwd.base.limits import BLOCK_BYTES
 from dwd.meta.client import MetaClient
 from dwd.meta.codec import decode_value, encode_value
 from dwd.meta.core.shard.queries import BlocksAnswer, GetBlocks
@@ -25,8 +25,7 @@ LOAD_AFTER_SECONDS = 5.0
 """A read that ends sooner, such as a seek in a video, loads nothing ahead."""
 PAGE_SECONDS = 30.0
 RETRY_SECONDS = 1.0
-
-_log = structlog.get_logger("dwd.blocks")
+ESTIMATED_ROW_BYTES = 64
 
 
 class BlockIds:
@@ -61,6 +60,21 @@ class BlockList:
         self.readers = 0
         self.needed_now = asyncio.Event()
 
+    @property
+    def reserved_bytes(self) -> int:
+        """The size of the loaded pages, and an estimate for the others."""
+        position = self._pages[-1].end if self._pages else self.start
+        return self.size_bytes + ESTIMATED_ROW_BYTES * math.ceil(max(0, self.end - position) / BLOCK_BYTES)
+
+    @property
+    def is_complete(self) -> bool:
+        return bool(self._pages) and self._pages[-1].end >= self.end
+
+    def is_in_merge(self) -> bool:
+        """Returns whether its shard is being merged, which removes the lists of deleted objects without asking."""
+        reshardings = self._meta.view.topology().shard_map.reshardings
+        return any(len(change.parents) > 1 and any(map(self.is_in, change.parents)) for change in reshardings)
+
     def is_in(self, shard: GroupId) -> bool:
         """Returns whether the shard may have the list. This node may not know yet of a shard that a split has made."""
         owner = self._meta.view.group_of(self._query.bucket, self._query.key)
@@ -78,16 +92,13 @@ class BlockList:
             return decode_value(BlocksAnswer, zlib.decompress(self._pages[index].compressed))
         return await self._fetch_page(position)
 
-    async def load(self, has_memory: Callable[[], bool]) -> None:
+    async def load(self) -> None:
         """Loads all pages, after a delay or when `needed_now` is set. Outlasts elections."""
         with suppress(TimeoutError):
             async with asyncio.timeout(LOAD_AFTER_SECONDS):
                 await self.needed_now.wait()
         position = self.start
         while position < self.end:
-            if not has_memory():
-                _log.warning("too many huge downloads: deleting this one's object cuts it", bucket=self._query.bucket)
-                return
             try:
                 answer = await self._fetch_page(position)
             except NotFound:

@@ -15,9 +15,10 @@ from typing import Self
 import structlog
 
 from dwd.base.clock import Clock
+from dwd.base.errors import Busy
 from dwd.base.ids import BlockId, GroupId
 from dwd.base.units import MIB
-from dwd.blocks.pins.block_list import BlockIds, BlockList
+from dwd.blocks.pins.block_list import PAGE_SECONDS, BlockIds, BlockList
 from dwd.blocks.pins.messages import AskPins, PinAnswer, PinQuery, merge_answers
 from dwd.meta.client import MetaClient
 from dwd.meta.core.shard.queries import GetBlocks
@@ -26,7 +27,7 @@ from dwd.runtime.concurrency import map_concurrent
 from dwd.runtime.tasks import Tasks
 
 LIST_BYTES_MAX = 256 * MIB
-"""The limit for all block lists of a process. Further ones are read from their shards, page by page."""
+"""The limit for all block lists of a process. A read that needs a further one is refused before it begins."""
 SHARE_SECONDS = 600.0
 """A new read does not share an older list, whose blocks may have been re-encoded long ago."""
 LOAD_WAIT_SECONDS = 1.0
@@ -89,11 +90,21 @@ class PinRegistry:
             if covers and clock.monotonic() - blocks.created < SHARE_SECONDS and blocks.key == query.key:
                 break
         else:
+            if sum(blocks.reserved_bytes for blocks in self._loads) >= LIST_BYTES_MAX:
+                raise _build_refusal("too many huge downloads are running")
             blocks = BlockList(meta, clock, query)
-            self._loads[blocks] = tasks.spawn(blocks.load(self._has_memory), name="block list")
+            self._loads[blocks] = tasks.spawn(blocks.load(), name="block list")
             self._lists.setdefault(query.manifest, []).append(blocks)
         blocks.readers += 1
         return blocks
+
+    async def load_before_merge(self, blocks: BlockList) -> None:
+        """Loads the list now if its shard is being merged. A read calls this before its first byte. Raises Busy."""
+        if blocks.is_in_merge():
+            blocks.needed_now.set()
+            _ = await asyncio.wait([self._loads[blocks]], timeout=PAGE_SECONDS / 2)
+            if not blocks.is_complete:
+                raise _build_refusal("the object's shard is being merged")
 
     def close_list(self, blocks: BlockList) -> None:
         blocks.readers -= 1
@@ -136,5 +147,8 @@ class PinRegistry:
     def _find_loading(self, shards: Sequence[GroupId]) -> list[BlockList]:
         return [blocks for blocks, load in self._loads.items() if not load.done() and any(map(blocks.is_in, shards))]
 
-    def _has_memory(self) -> bool:
-        return sum(blocks.size_bytes for blocks in self._loads) < LIST_BYTES_MAX
+
+def _build_refusal(reason: str) -> Busy:
+    return Busy(
+        "budget.no_turn", f"cannot load the block list: {reason}", hint="retry later, or read in smaller ranges"
+    )

@@ -4,7 +4,7 @@ part.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 
 from dwd.base.clock import Clock
@@ -57,8 +57,11 @@ def details_of(job: RunningJob) -> Details:
 class Steps:
     """Every method raises what asking and proposing raise."""
 
-    def __init__(self, meta: MetaClient, clock: Clock) -> None:
-        self.meta, self._clock = meta, clock
+    def __init__(
+        self, meta: MetaClient, clock: Clock, may_drain: Callable[[GroupId], Awaitable[bool]] | None = None
+    ) -> None:
+        """`may_drain` tells whether running reads can do without the block lists of a shard's deleted objects."""
+        self.meta, self._clock, self._may_drain = meta, clock, may_drain
 
     def soon(self) -> float:
         return self._clock.monotonic() + CALL_SECONDS
@@ -145,6 +148,9 @@ class Steps:
             raise _voter_away(one.parents[0], away) if away else SafetyRefused("shard.not_ready", waiting, hint=hint)
         if waiting:
             await job.report(blocker=waiting)
+            return False
+        if self._may_drain and not all([await self._may_drain(parent) for parent in one.parents]):
+            await job.report(blocker="all nodes to confirm that their downloads have loaded their block lists")
             return False
         with suppress(WrongShard):  # an earlier try has closed it
             await job.shard(one.parents[0], CloseShard(resharding=one.id, voters=one.voters))

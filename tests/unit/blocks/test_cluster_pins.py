@@ -2,18 +2,21 @@
 
 from __future__ import annotations
 
-from unittest.mock import AsyncMock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 from structlog.testing import capture_logs
 
 from dwd.base.errors import Unavailable, VersionRefused
-from dwd.base.ids import BlockId, GroupId, NodeId
-from dwd.blocks.pins.cluster import SILENCE_SECONDS, ClusterPins
+from dwd.base.ids import BlockId, DeviceId, GroupId, NodeId
+from dwd.blocks.pins.cluster import ClusterPins
 from dwd.blocks.pins.guard import DRAIN_WAIT_SECONDS_MAX, PinGuard
 from dwd.blocks.pins.messages import PinAnswer, PinQuery
 from dwd.blocks.pins.registry import PinRegistry
+from dwd.cluster.sharding.resharding import Steps
 from dwd.meta.codec import decode_value, encode_value
+from dwd.meta.core.control.rows import Liveness, NodeStanding
+from dwd.node.blocks.pins import may_have_pins
 from tests.fakes.manual_clock import ManualClock
 
 NODE = NodeId(1)
@@ -27,25 +30,42 @@ async def test_node_of_an_earlier_release_delays_nothing() -> None:
     assert await ClusterPins(lambda: {NODE: True}, ask, ManualClock()).ask(QUERY) == PinAnswer()
 
 
-async def test_silent_node_delays_collection_for_a_limited_time() -> None:
-    clock, ask = ManualClock(), AsyncMock(side_effect=[SILENCE, SILENCE, PINNED])
+async def test_silent_node_delays_collection_for_an_hour() -> None:
+    clock, ask = ManualClock(), AsyncMock(side_effect=SILENCE)
     cluster = ClusterPins(lambda: {NODE: True}, ask, clock)
-    with pytest.raises(Unavailable):
-        await cluster.ask(QUERY)
-    clock.advance(SILENCE_SECONDS + 1)
+    for _ in range(360):
+        with pytest.raises(Unavailable):
+            await cluster.ask(QUERY)
+        clock.advance(10)
+    assert ask.await_count < 130
+    assert await cluster.ask(PinQuery(checks_space=True)) == PinAnswer()
+    clock.advance(30)
     assert await cluster.ask(QUERY) == await cluster.ask(QUERY) == PinAnswer()
-    clock.advance(SILENCE_SECONDS)
+    clock.advance(30)
+    ask.side_effect = [PINNED]
     assert await cluster.ask(QUERY) == PINNED
 
 
-async def test_down_node_counts_only_while_its_pins_are_recent() -> None:
-    clock, nodes = ManualClock(), {NODE: True}
-    cluster = ClusterPins(lambda: nodes, AsyncMock(side_effect=[PINNED, SILENCE]), clock)
-    await cluster.ask(QUERY)
-    nodes[NODE] = False
-    with pytest.raises(Unavailable):
-        await cluster.ask(QUERY)
-    clock.advance(SILENCE_SECONDS)
+async def test_block_lists_stay_for_a_silent_node_until_a_device_fills() -> None:
+    answers = [SILENCE, PinAnswer(), SILENCE, PinAnswer(full_devices=(DeviceId(1),))]
+    clock = ManualClock()
+    guard = PinGuard(AsyncMock(side_effect=answers), clock)
+    assert not await guard.may_drain(GroupId(2))
+    clock.advance(10)
+    assert await guard.may_drain(GroupId(2))
+
+
+async def test_merge_closes_no_shard_while_a_list_is_loading() -> None:
+    steps, job = Steps(Mock(), ManualClock(), AsyncMock(side_effect=[True, False, True, True])), AsyncMock()
+    for closes in (False, True):
+        assert await steps._try_to_close(job, Mock(parents=(2, 3), voters=()), Mock(), 0.0) is closes
+        assert job.shard.called is closes
+
+
+async def test_down_node_counts_for_an_hour() -> None:
+    row = Mock(liveness=Liveness.DOWN, standing=NodeStanding.ACTIVE, liveness_since=0)
+    assert may_have_pins(row, 3_599_000)
+    cluster = ClusterPins(lambda: {NODE: may_have_pins(row, 3_600_000)}, AsyncMock(side_effect=SILENCE), ManualClock())
     with capture_logs() as lines:
         assert await cluster.ask(QUERY) == await cluster.ask(QUERY) == PinAnswer()
     assert [line["error"] for line in lines] == ["down"]

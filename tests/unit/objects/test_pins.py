@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import AsyncGenerator, AsyncIterator
-from dataclasses import replace
 from pathlib import Path
 from typing import Any
 from unittest.mock import AsyncMock, Mock
@@ -11,11 +10,15 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 from structlog.testing import capture_logs
 
-from dwd.base.errors import DwError
+from dwd.base.errors import Busy, DeadlineExceeded, DwError, Unavailable
 from dwd.base.ids import Stamp
+from dwd.blocks.members import read_member
 from dwd.blocks.pins import registry
+from dwd.blocks.pins.block_list import BlockList
 from dwd.blocks.pins.guard import PinGuard
 from dwd.blocks.pins.messages import PinAnswer, PinQuery
+from dwd.blocks.reader import locations
+from dwd.cluster.decommission import device_retire
 from dwd.cluster.decommission.downloads import wait_for_downloads
 from dwd.features.compliance.classification.disposal.erasure import wait_for_collector
 from dwd.meta.core.control.commands import CreateUser
@@ -47,7 +50,7 @@ class Site:
 
     async def _ask(self, query: PinQuery) -> PinAnswer:
         full = tuple(self.tiered.cluster.topology.views) if self.is_full else ()
-        return replace(await self.pins.answer(query), full_devices=full)
+        return PinAnswer(full_devices=full) if query.checks_space else await self.pins.answer(query)
 
     async def put(self, storage_class: str = "") -> None:
         headers = ObjectHeaders(storage_class=storage_class)
@@ -66,6 +69,14 @@ class Site:
 
 async def complete(first: Buffer, chunks: AsyncGenerator[Buffer, None]) -> bytes:
     return b"".join([first, *[piece async for piece in chunks]])
+
+
+async def upload_three_blocks(site: Site) -> Pieces:
+    service, body = site.service, Pieces(3)
+    upload = (await service.create_upload(*KEY, headers=ObjectHeaders(), checksum_kind=None, deadline=soon())).upload_id
+    part = await service.put_part(*KEY, upload, 1, body, deadline=soon())
+    await service.complete_upload(*KEY, upload, (CompletedPart(number=1, etag=part.etag),), deadline=soon())
+    return body
 
 
 @pytest.fixture
@@ -108,10 +119,7 @@ async def test_downloads_share_a_paged_list_that_outlasts_the_object(
 ) -> None:
     monkeypatch.setattr(read, "BLOCKS_PER_LOOK", 1)
     monkeypatch.setattr(registry, "LOAD_WAIT_SECONDS", 60.0)
-    service, body = site.service, Pieces(3)
-    upload = (await service.create_upload(*KEY, headers=ObjectHeaders(), checksum_kind=None, deadline=soon())).upload_id
-    part = await service.put_part(*KEY, upload, 1, body, deadline=soon())
-    await service.complete_upload(*KEY, upload, (CompletedPart(number=1, etag=part.etag),), deadline=soon())
+    service, body = site.service, await upload_three_blocks(site)
     (_, abandoned), download = await site.begin(), await site.begin()
     assert len({pin.rest for pin in site.pins.active}) == 1
     await abandoned.aclose()
@@ -202,3 +210,75 @@ async def test_rest_download_ends_whole_after_a_delete(site: Site, monkeypatch: 
         await api.call("PUT", "/api/v1/blobs/photos/k", DATA)
         assert (await api.call("GET", "/api/v1/blobs/photos/k")).body == DATA
     assert (kept, await site.collect()) == ([1], 0)
+
+
+@pytest.mark.slow
+async def test_garbage_stays_for_a_silent_node_until_a_device_fills(site: Site) -> None:
+    await site.put()
+    await site.put()
+    site.pins.workers.add(AsyncMock(side_effect=Unavailable("rpc.unavailable", "no connection")))
+    assert await site.collect() == 1
+    site.is_full = True
+    site.clock.advance(10)
+    assert await site.collect() == 0
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_merging", [False, True])
+async def test_admitted_download_gets_its_whole_list_and_a_further_one_is_refused(
+    site: Site, monkeypatch: pytest.MonkeyPatch, *, is_merging: bool
+) -> None:
+    monkeypatch.setattr(read, "BLOCKS_PER_LOOK", 1)
+    monkeypatch.setattr(registry, "LOAD_WAIT_SECONDS", 60.0)
+    monkeypatch.setattr(registry, "LIST_BYTES_MAX", 1)
+    if is_merging:
+        monkeypatch.setattr(BlockList, "is_in_merge", lambda _: True)
+        site._upkeep._may_drain = None
+    body, download = await upload_three_blocks(site), await site.begin()
+    await upload_three_blocks(site)
+    with pytest.raises(Busy, match="too many huge downloads"):
+        await site.begin()
+    assert await site.collect() == 3
+    assert await complete(*download) == body.data
+    assert await complete(*await site.begin()) == body.data
+
+
+@pytest.mark.slow
+async def test_retirement_waits_for_downloads_and_by_force_only_if_it_would_cut_them(
+    site: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    await site.put()
+    download = await site.begin()
+    await site.put()
+    job, topology = AsyncMock(wait=AsyncMock(side_effect=TimeoutError)), site.tiered.gc._topology
+    survey = Mock(meta=site.meta, topology=topology, clock=CLOCK, ask_pins=site.pins.answer)
+    (pin,) = site.pins.active
+    devices = tuple(locations(topology, pin._extents[0].owned.stored).values())
+    await wait_for_downloads(job, survey, devices[:1], forced=True)
+    with pytest.raises(TimeoutError):
+        await wait_for_downloads(job, survey, devices, forced=True)
+    monkeypatch.setattr(device_retire, "decode_device", lambda _: (devices[0], "disk"))
+    monkeypatch.setattr(device_retire, "is_forced", lambda _: False)
+    with pytest.raises(TimeoutError):
+        await device_retire.DeviceRetireKind(survey).run(job)
+    assert not job.control.called
+    assert await complete(*download) == DATA
+
+
+@pytest.mark.slow
+async def test_only_a_download_that_began_outlasts_timeouts(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    async def time_out(*arguments: Any, **options: Any) -> list[memoryview]:
+        if failures:
+            raise failures.pop()
+        return await read_member(*arguments, **options)
+
+    await site.put()
+    failures = [DeadlineExceeded("rpc.deadline", "cut off")]
+    monkeypatch.setattr(read, "read_member", time_out)
+    monkeypatch.setattr(read, "AGAIN_SECONDS_MAX", 0.0)
+    with pytest.raises(Unavailable):
+        await site.begin()
+    download = await site.begin()
+    failures += [DeadlineExceeded("rpc.deadline", "cut off")] * 3
+    assert await complete(*download) == DATA
+    assert not failures
