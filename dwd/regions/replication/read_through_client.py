@@ -9,13 +9,14 @@ Invariants:
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import AsyncGenerator
 from contextlib import suppress
-from dataclasses import replace
+from dataclasses import field, replace
 from functools import partial
 
 from dwd.base.crdt.register import Register, merge
-from dwd.base.errors import Conflict, Corrupt, DwError, InvariantViolation, Unavailable
+from dwd.base.errors import Busy, Conflict, Corrupt, DeadlineExceeded, DwError, InvariantViolation, Unavailable
 from dwd.base.frozen import frozen
 from dwd.base.ids import RegionId, stamp_ms
 from dwd.base.limits import BLOCK_BYTES, SLOW_LINK_SECONDS
@@ -50,6 +51,7 @@ from dwd.runtime.observability.metrics import Audience, counter
 FIND_SECONDS = 3.0
 SHUNNED_SECONDS = 10.0
 """A region that has timed out is skipped for this long."""
+RETRY_SECONDS = 1.0
 PAGES_MAX = 64
 """Pages of the entries of one key that are read from one region."""
 ROOM_BYTES = 16 * BLOCK_BYTES
@@ -75,6 +77,8 @@ class RemoteVersion:
     row: BucketRow
     version: LendVersion
     deadline: float
+    began: asyncio.Event = field(default_factory=asyncio.Event, compare=False)
+    """Set when the first block has arrived."""
 
     @property
     def name(self) -> int:
@@ -90,13 +94,22 @@ class RemoteVersion:
         return payload_codec.own_content(keys, self.row, key, lent.content), inline
 
     async def chunks(self, wanted: ByteRange, unsealer: Unsealer) -> AsyncGenerator[Buffer, None]:
-        position = wanted.start
+        """A download that began outlasts a restart of the source. Its next request pins the version there again."""
+        position, clock, first_failed = wanted.start, self.context.clock, math.inf
         while position < wanted.end:
-            async with self.room.holding(BLOCK_BYTES, deadline=self.room.soon(SLOW_LINK_SECONDS)):
-                data = (await self._from(position, unsealer))[: wanted.end - position]
-                position += len(data)
-                yield data
-                del data  # or it would stay in memory while the next block waits for budget
+            try:
+                async with self.room.holding(BLOCK_BYTES, deadline=self.room.soon(SLOW_LINK_SECONDS)):
+                    data = (await self._from(position, unsealer))[: wanted.end - position]
+                    position, first_failed = position + len(data), math.inf
+                    self.began.set()
+                    yield data
+                    del data  # or it would stay in memory while the next block waits for budget
+            except (Busy, DeadlineExceeded, Unavailable) as error:
+                first_failed = min(first_failed, clock.monotonic())
+                is_overdue = clock.monotonic() >= first_failed + REACH_SECONDS
+                if is_overdue or not self.began.is_set() or error.code in LendBlock.node_errors:
+                    raise
+                await asyncio.sleep(RETRY_SECONDS)
 
     async def bring(self) -> None:
         ask = AskToCarry(bucket=self.version.bucket, identity=self.version.identity, slot=self.version.slot)

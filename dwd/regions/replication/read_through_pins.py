@@ -11,7 +11,10 @@ from contextlib import ExitStack
 
 import structlog
 
+from dwd.base.errors import Busy
+from dwd.base.ids import RegionId
 from dwd.blocks.pins.registry import SHARE_SECONDS, Pin
+from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.queries import GetBlocks, ObjectAnswer
 from dwd.meta.core.shard.rows import ObjectRow, PlacedBlock
 from dwd.objects.context import Context
@@ -29,6 +32,8 @@ class _PinnedVersion:
     def __init__(self, context: Context, row: ObjectRow, answer: ObjectAnswer) -> None:
         self.row, self.blocks, self.created = row, answer.blocks, context.clock.monotonic()
         self.is_replaced = False
+        self.readers: dict[RegionId, BucketRow] = {}
+        """The regions that were allowed to read it, each with the bucket as it was then."""
         self.pin = Pin(context.pins, row.bucket, answer.blocks)
         if answer.more:
             offset = answer.blocks[-1].end
@@ -64,10 +69,30 @@ class ReadThroughPins:
         self._timers[name] = asyncio.get_running_loop().call_later(IDLE_SECONDS, self._release, name)
         return self._context.clock.monotonic() - version.created < SHARE_SECONDS
 
-    def add(self, name: Hashable, row: ObjectRow, answer: ObjectAnswer) -> None:
-        """`answer` has the version's first blocks. Raises Busy."""
-        version = _PinnedVersion(self._context, row, answer)
+    def add_reader(self, name: Hashable, region: RegionId, bucket: BucketRow) -> None:
+        if version := self._versions.get(name):
+            version.readers[region] = bucket
+
+    def find_bucket(self, name: Hashable, region: RegionId) -> BucketRow | None:
+        """Returns the version's former bucket, if the region has begun to read the version."""
+        version = self._versions.get(name)
+        return version.readers.get(region) if version else None
+
+    async def add(self, name: Hashable, row: ObjectRow, answer: ObjectAnswer) -> None:
+        """`answer` has the version's first blocks. Raises Busy, unless an earlier pin of it can stay."""
+        try:
+            with ExitStack() as stack:
+                version = _PinnedVersion(self._context, row, answer)
+                stack.enter_context(version.stack)
+                if version.pin.rest:
+                    await self._context.pins.load_before_merge(version.pin.rest)
+                _ = stack.pop_all()
+        except Busy:
+            if name in self._versions:
+                return
+            raise
         if name in self._versions:
+            version.readers = self._versions[name].readers
             self._release(name)
         self._versions[name] = version
         _ = self.renew(name)

@@ -55,7 +55,7 @@ class LendBlock(Ask[LentBlock]):
 
     bulk: ClassVar[bool] = True
     carries_objects: ClassVar[bool] = True
-    node_errors: ClassVar[tuple[str, ...]] = ("objects.changed_meanwhile",)
+    node_errors: ClassVar[tuple[str, ...]] = ("objects.changed_meanwhile", "geo.not_shared")
     version: LendVersion
     offset: int
 
@@ -82,12 +82,25 @@ class ReadThroughServer:
         return payload_codec.offered(self._context.keys, row, parcel, parcel.entry.changed)
 
     async def _block(self, asking: Region, ask: LendBlock) -> LentBlock:
-        row = bucket_asked_for(self._meta.view, asking, ask.version.bucket, ask.version.identity)
-        replicator, placed = self._replicator(asking, row), await self._find_block(ask.version, max(ask.offset, 0))
+        row, placed = await self._find_permitted(asking, ask.version, max(ask.offset, 0))
+        replicator = self._replicator(asking, row)
         async with replicator.reserve(placed.content.length, LendBlock):
             piece = await payload_codec.read_piece(self._context, placed, deadline=self._soon())
             await replicator.throttle.admit(asking.number, len(piece.data))
         return LentBlock(piece=piece, offset=placed.offset, within=placed.within, salt=placed.salt)
+
+    async def _find_permitted(self, asking: Region, version: LendVersion, offset: int) -> tuple[BucketRow, PlacedBlock]:
+        """After the bucket's deletion, only a region that has begun to read the version may go on."""
+        view, federation = self._meta.view, self._meta.view.federation()
+        is_deleted = view.bucket(version.bucket) is None or view.shared_bucket(version.bucket) != version.identity
+        if is_deleted and federation and (row := self._pins.find_bucket(version, asking.number)):
+            require_exchange(federation.own, asking)
+            if placed := await self._pins.find_block(version, offset, self._soon()):
+                return row, placed
+        row = bucket_asked_for(view, asking, version.bucket, version.identity)
+        placed = await self._find_block(version, offset)
+        self._pins.add_reader(version, asking.number, row)
+        return row, placed
 
     async def _find_block(self, version: LendVersion, offset: int) -> PlacedBlock:
         """Also pins the version, unless the download needs no further call."""
@@ -108,7 +121,7 @@ class ReadThroughServer:
         answer = await self._meta.read(query, deadline=self._soon())
         _ = await self._parcel(version, 0)  # shows that the answer is of the same write
         if answer.object is not None:
-            self._pins.add(version, answer.object, answer)
+            await self._pins.add(version, answer.object, answer)
 
     async def _parcel(self, ask: LendVersion, offset: int) -> Parcel:
         meta, query = self._meta, GetParcel(bucket=ask.bucket, slot=ask.slot, offset=offset)

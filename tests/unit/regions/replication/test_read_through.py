@@ -18,7 +18,8 @@ from dwd.base.versions import Versioning
 from dwd.blocks.pins.registry import Pin
 from dwd.objects.encryption import Encryption, EncryptionMode
 from dwd.objects.values import Caller, ObjectHeaders
-from dwd.regions.replication import payload_codec, read_through_pins, send_queues
+from dwd.regions.replication import payload_codec, read_through_client, read_through_pins, send_queues
+from dwd.regions.replication.read_through_server import LendBlock
 from dwd.regions.replication.seeded import SeedWatch
 from tests.fakes.gateway import Gateway
 from tests.fakes.meta_nodes import CLOCK, soon
@@ -203,3 +204,33 @@ async def test_download_from_another_region_outlasts_an_overwrite(
         monkeypatch.setattr(read_through_pins, "IDLE_SECONDS", 0.0)
         assert b"".join([first, *[piece async for piece in chunks]]) == data
         await until(lambda: not pin._registry.active)
+
+
+@pytest.mark.slow
+async def test_download_from_another_region_outlasts_an_outage_and_its_bucket(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def fail_blocks(_from: str, _to: str, request: Any) -> Any:
+        if isinstance(request, LendBlock) and failures:
+            raise failures.pop()
+        return request
+
+    monkeypatch.setattr(read_through_client, "RETRY_SECONDS", 0.0)
+    data, failures = os.urandom(BLOCK_BYTES + 99_000), [Unavailable("federation.unreachable", "restarting")] * 3
+    async with federation(tmp_path, "eu", "us") as world:
+        eu, us = world.sites
+        await eu.objects.set_destinations(USER, BUCKET, (Rule(region="us", prefix="a"),), deadline=soon())
+        await configure(eu, read_through=True)
+        await world.converge()
+        await eu.put("k", data)
+        chunks = (await us.objects.open(USER, BUCKET, "k", deadline=soon())).chunks()
+        first = await anext(chunks)
+        world.wires.meddle = fail_blocks
+        with pytest.raises(Unavailable, match="restarting"):
+            await us.get("k")
+        await eu.delete("k")
+        await world.converge()
+        await eu.objects.delete_bucket(USER, BUCKET, deadline=soon())
+        await until(lambda: eu.meta.view.bucket(BUCKET) is None)
+        assert b"".join([first, *[piece async for piece in chunks]]) == data
+        assert not failures
