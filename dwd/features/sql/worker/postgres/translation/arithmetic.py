@@ -113,11 +113,14 @@ def _to_digits(context: Context, value: Node, digits: Node) -> Node:
         return as_numeric(fill("$1 / $2", whole(context, name, fill("$1 * $2", value, unit)), unit))
     if context.kind(value) == "numeric" and 0 <= scale <= _QUICK_SCALE_MAX:
         units = whole(context, name, fill("$1 * $2", value, constant(10**scale)))
-        return cast(fill("$1 / $2", units, constant(10**scale)), f"DECIMAL(38,{scale})")
+        target = f"DECIMAL(38,{scale})"
+        quick = cast(fill("$1 / $2", units, constant(10**scale)), target)
+        large = cast(cast(round_digits(context, value), "VARCHAR"), target)
+        return fill("CASE WHEN abs($1) < $2 THEN $3 ELSE $4 END", value, constant(9 * 10 ** (15 - scale)), quick, large)
     if context.kind(value) == "numeric":
         known = given if isinstance(given := context.value(digits), int) else int(literal_of(digits, "INTEGER") or 0)
         places = min(max(known, 0) + 15, max(known, 22), 37)  # room for the digits that decide the rounding
-        value = cast(significant(context, value), f"DECIMAL(38,{places})")
+        value = cast(significant(context, value, max(known, 0)), f"DECIMAL(38,{places})")
     if not 0 <= scale < FREE_SCALE:
         return as_kind("decimal", call(name, value, digits))
     return cast(call(name, value, digits), f"DECIMAL(38,{scale})")

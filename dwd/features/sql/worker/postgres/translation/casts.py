@@ -10,9 +10,9 @@ from dwd.features.sql.guard.checked import Node
 from dwd.features.sql.guard.tree import arguments, function_name
 from dwd.features.sql.worker.postgres.translation.context import Context, as_kind, branches, kind_of, unsupported
 from dwd.features.sql.worker.postgres.translation.literals import array, read
-from dwd.features.sql.worker.postgres.translation.rounding import as_float, is_numeric, round_digits
+from dwd.features.sql.worker.postgres.translation.rounding import DIGITS, as_float, is_numeric, round_digits
 from dwd.features.sql.worker.postgres.translation.text_forms import FREE_SCALE, as_text, element_of, for_each
-from dwd.features.sql.worker.syntax.expressions import call, cast, constant, fill, unannotated
+from dwd.features.sql.worker.syntax.expressions import call, cast, constant, digits_of, fill, literal_of, unannotated
 
 FREE_NUMERIC = f"DECIMAL(38,{FREE_SCALE})"
 _INTEGERS = frozenset({"smallint", "integer", "bigint", "int", "int2", "int4", "int8"})
@@ -35,6 +35,10 @@ _JSON_NUMBER: LiteralString = r"""regexp_replace($1::VARCHAR, '(?s)^[^-\d].*',
     '#data: this jsonb value is not a number; use ->> and cast the text')"""
 _JSON_BOOLEAN: LiteralString = r"""regexp_replace($1::VARCHAR, '(?s)^[^tf].*',
     '#data: this jsonb value is not a boolean; use ->> and cast the text')"""
+_AMOUNT: LiteralString = """CASE WHEN abs($1) BETWEEN $2 AND 1e14 THEN round($1, 14 - floor(log10(abs($1)))::INT)
+    ELSE $3 END"""
+"""Keeps a 15th digit from the size $2 on."""
+_AMOUNT_SCALE_MAX = 4
 _ROUNDED_TIME: LiteralString = "$1 + to_microseconds((microsecond($1) + $2 // 2) // $2 * $2 - microsecond($1))"
 
 
@@ -95,10 +99,14 @@ def narrow_beside_real(context: Context, node: Node) -> None:
             one.update(new)
 
 
-def significant(context: Context, node: Node) -> Node:
-    """Returns a floating-point number as text, without its last digits, which are rounding errors."""
+def significant(context: Context, node: Node, scale: int = 0) -> Node:
+    """Returns a floating-point number as text, without its last digits, which are rounding errors.
+
+    A large amount keeps a 15th digit if `scale` decimals have room for it, so that it does not lose its cents.
+    """
     if context.kind(node) == "numeric":
-        return cast(round_digits(context, node), "VARCHAR")
+        size = constant(10 ** (DIGITS - min(scale, _AMOUNT_SCALE_MAX)))
+        return cast(fill(_AMOUNT, node, size, round_digits(context, node)), "VARCHAR")
     return call("printf", constant("%.6g" if context.kind(node) == "real" else "%.15g"), cast(node, "DOUBLE"))
 
 
@@ -147,14 +155,16 @@ def _to_text(context: Context, child: Node, length: int, *, is_padded: bool) -> 
 def _to_numeric(context: Context, node: Node) -> Node | None:
     child: Node = node["child"]
     kind = context.kind(child)
-    digits = significant(context, child) if kind in {"float", "real", "numeric"} else child
+    is_long_literal = kind == "float" and literal_of(child, "NUMERIC")
+    scale = digits_of(context.type_of(node))[1] if kind == "numeric" else 0
+    digits = significant(context, child, scale) if kind in {"float", "real", "numeric"} else child
     if node["type_expr"].get("children"):
-        return None if digits is child else node | {"child": digits}
+        return None if digits is child else node | {"child": as_text(context, child) if is_long_literal else digits}
     if isinstance(value := context.value(child), str | Decimal):
         return read(context, str(value), FREE_NUMERIC, child)
     if context.is_null(child):
         return None
-    if kind == "numeric" or context.type_of(child).startswith("DECIMAL"):
+    if kind == "numeric" or is_long_literal or context.type_of(child).startswith("DECIMAL"):
         return child
     if kind in {"int", "decimal", "bool"}:
         return cast(child, "DECIMAL(38,0)" if "HUGE" in context.type_of(child) else "DECIMAL(20,0)")

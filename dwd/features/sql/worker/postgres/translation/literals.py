@@ -12,6 +12,7 @@ from dwd.features.sql.guard.checked import Node
 from dwd.features.sql.postgres.core.parameters import BOOLEANS, elements_of
 from dwd.features.sql.worker.coercion import DIGITS_MAX, NUMBER
 from dwd.features.sql.worker.postgres.translation.context import Context, as_kind, kind_of
+from dwd.features.sql.worker.postgres.translation.rounding import DIGITS
 from dwd.features.sql.worker.postgres.translation.times import minutes_east
 from dwd.features.sql.worker.syntax.expressions import call, cast, constant, fill, literal_of, operands
 
@@ -38,6 +39,8 @@ def literal(context: Context, node: Node) -> Node | None:
             return read(context, number, "DECIMAL(38,0)", node)
         if abs(float(number)) in {0, float("inf")} and float(number.partition("e")[0]):
             raise Failure.OUT_OF_RANGE.error("a number is out of range", hint="use an exponent from -307 to 307")
+        if len(number.partition("e")[0].replace(".", "").strip("-0")) > DIGITS:
+            return as_kind("float", node)  # a "numeric" would be rounded like a quotient
         context.may_have_numerics = True
         return as_kind("numeric", node)
     if context.first_word(node) == "e" and "\\u" in (written := context.spelling(node)).lower():

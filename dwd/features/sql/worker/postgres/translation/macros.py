@@ -33,6 +33,12 @@ _DEFINITIONS: Mapping[str, LiteralString] = {
         WHEN abs("#x") NOT BETWEEN 1e-9 AND 1e9 THEN "#x" + 0
         WHEN abs("#x" - round("#x", 11 - floor(log10(abs("#x")))::INT)) > abs("#x") * 1e-15 THEN "#x"
         ELSE round("#x", 11 - floor(log10(abs("#x")))::INT) END)[1]""",
+    # Writes a number without an exponent.
+    "#text": r"""CREATE OR REPLACE TEMP MACRO "#text"(x) AS list_transform([split(x::VARCHAR, 'e')], lambda "#x": CASE
+        WHEN "#x"[2] IS NULL THEN regexp_replace("#x"[1], '\.0$', '')
+        ELSE regexp_extract("#x"[1], '^-?') || CASE
+            WHEN "#x"[2]::INT > 0 THEN rpad(translate("#x"[1], '-.', ''), "#x"[2]::INT + 1, '0')
+            ELSE rpad('0.', 1 - "#x"[2]::INT, '0') || translate("#x"[1], '-.', '') END END)[1]""",
     "#add": f"""CREATE OR REPLACE TEMP MACRO "#add"(x, y) AS list_transform(list_transform([(x::DOUBLE, y::DOUBLE)],
         lambda "#x": ("#x"[1] + "#x"[2], abs("#x"[1]))), {_CORRECT_SUM})[1]""",
     "#total": f"""CREATE OR REPLACE TEMP MACRO "#total"(x, size) AS list_transform([(x, size)], {_CORRECT_SUM})[1]""",

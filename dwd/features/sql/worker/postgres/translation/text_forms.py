@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from decimal import Decimal
 from typing import LiteralString
 
 from duckdb.sqltypes import DuckDBPyType
@@ -10,9 +11,10 @@ from duckdb.sqltypes import DuckDBPyType
 from dwd.features.sql.guard.checked import Node
 from dwd.features.sql.guard.tokens import fold
 from dwd.features.sql.guard.tree import arguments, function_name
-from dwd.features.sql.worker.postgres.translation.context import Context, branches, kind_of
+from dwd.features.sql.worker.postgres.translation.context import Context, as_kind, branches, kind_of
+from dwd.features.sql.worker.postgres.translation.macros import call_macro
 from dwd.features.sql.worker.postgres.translation.rounding import round_digits
-from dwd.features.sql.worker.syntax.expressions import call, cast, constant, digits_of, fill, mapped
+from dwd.features.sql.worker.syntax.expressions import call, cast, constant, digits_of, fill, literal_of, mapped
 from dwd.features.sql.worker.syntax.scopes import alias_of, tables_of
 
 FREE_SCALE = 19
@@ -54,7 +56,9 @@ def output(context: Context, node: Node) -> Node:
         texts = {id(one): output(context, one) for one in branches(node)}
         return mapped(node, lambda one: texts.get(id(one))) | {"bound_type": "VARCHAR", "postgres_kind": "text"}
     if kind == "numeric":
-        return fill(r"regexp_replace($1::VARCHAR, '\.0$', '')", round_digits(context, node)) | {"bound_type": "VARCHAR"}
+        return as_kind("text", call_macro(context, "#text", round_digits(context, node))) | {"bound_type": "VARCHAR"}
+    if kind == "float" and (number := literal_of(node, "NUMERIC")):
+        return constant(f"{Decimal(number):f}")
     if is_whole_row(context, node):
         row = call("row", *fields_of(context, node).values()) | {"bound_type": "TUPLE", "postgres_kind": "tuple"}
         return fill("CASE WHEN $1 IS NOT NULL THEN $2 END", node, by_type(context, row))
