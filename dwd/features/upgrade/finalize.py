@@ -25,7 +25,7 @@ from dwd.base.units import counted, format_duration
 from dwd.features.upgrade.abort import REASON_CHARACTERS_MAX, require_held_by
 from dwd.features.upgrade.context import UpgradeContext
 from dwd.features.upgrade.core.arguments import bad_arguments
-from dwd.features.upgrade.core.values import FINALIZE, ROLL, Phase, Upgrade, UpgradeSpec
+from dwd.features.upgrade.core.values import FINALIZE, ROLL, Phase, Upgrade, UpgradeSpec, choose_defaults_version
 from dwd.features.upgrade.migrations.engine import LOOK_SECONDS, ROWS_PER_SECOND, MigrationEngine, estimate
 from dwd.features.upgrade.migrations.status import MigrationStatus, State
 from dwd.meta.core.control.settings.commands import ChangeSettings, SettingEdit
@@ -75,7 +75,7 @@ class FinalizeKind:
             lines=(
                 f"raise the active version to {target} (release {series_at(target).name})",
                 *map(_line, migrations),
-                *(f"keep {edit.key} = {edit.value}" for edit in self._list_former_defaults(active)),
+                *(f"keep {edit.key} = {edit.value}" for edit in self._list_former_defaults(upgrade, active)),
                 "daemons of earlier releases can no longer start or join after this",
                 *(() if final else ("a rollback is still possible after this",)),
             ),
@@ -111,7 +111,7 @@ class FinalizeKind:
             await self._record(job, series_at(active).name, by)
         try:
             if job.step_name == RAISE:
-                if edits := self._list_former_defaults(active):
+                if edits := self._list_former_defaults(await self._store.newest(), active):
                     reason = f"the default of release {series_at(active).name}"
                     await job.control(ChangeSettings(edits=edits, by=FINALIZE, reason=reason))
                 await self._engine.activate(job, by=by)
@@ -133,13 +133,14 @@ class FinalizeKind:
     async def cancelled(self, job: RunningJob) -> None:
         await self._keep(job, Phase.FINALIZING, f"job {job_name(job.id)} was cancelled")
 
-    def _list_former_defaults(self, active: int) -> tuple[SettingEdit, ...]:
+    def _list_former_defaults(self, upgrade: Upgrade | None, active: int) -> tuple[SettingEdit, ...]:
         """Returns the values that must be stored, because a higher active version would change them."""
         stored = self._context.meta.view.topology()
+        version = choose_defaults_version(upgrade, active)
         return tuple(
             SettingEdit(key=setting.key(), value=setting.kind.store(value))
             for setting in CATALOGUE.values()
-            if (value := setting.find_former_default(stored, active)) is not None
+            if (value := setting.find_former_default(stored, version)) is not None
         )
 
     async def _open_upgrade(self) -> Upgrade | None:

@@ -15,14 +15,14 @@ from dwd.base import subjects
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, NotFound
 from dwd.base.units import format_time
-from dwd.features.upgrade.core.values import NodeUpgrade, Phase, Stage, Upgrade
+from dwd.features.upgrade.core.values import UPGRADES, NodeUpgrade, Phase, Stage, Upgrade
 from dwd.meta.core.control.events.commands import Cause, RecordEvent, Severity
 from dwd.meta.core.control.records.commands import ABSENT
 from dwd.meta.core.fencing import Fence
 from dwd.meta.jobs.kinds import RunningJob
 from dwd.meta.records import RecordBackend, RecordCopy, Records, numbered, until_uncontended
 
-UPGRADES, PASSAGES = "upgrade.run", "upgrade.node"
+PASSAGES = "upgrade.node"
 KEPT_MAX = 20
 _TOLD = {
     Phase.CANARY: "is testing the canary {canary}",

@@ -25,7 +25,9 @@ from dwd.features.sql.postgres.sign_in import wrong_password
 from dwd.features.sql.rest.callers import token_requester
 from dwd.features.sql.service.settings import choose_dialect
 from dwd.features.sql.wiring import query_service
+from dwd.features.upgrade.core.values import UPGRADES, Upgrade, choose_defaults_version
 from dwd.meta.core.control.state import Part
+from dwd.meta.records import Records
 from dwd.net.http.proxies import TrustedProxies
 from dwd.net.http.reloading_tls import tls_for
 from dwd.net.keys.api_tokens import PREFIX
@@ -107,7 +109,7 @@ async def serving_postgres(context: FeatureContext) -> AsyncIterator[None]:
         connections_max=context.get(FdBudget).sql,
         idle_seconds=section.idle_minutes * 60.0,
         infer_parameter_types=section.infer_parameter_types,
-        choose_dialect=lambda: choose_dialect(meta.view.topology(), meta.version(CONTROL_GROUP)),
+        choose_dialect=lambda: choose_dialect(meta.view.topology(), _find_defaults_version(context)),
     )
     server = PostgresServer(means, context.middleware, options)
     async with AsyncExitStack() as stack:
@@ -115,6 +117,11 @@ async def serving_postgres(context: FeatureContext) -> AsyncIterator[None]:
         stack.push_async_callback(lambda: server.stop(context.drain_seconds()))
         await server.start()
         yield
+
+
+def _find_defaults_version(context: FeatureContext) -> int:
+    upgrades = Records(UPGRADES, Upgrade, meta=context.meta, clock=context.clock).known(context.meta.view)
+    return choose_defaults_version(upgrades[-1].value if upgrades else None, context.meta.version(CONTROL_GROUP))
 
 
 def _revoked(access_key: str) -> Unauthenticated:

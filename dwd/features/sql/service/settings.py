@@ -138,8 +138,8 @@ POSTGRES_DIALECT: Setting[Dialect | None] = Setting(
     former_default=(19, Dialect.DUCKDB),
     affects=(
         "Dialect of new sessions on the PostgreSQL port. postgres: 7 / 2 is 3. duckdb: it is 3.5, columns have "
-        "DuckDB's names, and untyped parameters are text, as in dwd 1.1. auto: duckdb while the cluster is finalized "
-        "at 1.1 or earlier, and otherwise postgres. Finalizing such a cluster sets duckdb."
+        "DuckDB's names, and untyped parameters are text, as in dwd 1.1. auto: postgres, but duckdb if the cluster "
+        "predates 1.2 and recorded no upgrade to it. Finalizing then sets duckdb."
     ),
 )
 SETTINGS: tuple[AnySetting, ...] = (

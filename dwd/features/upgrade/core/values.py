@@ -10,10 +10,12 @@ from dataclasses import field, replace
 from enum import StrEnum
 
 from dwd.base.frozen import frozen
-from dwd.base.releases import Release
+from dwd.base.releases import SERIES, THIS_SERIES, Release
 
 SOAK_SECONDS = 600
 LEAVE_SECONDS = 5
+UPGRADES = "upgrade.run"
+"""The kind of the records that hold an `Upgrade`."""
 ROLL, ROLLBACK, FINALIZE = "upgrade.roll", "upgrade.rollback", "upgrade.finalize"
 """The kinds of the jobs that work on an upgrade."""
 
@@ -192,3 +194,11 @@ class NodeUpgrade:
         """Returns a copy that has entered the stage."""
         took = {**self.took_ms, self.stage.value: max(0, now_ms - self.stage_unix_ms)}
         return replace(self, stage=stage, stage_unix_ms=now_ms, took_ms=took, reason=reason)
+
+
+def choose_defaults_version(newest: Upgrade | None, active: int) -> int:
+    """Returns the active version, or that of an earlier series which every node ran without finalizing it."""
+    if newest is None or newest.phase not in {Phase.UPGRADED, Phase.FINALIZING}:
+        return active
+    target = Release.parse(newest.order.target).series
+    return max([active, *(series.version for series in SERIES if series.name == target and series != THIS_SERIES)])
