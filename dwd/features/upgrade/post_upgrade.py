@@ -12,8 +12,7 @@ from dwd.base.ids import CONTROL_GROUP
 from dwd.base.releases import Release
 from dwd.features.upgrade.abort import REASON_CHARACTERS_MAX
 from dwd.features.upgrade.context import UpgradeContext
-from dwd.features.upgrade.core.values import FINALIZE, Straggler, Upgrade
-from dwd.features.upgrade.store import UPGRADES
+from dwd.features.upgrade.core.values import FINALIZE, UPGRADES, Straggler, Upgrade
 from dwd.meta.core.control.rows import NodeRow
 from dwd.meta.jobs.store import JobStore
 from dwd.meta.records import RecordCopy

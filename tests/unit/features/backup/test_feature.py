@@ -15,8 +15,8 @@ from dwd.features.drills.feature import FEATURE as DRILLS
 from dwd.features.drills.injections import INJECTION_KIND
 from dwd.features.drills.scratch.directory import _PREFIX
 from dwd.features.drills.watch import SCHEDULES
+from dwd.features.upgrade.core.values import UPGRADES
 from dwd.features.upgrade.feature import FEATURE as UPGRADE
-from dwd.features.upgrade.store import UPGRADES
 from dwd.objects import deleted_keys
 from dwd.runtime.config.paths import Paths
 from tests.fakes.features import FakeContext

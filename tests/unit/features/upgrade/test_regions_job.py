@@ -17,7 +17,7 @@ from dwd.base.failovers import Partition
 from dwd.base.ids import JobId
 from dwd.base.releases import SERIES, Release
 from dwd.features.upgrade.core.preflight import Check, passed, require_clear
-from dwd.features.upgrade.core.values import ROLL, Phase, Upgrade, UpgradeSpec
+from dwd.features.upgrade.core.values import ROLL, UPGRADES, Phase, Upgrade, UpgradeSpec
 from dwd.features.upgrade.regions import job as regions_job
 from dwd.features.upgrade.regions.agent import RegionAgent
 from dwd.features.upgrade.regions.core.values import REGIONS, RegionStage, RegionStep
@@ -25,7 +25,7 @@ from dwd.features.upgrade.regions.job import RegionsKind
 from dwd.features.upgrade.regions.messages import REQUESTS, DismissRegion, PlanRegion, RollRegion, SteerRegion
 from dwd.features.upgrade.regions.store import RolloutStore
 from dwd.features.upgrade.regions.weight import Weight
-from dwd.features.upgrade.store import UPGRADES, UpgradeStore
+from dwd.features.upgrade.store import UpgradeStore
 from dwd.meta.core.control.job_rows import JobArgument, JobRow, JobState, JobWish
 from dwd.meta.core.control.state import Part
 from dwd.meta.jobs.kinds import JobPlan, RunningJob

@@ -39,9 +39,8 @@ from dwd.features.intrusion.core.detectors import Action, Detector
 from dwd.features.intrusion.core.lockouts import Subject
 from dwd.features.intrusion.detection_log import DetectionLog
 from dwd.features.sql.core import findings as sql_findings
-from dwd.features.upgrade.core.values import Phase, Upgrade, UpgradeSpec
+from dwd.features.upgrade.core.values import UPGRADES, Phase, Upgrade, UpgradeSpec
 from dwd.features.upgrade.progress import signals
-from dwd.features.upgrade.store import UPGRADES
 from dwd.features.vulnerabilities.local_scan import LocalScan
 from dwd.meta.core.control.commands import AddOperator, RevokeOperator, UpdateNode
 from dwd.meta.core.control.rows import Role

@@ -11,11 +11,11 @@ from dwd.base.ids import CONTROL_GROUP, ClusterId, GroupId, LogIndex, NodeId
 from dwd.base.json_form import from_json, to_json
 from dwd.base.migrations import Description
 from dwd.features.upgrade.context import UpgradeContext
-from dwd.features.upgrade.core.values import Method, Phase, Upgrade, UpgradeSpec
+from dwd.features.upgrade.core.values import UPGRADES, Method, Phase, Upgrade, UpgradeSpec
 from dwd.features.upgrade.finalize import FinalizeKind
 from dwd.features.upgrade.migrations.engine import MigrationEngine
 from dwd.features.upgrade.migrations.ports import HeldGroup, NodeVersions
-from dwd.features.upgrade.store import UPGRADES, UpgradeStore
+from dwd.features.upgrade.store import UpgradeStore
 from dwd.meta.core.apply import Command
 from dwd.meta.core.control.commands import InitialiseCluster, UpdateNode
 from dwd.meta.core.control.presplit import initial_shards
