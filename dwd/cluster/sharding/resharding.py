@@ -114,10 +114,12 @@ class Steps:
         trimmed: dict[GroupId, int] = {}
         while True:
             standings = {child: await self._standing(child) for child in await self.children(job)}
+            unmoved = [child for child, now in standings.items() if now.trimming and trimmed.get(child) == now.trimmed]
+            blocker = f"shard {unmoved[0]} to be trimmed; see `dwctl worker list` on its leader" if unmoved else ""
             trimmed.update((child, one.trimmed) for child, one in standings.items() if one.trimming)
             if not any(one.trimming for one in standings.values()):
                 return await job.report(done=job.plan.total)
-            await job.report(done=min(sum(trimmed.values()), job.plan.total))
+            await job.report(done=min(sum(trimmed.values()), job.plan.total), blocker=blocker)
             await job.wait(TRIM_LOOK_SECONDS)
 
     async def children(self, job: RunningJob) -> list[GroupId]:
