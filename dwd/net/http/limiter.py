@@ -6,6 +6,7 @@ that is at its limit, else from the address with most connections. The oldest th
 then the one idle longest. So a client with thousands of half-open connections loses only its own. If none can go, the
 new connection is refused. While most connections are busy, one that has only just begun to wait is not evicted, or
 the newcomers of a crowd would evict each other unanswered. One that has had its last response has no such grace.
+With TLS, handshakes alone can fill the listener, so there is always a grace, except for an address that holds many.
 
 A head must be complete within `head_seconds`, counted from the accept, or from its first byte on a reused connection.
 All unfinished heads together hold at most `head_bytes_total`. Beyond that, the oldest is closed.
@@ -46,6 +47,8 @@ TIMED_OUT, CROWDED_OUT, TOO_MANY_BYTES, TOO_LARGE = "head-deadline", "limit", "h
 STOPPING, TOO_SLOW = "stopping", "slow"
 GRACE_SECONDS = 2.0
 """While most connections are busy, one may wait this long before it can be evicted."""
+TLS_GRACE_SECONDS, TLS_GRACE_SHARE = 5.0, 8
+"""The grace on a TLS listener, for addresses with at most this fraction of the connection limit."""
 SEARCH_PAUSE_SECONDS = 10e-6
 """After a search for room has failed, the next one waits this long for each address that it visited."""
 
@@ -142,6 +145,7 @@ class ConnectionLimiter:
         self.count = 0
         self.busy = 0
         self.head_bytes = 0
+        self.has_tls = False
         self._search_at = float("-inf")
         self.shed_slowest: Callable[[str], bool] = lambda _address: False
         """Closes a connection that moves next to nothing, of any address if that is empty. Returns whether it did."""
@@ -259,11 +263,18 @@ class ConnectionLimiter:
     def _make_room(self, address: _Address) -> bool:
         for waiting in filter(None, (address.fresh, address.closing, address.resting)):
             oldest = next(iter(waiting.values()))
-            has_grace = not oldest.is_closing and 2 * self.busy > self.count
-            if not has_grace or self._clock.monotonic() - oldest.since >= GRACE_SECONDS:
+            if oldest.is_closing or self._clock.monotonic() - oldest.since >= self._choose_grace(address):
                 self._cut(oldest, CROWDED_OUT)
                 return True
         return False
+
+    def _choose_grace(self, address: _Address) -> float:
+        is_small = (
+            address.count < self.limits.per_address and address.count * TLS_GRACE_SHARE <= self.limits.connections
+        )
+        if self.has_tls and is_small:
+            return TLS_GRACE_SECONDS
+        return GRACE_SECONDS if 2 * self.busy > self.count else 0.0
 
     def _cut(self, place: Permit, reason: str) -> None:
         _CUT.add(1, listener=self.name, reason=reason)

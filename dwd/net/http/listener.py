@@ -44,7 +44,7 @@ BATCH_SHARE = 256
 REFUSAL_BATCH_MAX = 64
 """The most TLS handshakes that one turn of the loop begins in order to refuse a flood."""
 SLOT_WAIT_SECONDS = 0.01
-REFUSAL_SECONDS = 3.0
+REFUSAL_SECONDS = HANDSHAKE_SECONDS
 FLOOD_SHARE, FLOOD_KEPT_SHARE = 0.75, 0.05
 """A backlog this full is a flood. The backlog is then kept at the second share, so that every answer is quick."""
 FLOOD_SECONDS = 1.0
@@ -113,6 +113,7 @@ class Listener:
         self._said_at = self._flooded_at = float("-inf")
         self._unsaid = 0
         self._slots, self._refuses_with_tls = RefusalSlots(gate), tls is not None and bool(refusal)
+        gate.has_tls = self._refuses_with_tls
         self._batch_max = min(BATCH_MAX, max(1, gate.limits.connections // BATCH_SHARE))
 
     async def start(self) -> int:

@@ -17,6 +17,7 @@ from dwd.net.http.limiter import ConnectionLimiter, ConnectionLimits
 from dwd.net.http.listener import Listener
 from dwd.net.http.protocol import BUSY_RESPONSE
 from dwd.runtime.clock import SystemClock
+from tests.fakes.manual_clock import ManualClock
 from tests.fakes.waiting import until
 from tests.s3.certificate import self_signed
 
@@ -75,3 +76,14 @@ async def test_one_address_cannot_make_the_others_wait(tmp_path: Path) -> None:
             excess.setblocking(False)
             assert await asyncio.get_running_loop().sock_recv(excess, 1) == b""
             assert (listener._slots.count_free(), listener._slots.is_listener_full()) == (0, False)
+
+
+@pytest.mark.parametrize(("addresses", "seconds", "is_evicted"), [(8, 1, False), (8, 6, True), (2, 1, True)])
+async def test_handshakes_of_a_crowd_do_not_evict_each_other(addresses: int, seconds: int, *, is_evicted: bool) -> None:
+    clock, cut = ManualClock(), Mock()
+    limiter = ConnectionLimiter("test", ConnectionLimits(connections=8, per_address=7), clock)
+    Listener(limiter, Mock(), clock=clock, tls=Mock(), refusal=BUSY_RESPONSE)
+    for number in range(8):
+        limiter.enter(f"127.0.1.{number % addresses}", cut)
+    clock.advance(seconds)
+    assert (limiter.enter(HOST, Mock()) is not None) == cut.called == is_evicted
