@@ -14,8 +14,11 @@ from dwd.base.ids import NodeId, hex_id
 from dwd.blocks.pins.messages import PinAnswer, PinQuery, merge_answers
 from dwd.runtime.concurrency import map_concurrent
 
-SILENCE_SECONDS = 3_600.0
-"""A node that fails for this long counts as having no pins. Until then, it may have pinned anything."""
+SILENCE_SECONDS = 300.0
+"""A node that fails for this long counts as having no pins: reads retry unreachable fragments no longer.
+
+Until then it may have pinned anything, so a dead node delays collection, drains and resharding by this much.
+"""
 RETRY_SECONDS = 30.0
 """The longest pause before a failing node is asked again. Each attempt may take until its timeout."""
 FORGET_SECONDS = 180.0

@@ -60,7 +60,7 @@ async def _find_blocker(ask_pins: AskPins, blocks: tuple[BlockId, ...]) -> str:
     try:
         pinned = (await ask_pins(PinQuery(blocks=blocks))).pinned
     except Unavailable:
-        return "a silent node whose downloads may read old blocks, for up to an hour"
+        return "a silent node whose downloads may read old blocks, for up to five minutes"
     return "downloads that still read old blocks, for up to 12 hours" if pinned else ""
 
 

@@ -30,14 +30,14 @@ async def test_node_of_an_earlier_release_delays_nothing() -> None:
     assert await ClusterPins(lambda: {NODE: True}, ask, ManualClock()).ask(QUERY) == PinAnswer()
 
 
-async def test_silent_node_delays_collection_for_an_hour() -> None:
+async def test_silent_node_delays_collection_for_five_minutes() -> None:
     clock, ask = ManualClock(), AsyncMock(side_effect=SILENCE)
     cluster = ClusterPins(lambda: {NODE: True}, ask, clock)
-    for _ in range(360):
+    for _ in range(30):
         with pytest.raises(Unavailable):
             await cluster.ask(QUERY)
         clock.advance(10)
-    assert ask.await_count < 130
+    assert ask.await_count < 15
     assert await cluster.ask(PinQuery(checks_space=True)) == PinAnswer()
     clock.advance(30)
     assert await cluster.ask(QUERY) == await cluster.ask(QUERY) == PinAnswer()
@@ -62,10 +62,10 @@ async def test_merge_closes_no_shard_while_a_list_is_loading() -> None:
         assert job.shard.called is closes
 
 
-async def test_down_node_counts_for_an_hour() -> None:
+async def test_down_node_counts_for_five_minutes() -> None:
     row = Mock(liveness=Liveness.DOWN, standing=NodeStanding.ACTIVE, liveness_since=0)
-    assert may_have_pins(row, 3_599_000)
-    cluster = ClusterPins(lambda: {NODE: may_have_pins(row, 3_600_000)}, AsyncMock(side_effect=SILENCE), ManualClock())
+    assert may_have_pins(row, 299_000)
+    cluster = ClusterPins(lambda: {NODE: may_have_pins(row, 300_000)}, AsyncMock(side_effect=SILENCE), ManualClock())
     with capture_logs() as lines:
         assert await cluster.ask(QUERY) == await cluster.ask(QUERY) == PinAnswer()
     assert [line["error"] for line in lines] == ["down"]
