@@ -1,0 +1,78 @@
+"""The declaration of a kind of configuration or state. Its owner adds it to `KINDS` in its `Feature`.
+
+Backups, the rollback guard, `dwctl apply`, the readiness of regions and the manual all read these declarations.
+
+Invariant: every table of the control group and every kind of record belongs to exactly one declaration.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import field
+from enum import Enum
+from graphlib import TopologicalSorter
+from typing import Any
+
+from dwd.api.plugins.feature import ExtensionPoint
+from dwd.base.frozen import frozen
+from dwd.meta.core.control.backup_rules import LeftOut, Saved
+from dwd.runtime import lazy
+
+
+class Replication(Enum):
+    """Whether other regions get it. The values are shown in the manual."""
+
+    NONE = "no"
+    ALL_REGIONS = "yes"
+    WITH_BUCKET = "with its bucket"
+
+
+@frozen
+class RollbackCheck:
+    """Refuses a rollback to a version before `version` while `find` returns any names."""
+
+    version: int
+    when: str
+    """The condition in a few words, for the manual."""
+    find: Callable[[Any], Awaitable[list[str]]]
+    """Takes the node's context."""
+    message: str
+    """The names take the place of `{}`."""
+    hint: str = ""
+    only_warns: bool = False
+    """The message becomes a line of the rollback's plan, and nothing is refused."""
+
+
+@frozen
+class Kind:
+    name: str
+    """With a handler, this is also its section in a configuration file."""
+    title: str = ""
+    """What the manual calls it. Internal state has no title, and is not listed there."""
+    tables: Mapping[str, Saved | LeftOut] = field(default_factory=dict)
+    records: Mapping[str, Saved | LeftOut] = field(default_factory=dict)
+    stored_with: str = ""
+    """The kind whose tables or records also hold this one."""
+    replication: Replication = Replication.NONE
+    rollback_checks: tuple[RollbackCheck, ...] = ()
+    handler: str = ""
+    """Names the subclass of `Handler` that reads, compares and applies it. Without one, files cannot hold it."""
+    after: tuple[str, ...] = ()
+    """The kinds that are applied before it, and pruned after it."""
+
+
+KINDS: ExtensionPoint[tuple[Kind, ...]] = ExtensionPoint()
+
+
+def list_kinds() -> list[Kind]:
+    """Returns all kinds, each after those that it depends on. Imports on the calling thread. Raises Unavailable."""
+    kinds = {kind.name: kind for declared in KINDS.all() for kind in declared}
+    order = TopologicalSorter({name: kind.after for name, kind in kinds.items()}).static_order()
+    return [kinds[name] for name in order if name in kinds]
+
+
+async def load_kinds() -> list[Kind]:
+    """Does what `list_kinds` does, without blocking the event loop."""
+    for extension in KINDS.registered:
+        await lazy.load(extension.reference)
+    return list_kinds()

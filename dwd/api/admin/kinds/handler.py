@@ -1,0 +1,115 @@
+"""How the entries of one kind of configuration are read, compared and applied.
+
+Invariant: a handler changes nothing. It returns calls of the admin API, which are made in the operator's name, so
+they pass the same checks, need the same rights and leave the same audit records as the commands of dwctl.
+"""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections.abc import Iterable, Mapping
+from dataclasses import field
+from typing import Annotated, Any, Generic, TypeVar
+
+from pydantic import AfterValidator, BaseModel, ConfigDict, SecretStr
+
+from dwd.api.admin.context import AdminContext
+from dwd.api.admin.kinds.declaration import load_kinds
+from dwd.base.errors import InvalidArgument
+from dwd.base.frozen import frozen
+from dwd.runtime import lazy
+
+E = TypeVar("E")
+Names = Annotated[tuple[str, ...], AfterValidator(lambda names: tuple(sorted(set(names))))]
+"""A list in which order and repetition mean nothing."""
+Secret = SecretStr | None
+"""Only a field directly in an entry can be a secret. In a file, None keeps the stored secret."""
+
+
+class Entry(BaseModel):
+    """One named thing in a configuration file. The docstrings of its fields go into the published schema."""
+
+    model_config = ConfigDict(extra="forbid", frozen=True, use_attribute_docstrings=True, hide_input_in_errors=True)
+
+
+class InvalidField(InvalidArgument):
+    """A field of an entry cannot be applied. `field_name` lets the caller find its line."""
+
+    def __init__(self, field_name: str, message: str, *, hint: str) -> None:
+        super().__init__("config.invalid", message, hint=hint)
+        self.field_name = field_name
+
+
+@frozen(kw_only=False)
+class Call:
+    """A call of a method such as "Iam/PutIamPolicy". `fields` are the keyword arguments of its request message."""
+
+    method: str
+    fields: Mapping[str, Any] = field(repr=False)
+
+
+@frozen(kw_only=False)
+class Reference:
+    """A field names an entry of another kind, which must be in the cluster or in the file."""
+
+    field_name: str
+    kind: str
+    name: str
+
+
+class Handler(ABC, Generic[E]):
+    """Is built for one request, after the node's copy of the control group was refreshed. `read` is called first."""
+
+    model: Any
+    """The type E, for pydantic's TypeAdapter: a subclass of `Entry`, or a text for settings."""
+    read_method: str
+    """Whoever may call this method of the admin API may read the entries, without their secrets."""
+
+    def __init__(self, context: AdminContext) -> None:
+        self.context, self.view = context, context.meta.view
+
+    @abstractmethod
+    async def read(self) -> dict[str, E]:
+        """Returns all entries by name, with their secrets, and without those that the cluster made for itself."""
+
+    @abstractmethod
+    async def plan_put(self, name: str, wanted: E, current: E | None) -> list[Call]:
+        """Validates an entry that differs from `current`, and returns the calls that make it so. Raises DwError.
+
+        What the entry refers to may not exist yet. After some of the calls were made, a new plan has the rest.
+        """
+
+    @abstractmethod
+    async def plan_removal(self, name: str, current: E) -> list[Call]:
+        """Returns the calls that remove an entry, or none if it is never pruned. Raises DwError."""
+
+    def normalize(self, name: str, wanted: E, current: E | None) -> E:
+        """Returns the entry as `read` would return it once applied, so that `==` compares them. Raises DwError."""
+        if isinstance(wanted, Entry) and isinstance(current, Entry):
+            kept = {key: old for key, old in current if isinstance(old, SecretStr) and getattr(wanted, key) is None}
+            return wanted.model_copy(update=kept) if kept else wanted
+        return wanted
+
+    def list_references(self, name: str, entry: E) -> Iterable[Reference]:
+        return ()
+
+    async def combine(self, calls: list[Call]) -> list[Call]:
+        """Takes all puts, or all removals, and joins those that are only valid together. Raises DwError."""
+        return calls
+
+
+async def load_handlers(context: AdminContext) -> dict[str, Handler[Any]]:
+    """Returns new handlers by section, in the order in which they are applied. Raises Unavailable."""
+    await context.meta.refresh_view(deadline=context.deadline())
+    return {kind.name: (await lazy.load(kind.handler))(context) for kind in await load_kinds() if kind.handler}
+
+
+def reveal(secret: Secret) -> str:
+    return secret.get_secret_value() if secret else ""
+
+
+def require_unchanged(wanted: Entry, current: Entry, *field_names: str, hint: str) -> None:
+    """Raises InvalidField if the entries differ in one of these fields."""
+    for name in field_names:
+        if getattr(wanted, name) != getattr(current, name):
+            raise InvalidField(name, f"{name} cannot be changed after creation", hint=hint)
