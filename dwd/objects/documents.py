@@ -92,11 +92,20 @@ def known_document(context: Context, bucket: str, kind: str) -> bytes:
 
 
 async def set_document(
-    context: Context, caller: Caller, bucket: str, kind: str, document: bytes, *, deadline: float
+    context: Context,
+    caller: Caller,
+    bucket: str,
+    kind: str,
+    document: bytes,
+    *,
+    replaces: bytes | None = None,
+    deadline: float,
 ) -> None:
     """Raises Unavailable while an upgrade of the cluster is under way."""
     row = await bucket_for(context, caller, (WRITES if document else _REMOVALS)[kind], bucket, deadline=deadline)
-    await keep_document(context, row.name, kind, document, deadline=deadline)
+    if replaces is not None:
+        require_known(context, _REPLACES_VERSION)
+    await keep_document(context, row.name, kind, document, replaces=replaces, deadline=deadline)
 
 
 async def keep_document(

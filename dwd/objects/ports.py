@@ -148,8 +148,10 @@ class Objects(Uploads, Protocol):
         """What this node knows of a document, whoever asks: it may be a moment old."""
         ...
 
-    async def set_document(self, caller: Caller, bucket: str, kind: str, document: bytes, *, deadline: float) -> None:
-        """Keep the document, or remove it where it is empty."""
+    async def set_document(
+        self, caller: Caller, bucket: str, kind: str, document: bytes, *, replaces: bytes | None = None, deadline: float
+    ) -> None:
+        """Keep the document, or remove it where it is empty. Raises Conflict if `replaces` is not the stored one."""
         ...
 
     async def destinations(self, caller: Caller, bucket: str, *, deadline: float) -> tuple[Rule, ...]:
@@ -292,7 +294,15 @@ class Objects(Uploads, Protocol):
         ...
 
     async def delete_version(
-        self, caller: Caller, bucket: str, key: str, version: str, *, bypass: bool = False, deadline: float
+        self,
+        caller: Caller,
+        bucket: str,
+        key: str,
+        version: str,
+        *,
+        bypass: bool = False,
+        expected_stamp: int = 0,
+        deadline: float,
     ) -> Deletion:
         """Delete one version for good. `bypass`: also one in governance. Raises PermissionDenied objects.locked."""
         ...

@@ -206,8 +206,13 @@ class MemoryObjects:
     def known_document(self, bucket: str, kind: str) -> bytes:
         return self._buckets[bucket].documents.get(kind, b"") if bucket in self._buckets else b""
 
-    async def set_document(self, caller: Caller, bucket: str, kind: str, document: bytes, *, deadline: float) -> None:
-        self._bucket(caller, bucket).documents[kind] = document
+    async def set_document(
+        self, caller: Caller, bucket: str, kind: str, document: bytes, *, replaces: bytes | None = None, deadline: float
+    ) -> None:
+        documents = self._bucket(caller, bucket).documents
+        if replaces not in {None, documents.get(kind, b"")}:
+            raise Conflict("meta.document_changed", "the document changed meanwhile")
+        documents[kind] = document
 
     async def buckets(self, caller: Caller, *, deadline: float) -> tuple[BucketInfo, ...]:
         return tuple(

@@ -62,6 +62,7 @@ BUILT_IN_SERVICES = (
         access={
             "ListObjectVersions": LIST_OBJECTS,
             "RestoreObjectVersion": PUT_OBJECT,
+            "DeleteListedObject": Access(roles=RUNNING, effect=Effect.DELETE),
             "ShareObject": Access(roles=RUNNING, effect=Effect.READ),
             "UnshareObject": Access(roles=RUNNING, effect=Effect.ADMIN),
         },

@@ -19,18 +19,23 @@ from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.limits import LIST_PAGE_MAX
 from dwd.base.units import DAY_SECONDS, format_duration
+from dwd.base.versions import NULL_VERSION, Versioning
 from dwd.meta.core.control.events.commands import RecordEvent
 from dwd.meta.core.control.iam.entities import GENERATION, STS_USER, Entity
 from dwd.meta.core.control.rows import Standing
+from dwd.meta.core.shard.commands import IMPORT_VERSION
+from dwd.meta.core.shard.queries import HeadObject
 from dwd.meta.events import record
 from dwd.meta.records import Records
 from dwd.net.keys.access_keys import PURPOSE, decrypt_secret
 from dwd.net.rpc.guard import peer_of
+from dwd.objects.context import object_info
+from dwd.objects.core.names import KEY, NULL
 from dwd.objects.encryption import NOT_ENCRYPTED
 from dwd.objects.revoked_links import LINK_ID_DIGITS, REVOKED_LINKS, link_id
 from dwd.objects.s3client.core.address import ServerAddress, check_endpoint
 from dwd.objects.s3client.core.requests import Keys, Request, Signer
-from dwd.objects.values import NO_CONDITION, CopySource, ObjectInfo, Precondition, VersionRequest
+from dwd.objects.values import NO_CONDITION, CopySource, Deletion, ObjectInfo, Precondition, Sighting, VersionRequest
 from dwd.pb.admin.v1 import browsing_pb2 as pb
 from dwd.pb.admin.v1 import browsing_pb2_grpc
 
@@ -97,6 +102,23 @@ class BrowsingServicer(Servicer, browsing_pb2_grpc.BrowsingServicer):
             deadline=self._context.deadline(TRANSFER_SECONDS),
         )
         return _version(made, latest=True, marker=False)
+
+    async def DeleteListedObject(
+        self, request: pb.DeleteListedObjectRequest, context: Context
+    ) -> pb.DeleteListedObjectReply:
+        objects, bucket, key, deadline = self._context.objects, request.bucket, request.key, self._context.deadline()
+        KEY.check(key)
+        is_versioned = (await objects.bucket(OPERATOR, bucket, deadline=deadline)).versioning is not Versioning.OFF
+        if not request.version or not is_versioned:
+            seen = Sighting(etag=request.seen_etag)
+            deletion = await objects.delete_seen(
+                OPERATOR, bucket, key, seen, version=request.version, deadline=deadline
+            )
+        elif request.version == NULL:
+            deletion = await _delete_null_version(self._context, request, deadline)
+        else:
+            deletion = await objects.delete_version(OPERATOR, bucket, key, request.version, deadline=deadline)
+        return pb.DeleteListedObjectReply(existed=deletion.existed)
 
     async def ShareObject(self, request: pb.ShareObjectRequest, context: Context) -> pb.SharedObject:
         link = await share(
@@ -171,6 +193,21 @@ async def revoke(context: AdminContext, link: str, *, by: str) -> None:
         )
     event = RecordEvent(kind="object.unshared", text=f"link {link} was revoked", about=(), by=by)
     await records.put(link, Revocation(until_unix_ms=now_ms + REVOKED_MS), event=event)
+
+
+async def _delete_null_version(
+    context: AdminContext, request: pb.DeleteListedObjectRequest, deadline: float
+) -> Deletion:
+    """The null version is the only one that a write can replace."""
+    query = HeadObject(bucket=request.bucket, key=request.key, version=NULL_VERSION)
+    if (row := (await context.meta.read(query, deadline=deadline)).object) is None:
+        return Deletion(existed=False)
+    if object_info(row).etag != request.seen_etag:
+        raise Conflict("objects.precondition_failed", "the object does not match the delete conditions")
+    stamp = row.modified if context.meta.version(CONTROL_GROUP) >= IMPORT_VERSION else 0
+    return await context.objects.delete_version(
+        OPERATOR, request.bucket, request.key, NULL, expected_stamp=stamp, deadline=deadline
+    )
 
 
 def _precondition(request: pb.RestoreObjectVersionRequest) -> Precondition:

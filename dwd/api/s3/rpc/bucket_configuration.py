@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace
+from hashlib import sha256
 
 from dwd.api.s3.core import cors
 from dwd.api.s3.core.lifecycle import lifecycle_document, read_lifecycle
@@ -13,7 +14,7 @@ from dwd.api.s3.core.tagging import BUCKET_TAGS_MAX, decode_tags, encode_tags, r
 from dwd.api.s3.core.versions import read_versioning
 from dwd.api.s3.operations.bucket_documents import CORS_BYTES_MAX, LIFECYCLE_BYTES_MAX, TAGGING, TAGGING_BYTES_MAX
 from dwd.api.s3.operations.bucket_settings import DOCUMENT_BYTES_MAX
-from dwd.base.errors import InvalidArgument, NotFound, PermissionDenied
+from dwd.base.errors import Conflict, InvalidArgument, NotFound, PermissionDenied
 from dwd.base.versions import LockMode, Versioning
 from dwd.meta.core.control.documents import ENABLED, OBJECT_LOCK, SUSPENDED, VERSIONING
 from dwd.objects.access.document import read_policy
@@ -52,12 +53,15 @@ class BucketConfigurationServicer(bucket_configuration_pb2_grpc.BucketConfigurat
         self, request: pb.BucketDocumentRequest, context: object
     ) -> pb.BucketConfigurationInfo:
         stored = await _stored_form(request.kind, request.document.strip().encode())
+        replaces = await self._read_seen(request) if request.seen_sha256 else None
         if stored and request.kind == LIFECYCLE:  # S3 sets `small_objects` with a header
             kept = await self._objects.document(self._caller, request.bucket, LIFECYCLE, deadline=self._deadline())
             wanted = lifecycle_rules.decode_rules(stored)
             small_objects = lifecycle_rules.decode_rules(kept).small_objects if kept else wanted.small_objects
             stored = lifecycle_rules.encode_rules(replace(wanted, small_objects=small_objects))
-        await self._objects.set_document(self._caller, request.bucket, request.kind, stored, deadline=self._deadline())
+        await self._objects.set_document(
+            self._caller, request.bucket, request.kind, stored, replaces=replaces, deadline=self._deadline()
+        )
         return await self._info(request.bucket)
 
     async def SetBucketPolicy(self, request: pb.SetBucketPolicyRequest, context: object) -> pb.BucketConfigurationInfo:
@@ -88,6 +92,16 @@ class BucketConfigurationServicer(bucket_configuration_pb2_grpc.BucketConfigurat
             stored = b""
         return pb.CheckDocumentReply(unchanged=stored == wanted)
 
+    async def _read_seen(self, request: pb.BucketDocumentRequest) -> bytes:
+        """Returns the stored document, which must be the one that the client has seen. Raises Conflict."""
+        if request.kind not in {LIFECYCLE, CORS, TAGGING}:
+            raise InvalidArgument("bucket.kind", "seen_sha256 applies only to rules and tags", hint="omit it")
+        stored = await self._objects.document(self._caller, request.bucket, request.kind, deadline=self._deadline())
+        if sha256(await _render_xml(request.kind, stored)).hexdigest() != request.seen_sha256:
+            message = f"the {request.kind} configuration has changed since it was read"
+            raise Conflict("meta.document_changed", message, hint="read it again and repeat your change")
+        return stored
+
     async def _allow_public_policy(self, bucket: str) -> None:
         access = self._objects.access
         with suppress(NotFound):
@@ -104,17 +118,21 @@ class BucketConfigurationServicer(bucket_configuration_pb2_grpc.BucketConfigurat
         info = pb.BucketConfigurationInfo(bucket=bucket, versioning=versioning, object_lock=rule is not None)
         if rule is not None and rule.mode is not LockMode.NONE:
             info.retention_mode, info.retention_days = rule.mode.name.lower(), rule.days
-        if kept := await stored(LIFECYCLE):
-            info.lifecycle = (await in_turns(lifecycle_document(lifecycle_rules.decode_rules(kept)))).decode()
         info.migration = (await stored(MIGRATION)).decode()
-        if kept := await stored(CORS):
-            info.cors = cors.rules_document(cors.decode_rules(kept)).decode()
-        if kept := await stored(TAGGING):
-            info.tagging = tags_document(decode_tags(kept)).decode()
+        for kind in (LIFECYCLE, CORS, TAGGING):
+            setattr(info, kind, (await _render_xml(kind, await stored(kind))).decode())
         with suppress(NotFound):
             policy = await self._objects.access.policy(self._caller, bucket, deadline=self._deadline())
             info.policy = policy.decode(errors="replace")
         return info
+
+
+async def _render_xml(kind: str, stored: bytes) -> bytes:
+    if not stored:
+        return b""
+    if kind == LIFECYCLE:
+        return await in_turns(lifecycle_document(lifecycle_rules.decode_rules(stored)))
+    return cors.rules_document(cors.decode_rules(stored)) if kind == CORS else tags_document(decode_tags(stored))
 
 
 async def _stored_form(kind: str, document: bytes) -> bytes:

@@ -163,6 +163,55 @@ class RestoreObjectVersionRequest(_message.Message):
 Global___RestoreObjectVersionRequest: _TypeAlias = RestoreObjectVersionRequest  # noqa: Y015
 
 @_typing.final
+class DeleteListedObjectRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    BUCKET_FIELD_NUMBER: _builtins.int
+    KEY_FIELD_NUMBER: _builtins.int
+    VERSION_FIELD_NUMBER: _builtins.int
+    SEEN_ETAG_FIELD_NUMBER: _builtins.int
+    bucket: _builtins.str
+    key: _builtins.str
+    version: _builtins.str
+    """Empty means the current object. A versioned bucket then gets a delete marker."""
+    seen_etag: _builtins.str
+    """The ETag in the listing. Empty for a delete marker."""
+    def __init__(
+        self,
+        *,
+        bucket: _builtins.str = ...,
+        key: _builtins.str = ...,
+        version: _builtins.str = ...,
+        seen_etag: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "key", b"key", "seen_etag", b"seen_etag", "version", b"version"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___DeleteListedObjectRequest: _TypeAlias = DeleteListedObjectRequest  # noqa: Y015
+
+@_typing.final
+class DeleteListedObjectReply(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    EXISTED_FIELD_NUMBER: _builtins.int
+    existed: _builtins.bool
+    def __init__(
+        self,
+        *,
+        existed: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["existed", b"existed"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___DeleteListedObjectReply: _TypeAlias = DeleteListedObjectReply  # noqa: Y015
+
+@_typing.final
 class ShareObjectRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 

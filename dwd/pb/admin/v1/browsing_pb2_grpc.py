@@ -46,6 +46,11 @@ class BrowsingStub:
                 request_serializer=dwd_dot_admin_dot_v1_dot_browsing__pb2.RestoreObjectVersionRequest.SerializeToString,
                 response_deserializer=dwd_dot_admin_dot_v1_dot_browsing__pb2.ObjectVersion.FromString,
                 _registered_method=True)
+        self.DeleteListedObject = channel.unary_unary(
+                '/dwd.admin.v1.Browsing/DeleteListedObject',
+                request_serializer=dwd_dot_admin_dot_v1_dot_browsing__pb2.DeleteListedObjectRequest.SerializeToString,
+                response_deserializer=dwd_dot_admin_dot_v1_dot_browsing__pb2.DeleteListedObjectReply.FromString,
+                _registered_method=True)
         self.ShareObject = channel.unary_unary(
                 '/dwd.admin.v1.Browsing/ShareObject',
                 request_serializer=dwd_dot_admin_dot_v1_dot_browsing__pb2.ShareObjectRequest.SerializeToString,
@@ -78,6 +83,14 @@ class BrowsingServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def DeleteListedObject(self, request, context):
+        """Deletes an object, or one version permanently, unless it was replaced since it was listed. It never bypasses
+        retention. Errors: InvalidArgument, PermissionDenied (locked), Conflict (replaced).
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def ShareObject(self, request, context):
         """Creates a presigned URL and records an event. Errors: NotFound, InvalidArgument, Conflict (no access key).
         """
@@ -104,6 +117,11 @@ def add_BrowsingServicer_to_server(servicer, server):
                     servicer.RestoreObjectVersion,
                     request_deserializer=dwd_dot_admin_dot_v1_dot_browsing__pb2.RestoreObjectVersionRequest.FromString,
                     response_serializer=dwd_dot_admin_dot_v1_dot_browsing__pb2.ObjectVersion.SerializeToString,
+            ),
+            'DeleteListedObject': grpc.unary_unary_rpc_method_handler(
+                    servicer.DeleteListedObject,
+                    request_deserializer=dwd_dot_admin_dot_v1_dot_browsing__pb2.DeleteListedObjectRequest.FromString,
+                    response_serializer=dwd_dot_admin_dot_v1_dot_browsing__pb2.DeleteListedObjectReply.SerializeToString,
             ),
             'ShareObject': grpc.unary_unary_rpc_method_handler(
                     servicer.ShareObject,
@@ -172,6 +190,33 @@ class Browsing:
             '/dwd.admin.v1.Browsing/RestoreObjectVersion',
             dwd_dot_admin_dot_v1_dot_browsing__pb2.RestoreObjectVersionRequest.SerializeToString,
             dwd_dot_admin_dot_v1_dot_browsing__pb2.ObjectVersion.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def DeleteListedObject(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/dwd.admin.v1.Browsing/DeleteListedObject',
+            dwd_dot_admin_dot_v1_dot_browsing__pb2.DeleteListedObjectRequest.SerializeToString,
+            dwd_dot_admin_dot_v1_dot_browsing__pb2.DeleteListedObjectReply.FromString,
             options,
             channel_credentials,
             insecure,

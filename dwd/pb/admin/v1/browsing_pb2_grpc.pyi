@@ -41,6 +41,10 @@ class BrowsingStub:
     """Copies a version and stores the copy as the latest version. Errors: NotFound, InvalidArgument, Conflict (the object
     has changed).
     """
+    DeleteListedObject: _grpc.UnaryUnaryMultiCallable[_browsing_pb2.DeleteListedObjectRequest, _browsing_pb2.DeleteListedObjectReply]
+    """Deletes an object, or one version permanently, unless it was replaced since it was listed. It never bypasses
+    retention. Errors: InvalidArgument, PermissionDenied (locked), Conflict (replaced).
+    """
     ShareObject: _grpc.UnaryUnaryMultiCallable[_browsing_pb2.ShareObjectRequest, _browsing_pb2.SharedObject]
     """Creates a presigned URL and records an event. Errors: NotFound, InvalidArgument, Conflict (no access key)."""
     UnshareObject: _grpc.UnaryUnaryMultiCallable[_browsing_pb2.UnshareObjectRequest, _browsing_pb2.UnshareObjectReply]
@@ -58,6 +62,10 @@ class BrowsingAsyncStub(BrowsingStub):
     RestoreObjectVersion: _aio.UnaryUnaryMultiCallable[_browsing_pb2.RestoreObjectVersionRequest, _browsing_pb2.ObjectVersion]  # type: ignore[assignment]
     """Copies a version and stores the copy as the latest version. Errors: NotFound, InvalidArgument, Conflict (the object
     has changed).
+    """
+    DeleteListedObject: _aio.UnaryUnaryMultiCallable[_browsing_pb2.DeleteListedObjectRequest, _browsing_pb2.DeleteListedObjectReply]  # type: ignore[assignment]
+    """Deletes an object, or one version permanently, unless it was replaced since it was listed. It never bypasses
+    retention. Errors: InvalidArgument, PermissionDenied (locked), Conflict (replaced).
     """
     ShareObject: _aio.UnaryUnaryMultiCallable[_browsing_pb2.ShareObjectRequest, _browsing_pb2.SharedObject]  # type: ignore[assignment]
     """Creates a presigned URL and records an event. Errors: NotFound, InvalidArgument, Conflict (no access key)."""
@@ -85,6 +93,16 @@ class BrowsingServicer(metaclass=_abc_1.ABCMeta):
     ) -> _typing.Union[_browsing_pb2.ObjectVersion, _abc.Awaitable[_browsing_pb2.ObjectVersion]]:
         """Copies a version and stores the copy as the latest version. Errors: NotFound, InvalidArgument, Conflict (the object
         has changed).
+        """
+
+    @_abc_1.abstractmethod
+    def DeleteListedObject(
+        self,
+        request: _browsing_pb2.DeleteListedObjectRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_browsing_pb2.DeleteListedObjectReply, _abc.Awaitable[_browsing_pb2.DeleteListedObjectReply]]:
+        """Deletes an object, or one version permanently, unless it was replaced since it was listed. It never bypasses
+        retention. Errors: InvalidArgument, PermissionDenied (locked), Conflict (replaced).
         """
 
     @_abc_1.abstractmethod

@@ -42,21 +42,25 @@ class BucketDocumentRequest(_message.Message):
     BUCKET_FIELD_NUMBER: _builtins.int
     KIND_FIELD_NUMBER: _builtins.int
     DOCUMENT_FIELD_NUMBER: _builtins.int
+    SEEN_SHA256_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
     kind: _builtins.str
     """One of "versioning", "object-lock", "lifecycle", "cors", "tagging" or "migration"."""
     document: _builtins.str
     """In XML, except for a migration. If empty, removes rules or tags."""
+    seen_sha256: _builtins.str
+    """If set, rules or tags are replaced only while the document of GetBucketConfiguration has this SHA-256, in hex."""
     def __init__(
         self,
         *,
         bucket: _builtins.str = ...,
         kind: _builtins.str = ...,
         document: _builtins.str = ...,
+        seen_sha256: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "document", b"document", "kind", b"kind"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "document", b"document", "kind", b"kind", "seen_sha256", b"seen_sha256"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
