@@ -24,3 +24,15 @@ jobs:
       - name: Install the clients that the tests drive
         run: sudo apt-get update && sudo apt-get install --yes --no-install-recommends postgresql-client rclone
       - run: make check
+
+  arm64:
+    runs-on: ubuntu-24.04-arm
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0
+          persist-credentials: false
+      - name: Install the clients that the tests drive
+        run: sudo apt-get update && sudo apt-get install --yes --no-install-recommends postgresql-client rclone
+      - run: make test
