@@ -26,9 +26,11 @@ jobs:
       - name: Install the programs that the tests drive
         run: |
           sudo apt-get update
+          sudo apt-get install --yes --no-install-recommends postgresql-common
+          sudo /usr/share/postgresql-common/pgdg/apt.postgresql.org.sh -y # Ubuntu has no PostgreSQL 15
           sudo apt-get install --yes --no-install-recommends \
-            ceph-mgr ceph-mon ceph-osd haproxy libpostgresql-jdbc-java nginx-light postgresql-client prometheus \
-            radosgw rclone rsyslog rsyslog-gnutls rsyslog-openssl
+            ansible-core ceph-mgr ceph-mon ceph-osd haproxy libpostgresql-jdbc-java nginx-light postgresql-15 \
+            prometheus radosgw rclone restic rsyslog rsyslog-gnutls rsyslog-openssl
           sudo systemctl stop haproxy nginx prometheus
       - uses: mamba-org/setup-micromamba@v2
         with:
