@@ -56,7 +56,7 @@ ENV PATH=/opt/dwd/bin:/usr/local/bin:/usr/bin:/bin PYTHONUNBUFFERED=1 PYTHONDONT
 USER 7400:7400
 WORKDIR /var/lib/dwd
 VOLUME /var/lib/dwd
-EXPOSE 7400 7480 7490
+EXPOSE 7400 7403 7480 7490
 STOPSIGNAL SIGTERM
 HEALTHCHECK --interval=5s --timeout=5s --start-period=60s --retries=6 CMD ["dwd-health"]
 ENTRYPOINT ["dwd-node"]

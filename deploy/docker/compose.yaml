@@ -3,7 +3,8 @@
 #   docker compose -f deploy/docker/compose.yaml exec n1 dwctl cluster status
 #   docker compose -f deploy/docker/compose.yaml exec n1 cat /operator/s3.json      # the first S3 key
 # S3 is served on localhost:7481 ... 7486.
-# With a machine for each node, remove DWD_GATEWAY_WORKERS below (see docs/how-to/serve-s3.md#use-more-cores).
+# With a machine for each node, publish 7400 and 7403 under the same numbers, and advertise the machine's address.
+# Then also remove DWD_GATEWAY_WORKERS below (see docs/how-to/serve-s3.md#use-more-cores).
 # Backups in a directory: add it to the volumes of every node, owned by user 7400 (see docs/how-to/backups.md#back-up-a-cluster).
 
 name: dwd
@@ -23,6 +24,7 @@ x-environment: &environment
   DWD_LISTEN_GRPC: 0.0.0.0:7400
   DWD_LISTEN_S3: 0.0.0.0:7480
   DWD_LISTEN_ADMIN: 0.0.0.0:7490
+  DWD_RPC_BULK_PORT: "7403"
   DWD_S3_DEFAULT_PROFILE: rs-4-2
   DWD_GATEWAY_WORKERS: "0"
   DWD_CLUSTER_SEEDS: n1:7400,n2:7400,n3:7400,n4:7400,n5:7400,n6:7400
