@@ -19,6 +19,7 @@ class Fallback(StrEnum):
     DROP_CACHE = "posix_fadvise"
     GATHERED_WRITES = "pwritev"
     TLS = "aiofastnet"
+    SHARED_OPENSSL = "shared OpenSSL"
     ERASURE_CODING = "ISA-L"
     CRC32C = "native CRC32C"
     CRC64 = "native CRC64"

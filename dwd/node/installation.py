@@ -59,6 +59,7 @@ def process_fallbacks() -> tuple[Fallback, ...]:
         works = {
             Fallback.GATHERED_WRITES: hasattr(os, "pwritev"),
             Fallback.TLS: tls_transport.is_fast(),
+            Fallback.SHARED_OPENSSL: not tls_transport.lacks_shared_openssl(),
             Fallback.ERASURE_CODING: isinstance(fragment_math(), IsalMath),
             Fallback.CRC32C: google_crc32c.implementation != "python",
             Fallback.CRC64: native_update() is not None,

@@ -31,6 +31,12 @@ def is_fast() -> bool:
     return _library() is not None
 
 
+def lacks_shared_openssl() -> bool:
+    """Returns whether aiofastnet uses its slower engine, because OpenSSL is linked into Python, as in uv's builds."""
+    library = _library()
+    return library is not None and library.OPENSSL_DYN_LIBS is None
+
+
 async def _start(method: str, protocol: asyncio.BaseProtocol, **arguments: Any) -> None:
     loop, handshake = asyncio.get_running_loop(), _Handshake(protocol)
     if (library := _library()) is None:

@@ -20,6 +20,7 @@ EFFECTS: Mapping[str, tuple[str, str]] = {
     Fallback.DROP_CACHE: ("a scrub may verify the page cache instead of the disk", _FILE_SYSTEM),
     Fallback.GATHERED_WRITES: ("every write needs an extra copy", "apt-get install python3 # or another build"),
     Fallback.TLS: ("TLS takes about twice the CPU time", f"{_REINSTALL} aiofastnet"),
+    Fallback.SHARED_OPENSSL: ("TLS takes more CPU time", "apt-get install python3 # then install dwd with it"),
     Fallback.ERASURE_CODING: ("erasure coding is several times slower", f"{_REINSTALL} pyeclib"),
     Fallback.CRC32C: ("checksums of stored data are computed in Python", f"{_REINSTALL} google-crc32c"),
     Fallback.CRC64: ("CRC64NVME checksums of uploads are computed in Python", f"{_REINSTALL} pyeclib"),
