@@ -170,7 +170,10 @@ class Gateway(Section):
         default=2 * GIB,
         ge=32 * MIB,
         le=1_024 * GIB,
-        description="A worker that uses more memory than this is drained and replaced.",
+        description=(
+            "A worker that uses more memory than this is drained and replaced. The default is lowered to a worker's "
+            "share of the node's memory, but not below 768MiB."
+        ),
     )
     worker_silence_seconds: int = Field(
         default=15, ge=4, le=600, description="A worker that does not respond for this long is killed and replaced."

@@ -65,3 +65,5 @@ PROCESS_BYTES = 512 * MIB
 """What a daemon or gateway worker takes at the peaks of docs/performance.md, rounded up."""
 DEVICE_PROCESS_BYTES = 192 * MIB
 """An allowance for the process of a device: its idle memory, and its queues of reads and writes."""
+SQL_BYTES_MIN = 768 * MIB
+"""What one query and the cache of SQL take with the default settings."""

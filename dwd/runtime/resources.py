@@ -9,7 +9,7 @@ import os
 from collections.abc import Iterator
 from pathlib import Path
 
-from dwd.base.limits import DEVICE_PROCESS_BYTES, PROCESS_BYTES
+from dwd.base.limits import DEVICE_PROCESS_BYTES, PROCESS_BYTES, SQL_BYTES_MIN
 from dwd.runtime import portable
 
 ROOT = Path("/")
@@ -17,6 +17,8 @@ CORES_MIN = 4
 """On fewer cores, further processes cost more than they gain."""
 WORKERS_MAX = 16
 """The daemon's event loop cannot keep more of them busy."""
+WORKER_BYTES_MIN = PROCESS_BYTES * 3 // 2
+"""A lower limit would replace workers that are only busy."""
 
 
 def cores(root: Path = ROOT) -> float:
@@ -30,14 +32,20 @@ def memory_bytes(root: Path = ROOT) -> int:
 def suitable_workers(root: Path = ROOT) -> int:
     """Returns a number of gateway workers that leaves half of the cores and of the memory to the rest of the node."""
     usable = int(cores(root))
-    count = min(usable // 2, memory_bytes(root) // 2 // PROCESS_BYTES, WORKERS_MAX)
+    available_bytes = min(memory_bytes(root) // 2, count_spare_bytes(0, 0, root) - SQL_BYTES_MIN)
+    count = min(usable // 2, available_bytes // PROCESS_BYTES, WORKERS_MAX)
     return count if usable >= CORES_MIN and count > 1 else 0
 
 
 def suits_device_processes(devices: int, root: Path = ROOT) -> bool:
-    """Returns whether the machine has cores for workers, and memory for the devices' processes beside them."""
+    """Returns whether the machine has cores for workers, and memory for the devices' processes beside them and SQL."""
     workers = suitable_workers(root)
-    return workers > 0 and (1 + workers) * PROCESS_BYTES + devices * DEVICE_PROCESS_BYTES <= memory_bytes(root)
+    return workers > 0 and count_spare_bytes(workers, devices, root) >= SQL_BYTES_MIN
+
+
+def count_spare_bytes(workers: int, device_processes: int, root: Path = ROOT) -> int:
+    """Returns the memory that the daemon and these processes leave under load. It can be negative."""
+    return memory_bytes(root) - (1 + workers) * PROCESS_BYTES - device_processes * DEVICE_PROCESS_BYTES
 
 
 def kernel_text(path: Path) -> str:

@@ -39,6 +39,8 @@ from dwd.features.sql.service.settings import CACHE
 from dwd.features.sql.service.usage import Usage
 from dwd.features.sql.startup import BUILT
 from dwd.features.sql.tables.system_tables import SystemTables
+from dwd.runtime.config.installation import Installation
+from dwd.runtime.resources import count_spare_bytes
 from dwd.runtime.tasks import Tasks
 
 LAST_SAVE_SECONDS = 1.0
@@ -100,6 +102,7 @@ def query_service(context: FeatureContext) -> QueryService:
     context.stack.push_async_callback(_save, usage)
     context.stack.push_async_callback(engine.close)
     tasks = Tasks("sql", lambda task, error: _log.error("a task failed", task=task, exc_info=error))
+    installation = context.get(Installation)
     queries = QueryService(
         node=context.node,
         engine=engine,
@@ -110,6 +113,7 @@ def query_service(context: FeatureContext) -> QueryService:
         reporter=reporter,
         tasks=context.stack.push_async_exit(tasks),
         clock=clock,
+        spare_bytes=count_spare_bytes(installation.gateway_workers, installation.device_processes),
     )
     context.components.update({BUILT: queries, Usage: usage, InjectionReporter: reporter, WorkerPool: engine})
     for worker in workers(context):

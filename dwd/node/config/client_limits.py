@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from math import ceil
 
+from dwd.api.config import Gateway
 from dwd.base.units import KIB, MIB
 from dwd.net.http.transfer import TRANSFER_BYTES
 from dwd.node.config.settings import Settings
@@ -44,6 +45,19 @@ def choose_transfers(settings: Settings, connections: int, *, workers: int = 0) 
         memory = min(memory, settings.gateway.worker_bytes_max * 3 // 4)
     wanted = ceil(settings.limits.transfers_max / processes) or ceil(memory / TRANSFER_BYTES)
     return min(wanted, ceil(connections * 3 / 4))
+
+
+def choose_worker_bytes(settings: Settings) -> int:
+    """Returns the default of `worker_bytes_max`.
+
+    A container that reaches its limit can be killed as a whole, so this is at most a worker's share of it.
+    """
+    workers, ceiling = settings.gateway.workers, Gateway().worker_bytes_max
+    if not workers:
+        return ceiling
+    device_processes = len(settings.devices) if settings.blocks.device_processes else 0
+    share = resources.count_spare_bytes(0, device_processes) // workers
+    return min(ceiling, max(resources.WORKER_BYTES_MIN, share))
 
 
 def divide_limit(total: int, processes: int, *, least: int) -> int:

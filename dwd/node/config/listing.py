@@ -11,6 +11,7 @@ from typing import Any
 from pydantic import BaseModel
 
 from dwd.base.frozen import frozen
+from dwd.node.config.client_limits import choose_worker_bytes
 from dwd.node.config.load import is_secret, sections_of
 from dwd.node.config.settings import Settings
 from dwd.runtime.resources import suitable_workers, suits_device_processes
@@ -33,6 +34,7 @@ def listing(settings: Settings) -> tuple[SettingRow, ...]:
     workers = suitable_workers()
     has_processes = settings.gateway.workers == workers and suits_device_processes(len(settings.devices))
     chosen = {("gateway", "workers"): _text(workers), ("blocks", "device_processes"): _text(has_processes)}
+    chosen["gateway", "worker_bytes_max"] = _text(choose_worker_bytes(settings))
     rows = (row for name in sections_of(Settings) for row in _section(name, getattr(settings, name)))
     return tuple(
         replace(row, is_default=row.value == chosen[row.section, row.key]) if (row.section, row.key) in chosen else row

@@ -21,6 +21,7 @@ from dwd.base.errors import NotFound, StorageFailed
 from dwd.base.toml_text import parse_toml
 from dwd.base.user_files import read_text
 from dwd.node.config.accepted import broken_rule
+from dwd.node.config.client_limits import choose_worker_bytes
 from dwd.node.config.faults import Fault, refuse
 from dwd.node.config.former_names import FormerName, modernize_file, modernize_variables
 from dwd.node.config.settings import Settings, relations
@@ -67,6 +68,9 @@ def load_with_faults(path: Path | None, env: Mapping[str, str]) -> tuple[Setting
     _choose_processes(tree)
     settings, refused = _validate(tree, origins)
     faults += refused
+    if "worker_bytes_max" not in settings.gateway.model_fields_set:
+        gateway = settings.gateway.model_copy(update={"worker_bytes_max": choose_worker_bytes(settings)})
+        settings = settings.model_copy(update={"gateway": gateway})
     wrong = {fault.path.partition(" ")[0] for fault in faults}
     for fault, about in relations(settings):
         if not wrong.intersection(about):

@@ -77,11 +77,14 @@ class QueryService:
         reporter: InjectionReporter,
         tasks: Tasks,
         clock: Clock,
+        spare_bytes: int | None = None,
     ) -> None:
         self._node, self._engine, self._sources, self._stored = node, engine, sources, stored
         self._middleware, self._injections, self._tasks, self._clock = middleware, reporter, tasks, clock
         self.usage = usage
-        self._slots = QueryQueue(lambda: (settings.SLOTS.of(stored(), node=node), settings.USER_SLOTS.of(stored())))
+        self._slots = QueryQueue(
+            lambda: (settings.choose_slots(stored(), node, spare_bytes), settings.USER_SLOTS.of(stored()))
+        )
         self._penalties, self._unsent = Penalties(), UnsentRows(clock)
         self._open: dict[OpenQuery, asyncio.Task[None]] = {}
         self.history: deque[Entry] = deque(maxlen=HISTORY_MAX)

@@ -6,6 +6,7 @@ from enum import StrEnum
 
 from dwd.base.ids import NodeId
 from dwd.base.settings.declaration import AnySetting, Level, Setting, Stored
+from dwd.base.settings.keys import Scope
 from dwd.base.settings.kinds import SWITCH, Duration, OneOf, OrWord, Size, Whole
 from dwd.base.units import KIB, MIB, TIB
 from dwd.features.sql.core.statements import Dialect, Limits
@@ -101,7 +102,10 @@ SLOTS = Setting(
     kind=Whole(least=1, most=SLOTS_MAX, unit="queries"),
     default=4,
     per=Level.NODE,
-    affects="Maximum number of concurrent queries on a node. Further queries are queued, and their users take turns.",
+    affects=(
+        "Maximum number of concurrent queries on a node. Further queries are queued, and their users take turns. "
+        "The default is lowered to fit the node's memory."
+    ),
 )
 USER_SLOTS = Setting(
     name="sql.user_slots",
@@ -173,6 +177,15 @@ def limits_of(stored: Stored, node: NodeId) -> Limits:
         scanned_bytes=SCANNED_BYTES.of(stored),
         sandbox_required=SANDBOX_REQUIRED.of(stored, node=node),
     )
+
+
+def choose_slots(stored: Stored, node: NodeId, spare_bytes: int | None) -> int:
+    """Returns how many queries run at once: the operator's number, or as much of the default as fits the memory."""
+    slots = SLOTS.resolve(stored, Scope(node=node))
+    if slots.level is not Level.DEFAULT or spare_bytes is None:
+        return slots.value
+    fitting = (spare_bytes - CACHE.of(stored, node=node)) // MEMORY.of(stored, node=node)
+    return max(1, min(slots.value, fitting))
 
 
 def choose_dialect(stored: Stored, active_version: int) -> Dialect:

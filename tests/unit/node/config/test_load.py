@@ -3,13 +3,17 @@
 from __future__ import annotations
 
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
 from dwd.base.errors import InvalidArgument, NotFound, StorageFailed
+from dwd.base.ids import NodeId
+from dwd.features.sql.service import settings as sql
 from dwd.node.config.listing import listing
 from dwd.node.config.load import load
 from dwd.node.config.settings import Settings
+from dwd.runtime.resources import count_spare_bytes
 
 
 @pytest.fixture
@@ -270,3 +274,19 @@ def test_auto_starts_processes_as_far_as_cores_and_memory_allow(monkeypatch, wri
     assert not numbered.blocks.device_processes
     many = load(write("".join(f'[[device]]\npath = "/srv/{number}"\n' for number in range(12))), {})
     assert many.blocks.device_processes == (workers > 0 and gib > 3)
+
+
+@pytest.mark.parametrize(("gib", "slots", "worker_mib"), [(2, 2, 2048), (3, 1, 789), (4, 2, 848), (64, 4, 2048)])
+def test_default_processes_and_queries_fit_the_memory(monkeypatch, gib, slots, worker_mib) -> None:
+    monkeypatch.setattr("dwd.runtime.resources.cores", lambda _: 8)
+    monkeypatch.setattr("dwd.runtime.resources.memory_bytes", lambda _: gib << 30)
+    settings, values = load(None, {}), {}
+    stored = SimpleNamespace(setting=lambda name: values.get(name, ""))
+    spare = count_spare_bytes(settings.gateway.workers, int(settings.blocks.device_processes))
+    assert sql.choose_slots(stored, NodeId(1), spare) == slots
+    assert slots * sql.MEMORY.default + sql.CACHE.default <= spare
+    assert settings.gateway.worker_bytes_max >> 20 == worker_mib
+
+    values["sql.slots"] = "4"
+    assert sql.choose_slots(stored, NodeId(1), spare) == 4
+    assert load(None, {"DWD_GATEWAY_WORKER_BYTES_MAX": "2GiB"}).gateway.worker_bytes_max == 2 << 30
