@@ -11,6 +11,7 @@ from __future__ import annotations
 import json
 import os
 from collections.abc import Iterable, Mapping
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -80,6 +81,20 @@ def find_cluster(chosen: str | None) -> ClusterContext:
             ),
         )
     return read_cluster(resolve(wanted))
+
+
+def describe_override() -> str:
+    """Returns a warning if the environment selects something other than the current context, else an empty text."""
+    wanted, current = os.environ.get(CONTEXT_VARIABLE), _current()
+    if not wanted or not current:
+        return ""
+    with suppress(DwError, OSError):
+        if find_cluster(wanted).path.samefile(find_cluster(current).path):
+            return ""
+    return (
+        f"warning: {CONTEXT_VARIABLE} overrides context {current}, so commands still go to {wanted}\n"
+        f"  next: unset {CONTEXT_VARIABLE}"
+    )
 
 
 def resolve(wanted: str) -> Path:

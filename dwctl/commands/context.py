@@ -38,6 +38,7 @@ def list_(sink: Output) -> None:
         table("contexts", ("name", "current", "cluster"), rows),
         {"contexts": [{"name": n, "cluster": p, "current": c} for n, (p, c) in known.items()]},
     )
+    warn_of_override()
 
 
 @app.command(epilog="Example: dwctl context use /var/lib/dwd/operator --name prod")
@@ -53,6 +54,7 @@ def use(
     chosen = name or (called if called and Path(called).name == called else path.resolve().parent.name)
     chosen = contexts.remember(chosen, path)
     sink.value({"context": chosen, "cluster": str(path.resolve())}, f"switched to context {chosen} ({path})")
+    warn_of_override()
 
 
 @app.command(epilog="Example: dwctl context login 10.0.0.7:7401 --authority authority.pem --out prod")
@@ -71,6 +73,7 @@ def login(
         {"context": chosen, "token": who.name, "role": who.role},
         f"switched to context {chosen} with role {who.role}; the token expires at {when(who.ends_unix_ms)}",
     )
+    warn_of_override()
 
 
 @app.command(epilog="Example: dwctl context forget lab")
@@ -141,6 +144,12 @@ def show(sink: Output, context: ContextOption = None) -> None:
     sink.value(document, human)
     if trouble is not None:
         raise trouble
+
+
+def warn_of_override() -> None:
+    """Warns on stderr in every output format, because a script would change the wrong cluster too."""
+    if warning := contexts.describe_override():
+        Output().note(warning)
 
 
 def log_in(addresses: Sequence[str], authority: Path, word: str, folder: Path) -> WhoAmIReply:

@@ -15,7 +15,7 @@ from typing import Annotated, Any
 import typer
 
 from dwctl.commands.features.backup.restore import KIND, AtOption, BackupOption, restore_document
-from dwctl.context import forget, read_cluster
+from dwctl.context import describe_override, forget, read_cluster
 from dwctl.dev import cluster, environment, federation, link_commands, processes
 from dwctl.dev.cluster import SETTLE_POLL_SECONDS, SETTLE_SECONDS, Report
 from dwctl.dev.federation_plan import RELAY, FederationSpec, clusters_of, region_names
@@ -120,6 +120,8 @@ def up(
         if founding:
             document["restore"] = wait_restored(folder, report)
     sink.value(document, _serving(folder, document))
+    if warning := describe_override():
+        sink.note(warning)
 
 
 def _serving(folder: DevFolder, document: dict[str, Any]) -> str:

@@ -15,7 +15,7 @@ import typer
 
 from dwctl import context as contexts
 from dwctl.commands.api.console import is_origin, needs_tunnel
-from dwctl.commands.context import log_in
+from dwctl.commands.context import log_in, warn_of_override
 from dwctl.output import Output
 from dwctl.tables import when
 from dwd.base.errors import DeadlineExceeded, InvalidArgument, Unavailable
@@ -53,6 +53,7 @@ def login(
         {"context": chosen, "name": granted.get("name"), "role": who.role, "ends_unix_ms": who.ends_unix_ms},
         f"signed in as {granted.get('name')} with role {who.role} until {when(who.ends_unix_ms)}; context {chosen}",
     )
+    warn_of_override()
 
 
 def _wait(post: Callable[[dict[str, str]], Mapping[str, Any]], begun: Mapping[str, Any]) -> Mapping[str, Any]:
