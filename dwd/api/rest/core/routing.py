@@ -94,7 +94,7 @@ class Router(Generic[T]):
             raise InvalidArgument(
                 "rest.method_not_allowed",
                 f"method {method[:16]} is not allowed for this path",
-                hint=f"use {allowed}",
+                hint="see /api/v1/openapi.json for the methods of each path",
                 allow=allowed,
             )
         raise NotFound("rest.no_such_path", "path not found", hint="see /api/v1/openapi.json for all paths")

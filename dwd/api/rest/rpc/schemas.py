@@ -71,7 +71,7 @@ def _value(field: FieldDescriptor) -> Schema:
     if field.message_type is not None:
         return reference(field.message_type)
     if field.enum_type is not None:
-        return {"enum": [value.name for value in field.enum_type.values]}
+        return {**TEXT, "enum": [value.name for value in field.enum_type.values]}
     if field.type in _BOUNDS:
         least, most = _BOUNDS[field.type]
         return {"type": "integer", "minimum": least, "maximum": most}
@@ -83,9 +83,10 @@ def _reachable(root: Descriptor) -> Iterator[Descriptor]:
     visited, left = {root.full_name}, [root]
     while left:
         message = left.pop()
-        yield message
+        if not message.GetOptions().map_entry:
+            yield message
         for field in message.fields:
             inner = field.message_type
-            if inner is not None and not inner.GetOptions().map_entry and inner.full_name not in visited:
+            if inner is not None and inner.full_name not in visited:
                 visited.add(inner.full_name)
                 left.append(inner)

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import AsyncGenerator, Iterable, Mapping
+from collections.abc import AsyncGenerator, Iterable, Iterator, Mapping
 from contextlib import aclosing
 from typing import Any
 
@@ -103,13 +103,16 @@ def read_body(message: Message, found: dict[str, Json]) -> None:
 def read_query(message: Message, pairs: Iterable[tuple[str, str]]) -> None:
     """Raises InvalidArgument rest.bad_query."""
     found: dict[str, Any] = {}
+    fields = dict(_flatten(message.DESCRIPTOR.fields))
     for name, text in pairs:
-        field = message.DESCRIPTOR.fields_by_name[name]
+        field, parent = fields[name], found
+        for part in name.split(".")[:-1]:
+            parent = parent.setdefault(part, {})
         value = _TRUTH.get(text, text) if field.type == FieldDescriptor.TYPE_BOOL else text
         if field.is_repeated:
-            found.setdefault(name, []).append(value)
+            parent.setdefault(field.name, []).append(value)
         else:
-            found[name] = value
+            parent[field.name] = value
     _fill(message, found, "rest.bad_query", "the query")
 
 
@@ -126,6 +129,15 @@ def read_path(message: Message, variables: Mapping[str, str]) -> None:
     _fill(message, dict(variables), "rest.bad_path", "the path")
 
 
+def _flatten(fields: Iterable[FieldDescriptor], prefix: str = "") -> Iterator[tuple[str, FieldDescriptor]]:
+    """Yields query parameters by name. The fields of a nested message get dotted names, such as `filter.bucket`."""
+    for field in fields:
+        if field.message_type is None or field.is_repeated:
+            yield prefix + field.name, field
+        else:
+            yield from _flatten(field.message_type.fields, f"{prefix}{field.name}.")
+
+
 def _rule(method: MethodDescriptor) -> Any:
     """Its place in the REST API, without a pattern where only nodes and dwctl call it."""
     return method.GetOptions().Extensions[annotations_pb2.http]
@@ -137,9 +149,9 @@ def _operation(method: MethodDescriptor, shared: Mapping[str, Schema]) -> Operat
     template = Template(getattr(rule, verb))
     request, answer = method.input_type, method.output_type
     rest = [field for field in request.fields if field.name not in template.variables]
-    placed = [(Location.PATH, request.fields_by_name[name]) for name in template.variables]
+    placed = [(Location.PATH, name, request.fields_by_name[name]) for name in template.variables]
     if not rule.body:
-        placed += [(Location.QUERY, field) for field in rest]
+        placed += [(Location.QUERY, name, field) for name, field in _flatten(rest)]
     document = Content(schema=reference(answer))
     streamed = Content(media_type=JSON_LINES, schema=TEXT)
     body = Content(schema=reference(request), example=EXAMPLES.get(method.name), required=False)
@@ -160,13 +172,13 @@ def _operation(method: MethodDescriptor, shared: Mapping[str, Schema]) -> Operat
         description=text.strip(),
         parameters=tuple(
             Parameter(
-                name=field.name,
+                name=name,
                 place=place,
                 schema=field_schema(field),
                 description=comment(field.full_name),
                 required=place is Location.PATH,
             )
-            for place, field in placed
+            for place, name, field in placed
         ),
         body=body if rule.body and rest else None,
         answers={
