@@ -87,12 +87,13 @@ class AdminClient(Services):
 
 
 @contextmanager
-def connect(context: ClusterContext, since: str = "") -> Iterator[AdminClient]:
+def connect(context: ClusterContext, since: str = "", *, warned: set[str] | None = None) -> Iterator[AdminClient]:
     """A client on the first of the cluster's nodes that answers. Raises what `load_credentials` does, Unavailable where
     no node answers, and Unauthenticated or InvalidArgument where it is found that none will.
 
-    It passes over nodes whose release is before `since`.
+    It passes over nodes whose release is before `since`. `warned` collects warnings, so that each is printed once.
     """
+    warned = current().warned if warned is None else warned
     identity = None
     if context.token is None:
         identity = load_credentials(context)
@@ -117,8 +118,8 @@ def connect(context: ClusterContext, since: str = "") -> Iterator[AdminClient]:
                 too_old.append(node.address)
                 continue
             learn_authorities(context, node.authorities)
-            if (warning := mismatch(node.version)) and warning not in current().warned:
-                current().warned.add(warning)
+            if (warning := mismatch(node.version)) and warning not in warned:
+                warned.add(warning)
                 chosen_output().note(warning)
             yield AdminClient(node.channel, node.address, context, node.version)
             return

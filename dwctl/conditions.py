@@ -6,9 +6,12 @@ Invariant: what is not known does not hold.
 from __future__ import annotations
 
 import re
-from collections.abc import Callable
-from contextlib import suppress
+import time
+from collections.abc import Callable, Mapping
+from contextlib import AbstractContextManager, suppress
 
+from dwctl import live_view
+from dwctl.errors import WaitTimeout
 from dwctl.session import STATUS_SECONDS, Client, cluster_status
 from dwctl.upgrades.discovery import upgrade_status
 from dwd.base.errors import DwError, InvalidArgument, NotFound
@@ -39,6 +42,33 @@ def parse_condition(text: str) -> Look:
     raise InvalidArgument(
         "dwctl.condition", f"invalid condition: {text[:80]!r}", hint=f"use one of: {'  '.join(FORMS)}"
     )
+
+
+def wait_until(
+    connect: Callable[[], AbstractContextManager[Client]],
+    looks: Mapping[str, Look],
+    deadline: float,
+    note: Callable[[str], None],
+) -> dict[str, str]:
+    """Waits until all conditions hold together, and returns what each found. `note` is told what is missing.
+
+    At the deadline it raises WaitTimeout, or the last error if no node responds.
+    """
+    polls = live_view.follow(connect, lambda client: {text: look(client) for text, look in looks.items()}, patient=True)
+    last_note = ""
+    while True:
+        seen = next(polls)
+        if isinstance(seen, DwError):
+            error = seen
+        elif unmet := "; ".join(f"{text} ({result.found})" for text, result in seen.items() if not result.holds):
+            error = WaitTimeout("dwctl.not_yet", f"still waiting for {unmet}", hint="see `dwctl why cluster`")
+        else:
+            return {text: result.found for text, result in seen.items()}
+        if time.monotonic() >= deadline:
+            raise error
+        if error.message != last_note:
+            last_note = error.message
+            note(f"still waiting: {last_note}" if error is seen else last_note)
 
 
 def _bound(look: Callable[..., Seen], words: tuple[str, ...]) -> Look:

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from dwctl.errors import JobFailed
 from dwctl.invocation import current
 from dwctl.output import Output, confirm
 from dwctl.plans import HASH_CHARS_SHOWN, Agreed, agreed_to, ask_plan, changed, plan_lines, plan_seconds, read_agreed
@@ -149,9 +150,8 @@ def _print_plan(plan: jobs_pb2.JobPlanInfo, sink: Output) -> None:
     sink.note(f"dry run: nothing was changed; the plan hash is {plan.hash[:HASH_CHARS_SHOWN]}")
 
 
-def _start(
-    client: Client, request: jobs_pb2.StartJobRequest, agreed: Agreed | None, sink: Output, *, wait: bool
-) -> str:
+def submit_job(client: Client, request: jobs_pb2.StartJobRequest, agreed: Agreed | None) -> jobs_pb2.StartJobReply:
+    """Starts the job. Raises Conflict if its plan is no longer the agreed one, or another operator came first."""
     request.plan_hash = agreed.hash if agreed else ""
     try:
         started = client.change(client.jobs.StartJob, request, seconds=plan_seconds(request.kind))
@@ -167,6 +167,14 @@ def _start(
             hint=f"see `dwctl job watch {job}`",
             job=job,
         )
+    return started
+
+
+def _start(
+    client: Client, request: jobs_pb2.StartJobRequest, agreed: Agreed | None, sink: Output, *, wait: bool
+) -> str:
+    started = submit_job(client, request, agreed)
+    job = started.job
     if started.existed:
         sink.note(f"{job} is already running")
     if not wait:
@@ -204,16 +212,16 @@ def concluded(job: jobs_pb2.JobInfo, sink: Output, more: More | None = None) -> 
 
 
 def require_done(job: jobs_pb2.JobInfo) -> None:
-    """Raises DwError when a job that is over failed, and Conflict when it was cancelled or overtaken."""
+    """Raises JobFailed when a job that is over failed, and Conflict when it was cancelled or overtaken."""
     see = f"see `dwctl job show {job.job}`"
     if job.state == "failed":
-        kind = Conflict if job.error_code in OVERTAKEN else DwError
+        kind = Conflict if job.error_code in OVERTAKEN else JobFailed
         raise kind(job.error_code or "job.failed", f"{job.job} failed: {job.error}", hint=see, job=job.job)
     if job.state == "cancelled":
         raise Conflict("job.cancelled", f"{job.job} was cancelled", hint=see, job=job.job)
 
 
-def states(client: Client, job: str, show: Show) -> Iterator[jobs_pb2.JobInfo]:
+def states(client: Client, job: str, show: Show, *, deadline: float | None = None) -> Iterator[jobs_pb2.JobInfo]:
     """Yields the job whenever it changed, until it is over. Another node is asked when one goes away.
 
     Raises NotFound; OutcomeUnknown with the job's id after --timeout, and when nobody answers for SILENT_SECONDS_MAX.
@@ -221,7 +229,7 @@ def states(client: Client, job: str, show: Show) -> Iterator[jobs_pb2.JobInfo]:
     from dwctl.client import connect
 
     last: jobs_pb2.JobInfo | None = None
-    heard, deadline = time.monotonic(), current().deadline()
+    heard, deadline = time.monotonic(), current().deadline() if deadline is None else deadline
     asked = client
     with ExitStack() as others:
         while True:

@@ -4,7 +4,7 @@
 imports are moved under `dwd.pb`, so that hand-written and generated code never share a package.
 
 What the comments of the admin API say goes into `dwd/pb/comments.py`: the REST API tells its callers. Generated
-messages do not have it.
+messages do not have it. `dwd/pb/admin/methods.py` holds the methods of the Python client.
 """
 
 from __future__ import annotations
@@ -20,6 +20,8 @@ from typing import Any
 from google.api import annotations_pb2
 from google.protobuf import descriptor_pb2
 from grpc_tools import _proto, protoc
+
+from tools.client_methods import render_module
 
 ROOT = Path(__file__).resolve().parent.parent
 SOURCES = ROOT / "proto"
@@ -57,12 +59,16 @@ def generate(target: Path) -> None:
             path.parent.mkdir(parents=True, exist_ok=True)
             path.write_text(text)
         described = descriptor_pb2.FileDescriptorSet.FromString((Path(scratch) / "all.pb").read_bytes())
-        (target / "comments.py").write_text(comments_module(described))
+        comments = read_comments(described)
+        lines = "".join(f"    {name!r}: {text!r},\n" for name, text in sorted(comments.items()))
+        (target / "comments.py").write_text(f"{DOCSTRING}\nCOMMENTS = {{\n{lines}}}\n")
+        admin_files = [file for file in described.file if file.name.startswith(COMMENTED)]
+        (target / "admin" / "methods.py").write_text(DOCSTRING + render_module(admin_files, comments))
     for folder in {target, *(p for p in target.rglob("*") if p.is_dir() and p.name != "__pycache__")}:
         (folder / "__init__.py").write_text(DOCSTRING)
 
 
-def comments_module(described: descriptor_pb2.FileDescriptorSet) -> str:
+def read_comments(described: descriptor_pb2.FileDescriptorSet) -> dict[str, str]:
     """What the comments say of each file, by its name, and of each service, method, message and field, by its full
     name.
     """
@@ -77,8 +83,7 @@ def comments_module(described: descriptor_pb2.FileDescriptorSet) -> str:
                 found[f"{file.package}.{name}"] = said
             elif said and list(location.path) == SYNTAX:
                 found[file.name] = said
-    lines = "".join(f"    {name!r}: {said!r},\n" for name, said in sorted(found.items()))
-    return f"{DOCSTRING}\nCOMMENTS = {{\n{lines}}}\n"
+    return found
 
 
 def named(file: descriptor_pb2.FileDescriptorProto, path: list[int]) -> str:

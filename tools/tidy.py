@@ -181,6 +181,7 @@ def dead_modules(trees: dict[str, ast.Module]) -> Iterator[str]:
 def circles(trees: dict[str, ast.Module]) -> Iterator[str]:
     """A circle of modules of dwd or dwctl that import each other, however late; the next is found once it is gone."""
     product = {module_name(name): name for name in trees if name.split("/")[0] in PRODUCT}
+    product.pop("dwctl", None)  # it offers the client lazily, and `from dwctl import forms` does not use that
     imports = {
         module: sorted({*imported(name, trees[name])} & product.keys() - {module}) for module, name in product.items()
     }

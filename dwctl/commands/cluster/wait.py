@@ -3,16 +3,13 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Iterator, Mapping
 from typing import Annotated
 
 import typer
 
-from dwctl import live_view
-from dwctl.conditions import FORMS, Look, Seen, parse_condition
+from dwctl.conditions import FORMS, parse_condition, wait_until
 from dwctl.output import Output
 from dwctl.session import ContextOption, admin
-from dwd.base.errors import DwError
 from dwd.base.quantities import parse_duration
 
 EXAMPLE = "Example: dwctl wait node/n3=up heal=done --timeout 1h; dwctl wait job/j142=ended 'lag<5s'"
@@ -27,31 +24,8 @@ def wait(
     """Wait until all conditions are met at the same time. On timeout, exits 1, or 5 if no node responds."""
     looks = {text: parse_condition(text) for text in conditions}
     try:
-        _until(context, looks, time.monotonic() + parse_duration(timeout), sink)
+        findings = wait_until(lambda: admin(context), looks, time.monotonic() + parse_duration(timeout), sink.note)
     except KeyboardInterrupt:
         sink.interrupted("stopped waiting", "the cluster is not affected; rerun the command to keep waiting")
         raise
-
-
-def _until(context: str | None, looks: Mapping[str, Look], deadline: float, sink: Output) -> None:
-    last_note = ""
-    for seen in _looking(context, looks):
-        if isinstance(seen, DwError):
-            error = seen
-        elif unmet := "; ".join(f"{text} ({one.found})" for text, one in seen.items() if not one.holds):
-            error = DwError("dwctl.not_yet", f"still waiting for {unmet}", hint="see `dwctl why cluster`")
-        else:
-            found = {text: one.found for text, one in seen.items()}
-            sink.value({"conditions": found}, "\n".join(f"condition met: {text}" for text in found))
-            return
-        if time.monotonic() >= deadline:
-            raise error
-        if error.message != last_note:
-            last_note = error.message
-            sink.note(f"still waiting: {last_note}" if error is seen else last_note)
-
-
-def _looking(context: str | None, looks: Mapping[str, Look]) -> Iterator[dict[str, Seen] | DwError]:
-    return live_view.follow(
-        lambda: admin(context), lambda client: {text: look(client) for text, look in looks.items()}, patient=True
-    )
+    sink.value({"conditions": findings}, "\n".join(f"condition met: {text}" for text in findings))

@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 
+from dwctl.errors import JobFailed
 from dwctl.jobs import JobOptions, run_job
 from dwctl.output import Output
 from dwd.base.errors import Conflict, DwError, NotFound, OutcomeUnknown, SafetyRefused, Unavailable
@@ -75,7 +76,7 @@ def test_plan_hash_is_sent_unless_the_operator_agreed_beforehand(node: Node, ans
 @pytest.mark.parametrize(
     ("last", "raised", "code"),
     [
-        (job("failed", error="no space", error_code="node.no_space"), DwError, "node.no_space"),
+        (job("failed", error="no space", error_code="node.no_space"), JobFailed, "node.no_space"),
         (job("cancelled"), Conflict, "job.cancelled"),
     ],
 )

@@ -1,0 +1,49 @@
+"""The errors that the Python client raises. Each has a stable `code`, a `message`, a `hint` and `fields`."""
+
+from dwd.base.errors import (
+    AlreadyExists,
+    Busy,
+    Conflict,
+    Corrupt,
+    DeadlineExceeded,
+    DwError,
+    InvalidArgument,
+    NoSpace,
+    NotFound,
+    OutcomeUnknown,
+    PermissionDenied,
+    SafetyRefused,
+    StorageFailed,
+    Unauthenticated,
+    Unavailable,
+    VersionRefused,
+)
+
+__all__ = [
+    "AlreadyExists",
+    "Busy",
+    "Conflict",
+    "Corrupt",
+    "DeadlineExceeded",
+    "DwError",
+    "InvalidArgument",
+    "JobFailed",
+    "NoSpace",
+    "NotFound",
+    "OutcomeUnknown",
+    "PermissionDenied",
+    "SafetyRefused",
+    "StorageFailed",
+    "Unauthenticated",
+    "Unavailable",
+    "VersionRefused",
+    "WaitTimeout",
+]
+
+
+class JobFailed(DwError):
+    """A job failed. The code is that of its cause, and `fields["job"]` is its ID."""
+
+
+class WaitTimeout(DwError):
+    """The cluster responds, but a condition was not met in time."""

@@ -1,0 +1,147 @@
+"""The Python client: the admin API's methods, which `make proto` generates, with plans, jobs and waits."""
+
+from __future__ import annotations
+
+import math
+import os
+import time
+import weakref
+from collections.abc import Iterator
+from typing import Any, Self
+
+from dwctl.conditions import parse_condition, wait_until
+from dwctl.context import find_cluster
+from dwctl.credentials import now_unix_ms
+from dwctl.jobs import require_done, states, submit_job
+from dwctl.plans import PLAN_SECONDS, agreed_to, plan_lines, plan_seconds
+from dwctl.scripting.calls import Method
+from dwctl.scripting.connections import Connections
+from dwd.base.errors import InvalidArgument, OutcomeUnknown, Unavailable
+from dwd.base.job_arguments import normalized
+from dwd.base.quantities import parse_duration
+from dwd.base.units import DAY_SECONDS
+from dwd.pb.admin.methods import AdminMethods
+from dwd.pb.admin.v1.jobs_pb2 import JobInfo, JobPlanInfo, StartJobRequest
+
+Duration = float | str
+"""Seconds, or a text such as "10m"."""
+_PLANNING = frozenset({"PlanJob", "StartJob"})
+
+
+class Client(AdminMethods):
+    """Operates one cluster. It connects at the first call, and threads may share it. See `dwctl.errors` for errors.
+
+    `context` is a context's name or path; the default is $DWCTL_CLUSTER, then the current context. `timeout` limits
+    each call, but not streams, jobs or waits. A stream's request is sent when you start to iterate.
+    """
+
+    def __init__(self, context: str | os.PathLike[str] | None = None, *, timeout: Duration = PLAN_SECONDS) -> None:
+        if context == "":  # an unset variable must not select the current cluster
+            raise InvalidArgument("dwctl.arguments", "the context is empty", hint="name a context, or omit it")
+        self._seconds = min(_parse_timeout(timeout), 365 * DAY_SECONDS)  # gRPC cannot take an infinite one
+        self._connections = Connections(find_cluster(None if context is None else os.fspath(context)).path.absolute())
+        weakref.finalize(self, self._connections.close)
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_error: object) -> None:
+        self.close()
+
+    def close(self) -> None:
+        """Closes the connection. Jobs keep running."""
+        self._connections.close()
+
+    def plan(self, kind: str, /, *, force: bool = False, **arguments: str | int | bool) -> Plan:
+        """Plans a job without changing anything. Raises SafetyRefused if the job is unsafe.
+
+        `dwctl help jobs.md` lists kinds and arguments. Write `from_` for an argument that is a Python keyword.
+        """
+        texts = {name.removesuffix("_"): _format_argument(name, value) for name, value in arguments.items()}
+        texts = normalized(kind, texts, now_unix_ms())
+        info = self.plan_job(kind=kind, arguments=texts, force=force)
+        return Plan(self._connections, StartJobRequest(kind=kind, arguments=texts, force=force), info)
+
+    def job(self, job_id: str) -> Job:
+        """Returns an existing job. Raises NotFound."""
+        return Job(self._connections, self.get_job(job=job_id).job)
+
+    def wait(self, condition: str, /, *conditions: str, timeout: Duration = "10m") -> None:
+        """Waits until all conditions of `dwctl wait` hold together, such as "node/n3=up" and "lag<5s".
+
+        At the timeout it raises WaitTimeout, or the last error if no node responds. A timeout of 0 checks once.
+        """
+        checks = {text: parse_condition(text) for text in (condition, *conditions)}
+        wait_until(self._connections.open, checks, time.monotonic() + _parse_timeout(timeout), lambda _: None)
+
+    def _call(self, file: str, service: str, method: str, fields: dict[str, Any], *, changing: bool) -> Any:
+        seconds = max(self._seconds, plan_seconds(fields["kind"])) if method in _PLANNING else self._seconds
+        return Method(file, service, method, changing=changing).call(self._connections, fields, seconds)
+
+
+class Plan:
+    """What a job would do. Printing it shows what `--dry-run` shows, and `info` has its warnings, steps and hash."""
+
+    def __init__(self, connections: Connections, request: StartJobRequest, info: JobPlanInfo) -> None:
+        self._connections = connections
+        self._request = request
+        self.info = info
+
+    def __str__(self) -> str:
+        return "\n".join(plan_lines(self.info))
+
+    def start(self) -> Job:
+        """Starts exactly this plan. Raises Conflict if it has changed, or another operator started the job first."""
+        with self._connections.open() as admin:
+            return Job(self._connections, submit_job(admin, self._request, agreed_to(self.info)).job)
+
+    def run(self, *, timeout: Duration = math.inf) -> JobInfo:
+        """Starts the job, and waits as `Job.wait` does."""
+        seconds = _parse_timeout(timeout)
+        return self.start().wait(timeout=seconds)
+
+
+class Job:
+    """A job in the cluster. It keeps running when the script ends. `Client.set_job` pauses, resumes or cancels it."""
+
+    def __init__(self, connections: Connections, job_id: str) -> None:
+        self._connections = connections
+        self.id = job_id
+
+    def watch(self, *, timeout: Duration = math.inf) -> Iterator[JobInfo]:
+        """Yields the job's state as it changes, until the job ends. If a node is lost, it asks another.
+
+        Raises OutcomeUnknown job.not_over at the timeout, or if no node responds. The job keeps running then.
+        """
+        deadline = time.monotonic() + _parse_timeout(timeout)
+        try:
+            with self._connections.open() as admin:
+                yield from states(admin, self.id, lambda _: None, deadline=deadline)
+        except Unavailable as error:  # that class would tell the caller that nothing has changed
+            message = f"cannot get the status of {self.id} from any node: {error.message}"
+            raise OutcomeUnknown("job.not_over", message, hint="wait for the job again", job=self.id) from error
+
+    def wait(self, *, timeout: Duration = math.inf) -> JobInfo:
+        """Returns the finished job. Raises JobFailed, Conflict if it was cancelled or overtaken, or as `watch` does."""
+        (info,) = (state for state in self.watch(timeout=timeout) if state.over)
+        require_done(info)
+        return info
+
+
+def _parse_timeout(timeout: Duration) -> float:
+    seconds = parse_duration(timeout) if isinstance(timeout, str) else timeout
+    if math.isnan(seconds) or seconds < 0:
+        raise InvalidArgument(
+            "dwctl.arguments", f"invalid timeout: {timeout}", hint='pass seconds, or a text like "5m"'
+        )
+    return seconds
+
+
+def _format_argument(name: str, value: object) -> str:
+    if isinstance(value, bool):
+        return "yes" if value else "no"
+    if isinstance(value, str | int):
+        return str(value)
+    # Omitting a None could widen the job, as with a missing prefix.
+    message = f"job argument {name} has the type {type(value).__name__}"
+    raise InvalidArgument("dwctl.arguments", message, hint="pass a string, an integer or a boolean, or omit it")
