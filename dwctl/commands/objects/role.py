@@ -65,6 +65,12 @@ def list_(client: Client, sink: Output) -> None:
     sink.table(table("roles", columns, rows), as_document(found))
 
 
+@app.command(epilog="Example: dwctl role show etl")
+def show(client: Client, sink: Output, name: NameArgument) -> None:
+    """Show a role with its policies, and who may assume it."""
+    _tell(sink, client.ask(client.iam.GetIamRole, client.iam_pb.IamName(name=name)))
+
+
 @app.command("set", epilog="Example: dwctl role set etl --add-user ann --max-duration 4h")
 def set_(
     client: Client,

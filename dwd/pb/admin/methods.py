@@ -175,9 +175,9 @@ class AdminMethods(ABC):
         'Changes settings atomically. Errors: NotFound, InvalidArgument (a value is invalid, has no effect, or contradicts another), Conflict (concurrent change).\n\nrollback: A rollback to perform. Use instead of `wishes`.\n\nif_version: If set, the call fails unless the settings are at this version.\n\nreason: The reason, which is recorded in the history.'
         return self._call('settings', 'ClusterSettings', 'ChangeSettings', {'wishes': wishes, 'rollback': rollback, 'if_version': if_version, 'reason': reason}, changing=True)
 
-    def check_document(self, *, bucket: str | None = None, kind: str | None = None, document: str | None = None) -> bucket_configuration_pb2.CheckDocumentReply:
-        'Checks the form of a document, and changes nothing. The bucket need not exist. The kind can also be "policy" or "iam-policy".\n\nkind: One of "versioning", "object-lock", "lifecycle", "cors", "tagging" or "migration".\n\ndocument: In XML, except for a migration. If empty, removes rules or tags.'
-        return self._call('bucket_configuration', 'BucketConfiguration', 'CheckDocument', {'bucket': bucket, 'kind': kind, 'document': document}, changing=True)
+    def check_document(self, *, bucket: str | None = None, kind: str | None = None, document: str | None = None, seen_sha256: str | None = None) -> bucket_configuration_pb2.CheckDocumentReply:
+        'Checks the form of a document, and changes nothing. The bucket need not exist. The kind can also be "policy" or "iam-policy".\n\nkind: One of "versioning", "object-lock", "lifecycle", "cors", "tagging" or "migration".\n\ndocument: In XML, except for a migration. If empty, removes rules or tags.\n\nseen_sha256: If set, rules or tags are replaced only while the document of GetBucketConfiguration has this SHA-256, in hex.'
+        return self._call('bucket_configuration', 'BucketConfiguration', 'CheckDocument', {'bucket': bucket, 'kind': kind, 'document': document, 'seen_sha256': seen_sha256}, changing=True)
 
     def check_upgrade(self, *, arguments: Mapping[str, str] | None = None) -> upgrades_pb2.CheckUpgradeReply:
         'Runs the preflight checks without changing anything. The call can take five minutes. Errors: InvalidArgument.\n\narguments: The arguments for the job "upgrade.roll".'
@@ -282,6 +282,10 @@ class AdminMethods(ABC):
     def delete_iam_role(self, *, name: str | None = None) -> iam_pb2.DeleteIamReply:
         'Deletes a role, which ends its sessions. Errors: NotFound.'
         return self._call('iam', 'Iam', 'DeleteIamRole', {'name': name}, changing=True)
+
+    def delete_listed_object(self, *, bucket: str | None = None, key: str | None = None, version: str | None = None, seen_etag: str | None = None) -> browsing_pb2.DeleteListedObjectReply:
+        'Deletes an object, or one version permanently, unless it was replaced since it was listed. It never bypasses retention. Errors: InvalidArgument, PermissionDenied (locked), Conflict (replaced).\n\nversion: Empty means the current object. A versioned bucket then gets a delete marker.\n\nseen_etag: The ETag in the listing. Empty for a delete marker.'
+        return self._call('browsing', 'Browsing', 'DeleteListedObject', {'bucket': bucket, 'key': key, 'version': version, 'seen_etag': seen_etag}, changing=True)
 
     def delete_object(self, *, bucket: str | None = None, key: str | None = None) -> admin_pb2.DeleteObjectReply:
         'Calls Admin/DeleteObject.'
@@ -395,6 +399,10 @@ class AdminMethods(ABC):
         'Lists the bandwidth limits for data that this region sends.\n\nregion: The destination region. Empty means all.'
         return self._call('geo', 'Geo', 'GetBandwidth', {'region': region}, changing=False)
 
+    def get_bucket(self, *, name: str | None = None) -> admin_pb2.Bucket:
+        'Returns one bucket with its usage.'
+        return self._call('admin', 'Admin', 'GetBucket', {'name': name}, changing=False)
+
     def get_bucket_configuration(self, *, bucket: str | None = None) -> bucket_configuration_pb2.BucketConfigurationInfo:
         'Errors: NotFound.'
         return self._call('bucket_configuration', 'BucketConfiguration', 'GetBucketConfiguration', {'bucket': bucket}, changing=False)
@@ -442,6 +450,10 @@ class AdminMethods(ABC):
     def get_iam_policy(self, *, name: str | None = None) -> iam_pb2.IamPolicy:
         'Returns a policy with its document. Errors: NotFound.'
         return self._call('iam', 'Iam', 'GetIamPolicy', {'name': name}, changing=False)
+
+    def get_iam_role(self, *, name: str | None = None) -> iam_pb2.IamRole:
+        'Returns one role.'
+        return self._call('iam', 'Iam', 'GetIamRole', {'name': name}, changing=False)
 
     def get_incident(self, *, id: str | None = None) -> incidents_pb2.GetIncidentReply:
         'Returns an incident with its timeline. Errors: NotFound.'
@@ -518,6 +530,10 @@ class AdminMethods(ABC):
     def get_traffic(self) -> diagnosis_pb2.NodeTraffic:
         'Returns the S3 traffic counters of the responding node. Nodes call this method on each other.'
         return self._call('diagnosis', 'Diagnosis', 'GetTraffic', {}, changing=False)
+
+    def get_user(self, *, name: str | None = None) -> admin_pb2.User:
+        'Returns one user with their access keys, but without secrets.'
+        return self._call('admin', 'Admin', 'GetUser', {'name': name}, changing=False)
 
     def get_view(self, *, name: str | None = None) -> sql_views_pb2.SqlView:
         'Returns a view. Errors: NotFound.'
@@ -1139,9 +1155,9 @@ class AdminMethods(ABC):
         'Sets the compression and encryption of a bucket. Errors: InvalidArgument, NotFound (bucket or named key), Conflict (concurrent change).\n\ncompression: The zstd compression level. 0 disables compression.\n\nencryption: One of "off", "on" or "default". Empty means no change.\n\nnamed_key: The named key to encrypt with. Applies only if `encryption` is "on".'
         return self._call('keys', 'Keys', 'SetBucketAtRest', {'name': name, 'compression': compression, 'encryption': encryption, 'named_key': named_key}, changing=True)
 
-    def set_bucket_configuration(self, *, bucket: str | None = None, kind: str | None = None, document: str | None = None) -> bucket_configuration_pb2.BucketConfigurationInfo:
-        'Replaces one document. Errors: InvalidArgument, NotFound, Conflict.\n\nkind: One of "versioning", "object-lock", "lifecycle", "cors", "tagging" or "migration".\n\ndocument: In XML, except for a migration. If empty, removes rules or tags.'
-        return self._call('bucket_configuration', 'BucketConfiguration', 'SetBucketConfiguration', {'bucket': bucket, 'kind': kind, 'document': document}, changing=True)
+    def set_bucket_configuration(self, *, bucket: str | None = None, kind: str | None = None, document: str | None = None, seen_sha256: str | None = None) -> bucket_configuration_pb2.BucketConfigurationInfo:
+        'Replaces one document. Errors: InvalidArgument, NotFound, Conflict.\n\nkind: One of "versioning", "object-lock", "lifecycle", "cors", "tagging" or "migration".\n\ndocument: In XML, except for a migration. If empty, removes rules or tags.\n\nseen_sha256: If set, rules or tags are replaced only while the document of GetBucketConfiguration has this SHA-256, in hex.'
+        return self._call('bucket_configuration', 'BucketConfiguration', 'SetBucketConfiguration', {'bucket': bucket, 'kind': kind, 'document': document, 'seen_sha256': seen_sha256}, changing=True)
 
     def set_bucket_policy(self, *, bucket: str | None = None, document: str | None = None, allow_public: bool | None = None) -> bucket_configuration_pb2.BucketConfigurationInfo:
         'Replaces the bucket policy, or removes it if the document is empty. Errors: InvalidArgument, NotFound.\n\nallow_public: If the policy is public, first turns off BlockPublicPolicy and RestrictPublicBuckets.'

@@ -100,6 +100,10 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
         _ = await sealing_key(self._context.meta, self._context.keyring(), self._context.deadline())
         return self._role(request.name)
 
+    async def GetIamRole(self, request: pb.IamName, context: Context) -> pb.IamRole:
+        await iam.current(self._context, Entity.ROLE, request.name)
+        return self._role(request.name)
+
     async def ListIamRoles(self, request: pb.ListIamRequest, context: Context) -> pb.ListIamRolesReply:
         return pb.ListIamRolesReply(roles=await self._all(Entity.ROLE, self._role))
 

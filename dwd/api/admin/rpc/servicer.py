@@ -12,14 +12,14 @@ from dwd.api.admin.join_request import JoiningNode
 from dwd.api.admin.rpc import objects, status, workers
 from dwd.api.admin.rpc.base import Context
 from dwd.api.admin.scopes import covers, scope_of
-from dwd.base.errors import InvalidArgument, PermissionDenied
+from dwd.base.errors import InvalidArgument, NotFound, PermissionDenied
 from dwd.base.ids import NodeId, hex_id, parse_hex_id, stamp_ms
 from dwd.base.limits import LIST_PAGE_MAX
 from dwd.base.policy import Goal, tier_name
 from dwd.base.work import collect
 from dwd.meta.core.control.iam.entities import DOCUMENT, EXPIRES, MINIO_USER, NO_NEW_BUCKETS, Entity
 from dwd.meta.core.control.lookup import node_named
-from dwd.meta.core.control.queries import ListBuckets
+from dwd.meta.core.control.queries import GetBucket, ListBuckets
 from dwd.meta.core.control.rows import AccessKeyRow, Domain, NodeAddresses, Standing
 from dwd.meta.core.versions import OLDEST
 from dwd.meta.usage import usage
@@ -103,15 +103,27 @@ class AdminServicer(status.StatusServicer, admin_pb2_grpc.AdminServicer):
         peer = peer_of(context)
         scope, buckets = scope_of(self._context.meta.view, peer.name, peer.key), await self._buckets(request, deadline)
         found = {one.name: _bucket(one, self._context) for one in buckets if covers(scope, one.name)}
-        if request.without_usage:
-            return pb.ListBucketsReply(buckets=found.values())
-        async for held in usage(self._context.meta, found, deadline=deadline):
-            bucket = found[held.bucket]
+        if not request.without_usage:
+            await self._add_usage(found, deadline)
+        return pb.ListBucketsReply(buckets=found.values())
+
+    async def GetBucket(self, request: pb.GetBucketRequest, context: Context) -> pb.Bucket:
+        deadline = self._context.deadline()
+        row = (await self._context.meta.read(GetBucket(name=request.name), deadline=deadline)).bucket
+        if row is None:
+            message = f"bucket {request.name[:63]!r} not found"
+            raise NotFound("objects.no_such_bucket", message, hint="see `dwctl bucket list`")
+        bucket = _bucket(bucket_info(row), self._context)
+        await self._add_usage({bucket.name: bucket}, deadline)
+        return bucket
+
+    async def _add_usage(self, buckets: Mapping[str, pb.Bucket], deadline: float) -> None:
+        async for held in usage(self._context.meta, buckets, deadline=deadline):
+            bucket = buckets[held.bucket]
             bucket.objects += held.objects
             bucket.bytes += held.bytes
             bucket.packed_bytes += held.packed
             bucket.stored_bytes += held.stored
-        return pb.ListBucketsReply(buckets=found.values())
 
     async def _buckets(self, request: pb.ListBucketsRequest, deadline: float) -> Iterable[BucketInfo]:
         if request.limit:
@@ -167,6 +179,10 @@ class AdminServicer(status.StatusServicer, admin_pb2_grpc.AdminServicer):
     async def DeleteUser(self, request: pb.DeleteUserRequest, context: Context) -> pb.DeleteUserReply:
         await users.delete_user(self._context, request.name)
         return pb.DeleteUserReply()
+
+    async def GetUser(self, request: pb.GetUserRequest, context: Context) -> pb.User:
+        user, uses = await users.user_view(self._context, request.name), await self._key_uses()
+        return _user(self._context.meta.view, user, uses)
 
     async def ListUsers(self, request: pb.ListUsersRequest, context: Context) -> pb.ListUsersReply:
         found, uses = await users.list_users(self._context), await self._key_uses()

@@ -75,6 +75,11 @@ class AdminStub:
                 request_serializer=dwd_dot_admin_dot_v1_dot_admin__pb2.CreateBucketRequest.SerializeToString,
                 response_deserializer=dwd_dot_admin_dot_v1_dot_admin__pb2.Bucket.FromString,
                 _registered_method=True)
+        self.GetBucket = channel.unary_unary(
+                '/dwd.admin.v1.Admin/GetBucket',
+                request_serializer=dwd_dot_admin_dot_v1_dot_admin__pb2.GetBucketRequest.SerializeToString,
+                response_deserializer=dwd_dot_admin_dot_v1_dot_admin__pb2.Bucket.FromString,
+                _registered_method=True)
         self.DeleteBucket = channel.unary_unary(
                 '/dwd.admin.v1.Admin/DeleteBucket',
                 request_serializer=dwd_dot_admin_dot_v1_dot_admin__pb2.DeleteBucketRequest.SerializeToString,
@@ -129,6 +134,11 @@ class AdminStub:
                 '/dwd.admin.v1.Admin/DeleteUser',
                 request_serializer=dwd_dot_admin_dot_v1_dot_admin__pb2.DeleteUserRequest.SerializeToString,
                 response_deserializer=dwd_dot_admin_dot_v1_dot_admin__pb2.DeleteUserReply.FromString,
+                _registered_method=True)
+        self.GetUser = channel.unary_unary(
+                '/dwd.admin.v1.Admin/GetUser',
+                request_serializer=dwd_dot_admin_dot_v1_dot_admin__pb2.GetUserRequest.SerializeToString,
+                response_deserializer=dwd_dot_admin_dot_v1_dot_admin__pb2.User.FromString,
                 _registered_method=True)
         self.ListUsers = channel.unary_unary(
                 '/dwd.admin.v1.Admin/ListUsers',
@@ -208,6 +218,13 @@ class AdminServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def GetBucket(self, request, context):
+        """Returns one bucket with its usage.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def DeleteBucket(self, request, context):
         """Missing associated documentation comment in .proto file."""
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
@@ -270,6 +287,13 @@ class AdminServicer:
 
     def DeleteUser(self, request, context):
         """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def GetUser(self, request, context):
+        """Returns one user with their access keys, but without secrets.
+        """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
@@ -341,6 +365,11 @@ def add_AdminServicer_to_server(servicer, server):
                     request_deserializer=dwd_dot_admin_dot_v1_dot_admin__pb2.CreateBucketRequest.FromString,
                     response_serializer=dwd_dot_admin_dot_v1_dot_admin__pb2.Bucket.SerializeToString,
             ),
+            'GetBucket': grpc.unary_unary_rpc_method_handler(
+                    servicer.GetBucket,
+                    request_deserializer=dwd_dot_admin_dot_v1_dot_admin__pb2.GetBucketRequest.FromString,
+                    response_serializer=dwd_dot_admin_dot_v1_dot_admin__pb2.Bucket.SerializeToString,
+            ),
             'DeleteBucket': grpc.unary_unary_rpc_method_handler(
                     servicer.DeleteBucket,
                     request_deserializer=dwd_dot_admin_dot_v1_dot_admin__pb2.DeleteBucketRequest.FromString,
@@ -395,6 +424,11 @@ def add_AdminServicer_to_server(servicer, server):
                     servicer.DeleteUser,
                     request_deserializer=dwd_dot_admin_dot_v1_dot_admin__pb2.DeleteUserRequest.FromString,
                     response_serializer=dwd_dot_admin_dot_v1_dot_admin__pb2.DeleteUserReply.SerializeToString,
+            ),
+            'GetUser': grpc.unary_unary_rpc_method_handler(
+                    servicer.GetUser,
+                    request_deserializer=dwd_dot_admin_dot_v1_dot_admin__pb2.GetUserRequest.FromString,
+                    response_serializer=dwd_dot_admin_dot_v1_dot_admin__pb2.User.SerializeToString,
             ),
             'ListUsers': grpc.unary_unary_rpc_method_handler(
                     servicer.ListUsers,
@@ -633,6 +667,33 @@ class Admin:
             target,
             '/dwd.admin.v1.Admin/CreateBucket',
             dwd_dot_admin_dot_v1_dot_admin__pb2.CreateBucketRequest.SerializeToString,
+            dwd_dot_admin_dot_v1_dot_admin__pb2.Bucket.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def GetBucket(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/dwd.admin.v1.Admin/GetBucket',
+            dwd_dot_admin_dot_v1_dot_admin__pb2.GetBucketRequest.SerializeToString,
             dwd_dot_admin_dot_v1_dot_admin__pb2.Bucket.FromString,
             options,
             channel_credentials,
@@ -931,6 +992,33 @@ class Admin:
             '/dwd.admin.v1.Admin/DeleteUser',
             dwd_dot_admin_dot_v1_dot_admin__pb2.DeleteUserRequest.SerializeToString,
             dwd_dot_admin_dot_v1_dot_admin__pb2.DeleteUserReply.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def GetUser(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/dwd.admin.v1.Admin/GetUser',
+            dwd_dot_admin_dot_v1_dot_admin__pb2.GetUserRequest.SerializeToString,
+            dwd_dot_admin_dot_v1_dot_admin__pb2.User.FromString,
             options,
             channel_credentials,
             insecure,

@@ -48,6 +48,8 @@ class AdminStub:
     (no such node).
     """
     CreateBucket: _grpc.UnaryUnaryMultiCallable[_admin_pb2.CreateBucketRequest, _admin_pb2.Bucket]
+    GetBucket: _grpc.UnaryUnaryMultiCallable[_admin_pb2.GetBucketRequest, _admin_pb2.Bucket]
+    """Returns one bucket with its usage."""
     DeleteBucket: _grpc.UnaryUnaryMultiCallable[_admin_pb2.DeleteBucketRequest, _admin_pb2.DeleteBucketReply]
     ListBuckets: _grpc.UnaryUnaryMultiCallable[_admin_pb2.ListBucketsRequest, _admin_pb2.ListBucketsReply]
     PutObject: _grpc.StreamUnaryMultiCallable[_admin_pb2.PutObjectRequest, _admin_pb2.Object]
@@ -59,6 +61,8 @@ class AdminStub:
     CreateUser: _grpc.UnaryUnaryMultiCallable[_admin_pb2.CreateUserRequest, _admin_pb2.User]
     SetUser: _grpc.UnaryUnaryMultiCallable[_admin_pb2.SetUserRequest, _admin_pb2.User]
     DeleteUser: _grpc.UnaryUnaryMultiCallable[_admin_pb2.DeleteUserRequest, _admin_pb2.DeleteUserReply]
+    GetUser: _grpc.UnaryUnaryMultiCallable[_admin_pb2.GetUserRequest, _admin_pb2.User]
+    """Returns one user with their access keys, but without secrets."""
     ListUsers: _grpc.UnaryUnaryMultiCallable[_admin_pb2.ListUsersRequest, _admin_pb2.ListUsersReply]
     CreateAccessKey: _grpc.UnaryUnaryMultiCallable[_admin_pb2.CreateAccessKeyRequest, _admin_pb2.AccessKey]
     SetAccessKey: _grpc.UnaryUnaryMultiCallable[_admin_pb2.SetAccessKeyRequest, _admin_pb2.AccessKey]
@@ -82,6 +86,8 @@ class AdminAsyncStub(AdminStub):
     (no such node).
     """
     CreateBucket: _aio.UnaryUnaryMultiCallable[_admin_pb2.CreateBucketRequest, _admin_pb2.Bucket]  # type: ignore[assignment]
+    GetBucket: _aio.UnaryUnaryMultiCallable[_admin_pb2.GetBucketRequest, _admin_pb2.Bucket]  # type: ignore[assignment]
+    """Returns one bucket with its usage."""
     DeleteBucket: _aio.UnaryUnaryMultiCallable[_admin_pb2.DeleteBucketRequest, _admin_pb2.DeleteBucketReply]  # type: ignore[assignment]
     ListBuckets: _aio.UnaryUnaryMultiCallable[_admin_pb2.ListBucketsRequest, _admin_pb2.ListBucketsReply]  # type: ignore[assignment]
     PutObject: _aio.StreamUnaryMultiCallable[_admin_pb2.PutObjectRequest, _admin_pb2.Object]  # type: ignore[assignment]
@@ -93,6 +99,8 @@ class AdminAsyncStub(AdminStub):
     CreateUser: _aio.UnaryUnaryMultiCallable[_admin_pb2.CreateUserRequest, _admin_pb2.User]  # type: ignore[assignment]
     SetUser: _aio.UnaryUnaryMultiCallable[_admin_pb2.SetUserRequest, _admin_pb2.User]  # type: ignore[assignment]
     DeleteUser: _aio.UnaryUnaryMultiCallable[_admin_pb2.DeleteUserRequest, _admin_pb2.DeleteUserReply]  # type: ignore[assignment]
+    GetUser: _aio.UnaryUnaryMultiCallable[_admin_pb2.GetUserRequest, _admin_pb2.User]  # type: ignore[assignment]
+    """Returns one user with their access keys, but without secrets."""
     ListUsers: _aio.UnaryUnaryMultiCallable[_admin_pb2.ListUsersRequest, _admin_pb2.ListUsersReply]  # type: ignore[assignment]
     CreateAccessKey: _aio.UnaryUnaryMultiCallable[_admin_pb2.CreateAccessKeyRequest, _admin_pb2.AccessKey]  # type: ignore[assignment]
     SetAccessKey: _aio.UnaryUnaryMultiCallable[_admin_pb2.SetAccessKeyRequest, _admin_pb2.AccessKey]  # type: ignore[assignment]
@@ -161,6 +169,14 @@ class AdminServicer(metaclass=_abc_1.ABCMeta):
         request: _admin_pb2.CreateBucketRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_admin_pb2.Bucket, _abc.Awaitable[_admin_pb2.Bucket]]: ...
+
+    @_abc_1.abstractmethod
+    def GetBucket(
+        self,
+        request: _admin_pb2.GetBucketRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_admin_pb2.Bucket, _abc.Awaitable[_admin_pb2.Bucket]]:
+        """Returns one bucket with its usage."""
 
     @_abc_1.abstractmethod
     def DeleteBucket(
@@ -238,6 +254,14 @@ class AdminServicer(metaclass=_abc_1.ABCMeta):
         request: _admin_pb2.DeleteUserRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_admin_pb2.DeleteUserReply, _abc.Awaitable[_admin_pb2.DeleteUserReply]]: ...
+
+    @_abc_1.abstractmethod
+    def GetUser(
+        self,
+        request: _admin_pb2.GetUserRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_admin_pb2.User, _abc.Awaitable[_admin_pb2.User]]:
+        """Returns one user with their access keys, but without secrets."""
 
     @_abc_1.abstractmethod
     def ListUsers(

@@ -96,6 +96,11 @@ class IamStub:
                 request_serializer=dwd_dot_admin_dot_v1_dot_iam__pb2.ListIamRequest.SerializeToString,
                 response_deserializer=dwd_dot_admin_dot_v1_dot_iam__pb2.ListIamRolesReply.FromString,
                 _registered_method=True)
+        self.GetIamRole = channel.unary_unary(
+                '/dwd.admin.v1.Iam/GetIamRole',
+                request_serializer=dwd_dot_admin_dot_v1_dot_iam__pb2.IamName.SerializeToString,
+                response_deserializer=dwd_dot_admin_dot_v1_dot_iam__pb2.IamRole.FromString,
+                _registered_method=True)
         self.SetIamRole = channel.unary_unary(
                 '/dwd.admin.v1.Iam/SetIamRole',
                 request_serializer=dwd_dot_admin_dot_v1_dot_iam__pb2.SetIamRoleRequest.SerializeToString,
@@ -226,6 +231,13 @@ class IamServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def GetIamRole(self, request, context):
+        """Returns one role.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def SetIamRole(self, request, context):
         """Changes a role, or revokes its sessions. Errors: InvalidArgument, NotFound.
         """
@@ -346,6 +358,11 @@ def add_IamServicer_to_server(servicer, server):
                     servicer.ListIamRoles,
                     request_deserializer=dwd_dot_admin_dot_v1_dot_iam__pb2.ListIamRequest.FromString,
                     response_serializer=dwd_dot_admin_dot_v1_dot_iam__pb2.ListIamRolesReply.SerializeToString,
+            ),
+            'GetIamRole': grpc.unary_unary_rpc_method_handler(
+                    servicer.GetIamRole,
+                    request_deserializer=dwd_dot_admin_dot_v1_dot_iam__pb2.IamName.FromString,
+                    response_serializer=dwd_dot_admin_dot_v1_dot_iam__pb2.IamRole.SerializeToString,
             ),
             'SetIamRole': grpc.unary_unary_rpc_method_handler(
                     servicer.SetIamRole,
@@ -713,6 +730,33 @@ class Iam:
             '/dwd.admin.v1.Iam/ListIamRoles',
             dwd_dot_admin_dot_v1_dot_iam__pb2.ListIamRequest.SerializeToString,
             dwd_dot_admin_dot_v1_dot_iam__pb2.ListIamRolesReply.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def GetIamRole(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/dwd.admin.v1.Iam/GetIamRole',
+            dwd_dot_admin_dot_v1_dot_iam__pb2.IamName.SerializeToString,
+            dwd_dot_admin_dot_v1_dot_iam__pb2.IamRole.FromString,
             options,
             channel_credentials,
             insecure,

@@ -58,6 +58,8 @@ class IamStub:
     """Creates a role. Errors: InvalidArgument, AlreadyExists, NotFound (a user, a policy or the provider)."""
     ListIamRoles: _grpc.UnaryUnaryMultiCallable[_iam_pb2.ListIamRequest, _iam_pb2.ListIamRolesReply]
     """Lists the roles."""
+    GetIamRole: _grpc.UnaryUnaryMultiCallable[_iam_pb2.IamName, _iam_pb2.IamRole]
+    """Returns one role."""
     SetIamRole: _grpc.UnaryUnaryMultiCallable[_iam_pb2.SetIamRoleRequest, _iam_pb2.IamRole]
     """Changes a role, or revokes its sessions. Errors: InvalidArgument, NotFound."""
     DeleteIamRole: _grpc.UnaryUnaryMultiCallable[_iam_pb2.IamName, _iam_pb2.DeleteIamReply]
@@ -108,6 +110,8 @@ class IamAsyncStub(IamStub):
     """Creates a role. Errors: InvalidArgument, AlreadyExists, NotFound (a user, a policy or the provider)."""
     ListIamRoles: _aio.UnaryUnaryMultiCallable[_iam_pb2.ListIamRequest, _iam_pb2.ListIamRolesReply]  # type: ignore[assignment]
     """Lists the roles."""
+    GetIamRole: _aio.UnaryUnaryMultiCallable[_iam_pb2.IamName, _iam_pb2.IamRole]  # type: ignore[assignment]
+    """Returns one role."""
     SetIamRole: _aio.UnaryUnaryMultiCallable[_iam_pb2.SetIamRoleRequest, _iam_pb2.IamRole]  # type: ignore[assignment]
     """Changes a role, or revokes its sessions. Errors: InvalidArgument, NotFound."""
     DeleteIamRole: _aio.UnaryUnaryMultiCallable[_iam_pb2.IamName, _iam_pb2.DeleteIamReply]  # type: ignore[assignment]
@@ -227,6 +231,14 @@ class IamServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_iam_pb2.ListIamRolesReply, _abc.Awaitable[_iam_pb2.ListIamRolesReply]]:
         """Lists the roles."""
+
+    @_abc_1.abstractmethod
+    def GetIamRole(
+        self,
+        request: _iam_pb2.IamName,
+        context: _ServicerContext,
+    ) -> _typing.Union[_iam_pb2.IamRole, _abc.Awaitable[_iam_pb2.IamRole]]:
+        """Returns one role."""
 
     @_abc_1.abstractmethod
     def SetIamRole(

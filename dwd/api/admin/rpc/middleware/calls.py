@@ -15,7 +15,7 @@ from dwd.net.middleware.chain import Middleware
 from dwd.net.middleware.current import serving
 from dwd.net.middleware.request import OF_OBJECTS, Effect, Request
 
-_NAME_A_BUCKET = frozenset({"Admin/CreateBucket", "Admin/DeleteBucket", "Keys/SetBucketAtRest"})
+_NAME_A_BUCKET = frozenset({"Admin/CreateBucket", "Admin/DeleteBucket", "Admin/GetBucket", "Keys/SetBucketAtRest"})
 _WITH_FIELDS = frozenset({Effect.ADMIN, Effect.POLICY, Effect.INSPECT})
 _TARGETS = ("name", "id", "job", "kind", "user", "node")
 """The first of these fields that a message has names the target of the audit event."""
