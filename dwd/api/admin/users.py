@@ -150,8 +150,8 @@ async def create_access_key(
     if user == STS_USER:
         raise InvalidArgument("user.bad_name", f"the user {user} belongs to the cluster", hint="name another user")
     if given is not None:
-        _check_given(given)
-        await _require_new_to_regions(context, given.id)
+        check_given_key(given)
+        await require_new_to_regions(context, given.id)
     if expires_unix_ms and expires_unix_ms <= context.clock.unix_ms():
         message = f"the key would have expired at {format_time(max(expires_unix_ms, 0))}"
         raise InvalidArgument("key.expired", message, hint="choose a time in the future")
@@ -166,14 +166,14 @@ async def create_access_key(
     return made
 
 
-def _check_given(key: AccessKey) -> None:
+def check_given_key(key: AccessKey) -> None:
     _KEY_ID.check(key.id)
     if not (SECRET_CHARACTERS_MIN <= len(key.secret) <= SECRET_CHARACTERS_MAX and key.secret.isprintable()):
         message = f"a secret must have {SECRET_CHARACTERS_MIN} to {SECRET_CHARACTERS_MAX} printable characters"
         raise InvalidArgument("key.bad_secret", message, hint="pass both an id and a secret, or neither")
 
 
-async def _require_new_to_regions(context: AdminContext, access_key: str) -> None:
+async def require_new_to_regions(context: AdminContext, access_key: str) -> None:
     """A region on an earlier release that has missed the deletion would keep the old secret, and pass it on."""
     await context.meta.refresh_view(deadline=context.deadline())
     if context.meta.view.regions_knew_key(access_key):
@@ -198,7 +198,7 @@ async def has_secret(context: AdminContext, access_key: str, secret: str) -> boo
     try:
         row = await set_access_key(context, access_key, enabled=None)
     except NotFound:
-        await _require_new_to_regions(context, access_key)
+        await require_new_to_regions(context, access_key)
         raise
     stored = decrypt_secret(context.keyring().for_purpose(PURPOSE), access_key, row.sealed_secret)
     return secrets.compare_digest(stored.encode(), secret.encode())
