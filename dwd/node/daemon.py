@@ -10,12 +10,14 @@ part can live with (a failed fsync, a broken invariant) sets `failure` and asks 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from contextlib import AsyncExitStack
 from functools import partial
 
 import structlog
 
+from dwd.api.admin.context import AdminContext
+from dwd.base.errors import DwError
 from dwd.base.ids import hex_id
 from dwd.node.background import Background
 from dwd.node.collector import MetricsPush, tracing_to_collector
@@ -44,6 +46,10 @@ from dwd.runtime.tasks import Tasks
 _log = structlog.get_logger("dwd.node")
 
 READY_SECONDS = 0.1
+SET_UP_CHECK = "setup"
+
+SetUp = Callable[[AdminContext], Awaitable[None]]
+"""Runs once the node serves. The probes `started` and `ready` fail until it returns. An error stops the node."""
 """How often a starting node looks whether it is ready, to tell its supervisor."""
 
 
@@ -57,6 +63,7 @@ class Daemon:
         on_stop: Callable[[], None],
         notifier: Notifier,
         ports: Ports,
+        set_up: SetUp | None = None,
     ) -> None:
         self._settings = settings
         self._ports = ports
@@ -65,6 +72,9 @@ class Daemon:
         self._stack = AsyncExitStack()
         self._listeners: Listeners | None = None
         self._shutdown: GracefulShutdown | None = None
+        self._pending_set_up = set_up
+        self._readiness: asyncio.Task[None] | None = None
+        self.set_up_error: DwError | None = None
         self.failure: BaseException | None = None
 
     async def start(self) -> None:
@@ -91,7 +101,8 @@ class Daemon:
         background = await stack.enter_async_context(Background.open(node_context, network, storage, metadata))
         stack.callback(follow_disk(disk, node_context, storage.log, metadata, background.workers))
         shutdown = GracefulShutdown(node_context, metadata, background.survival.door, tasks)
-        listeners = await stack.enter_async_context(Listeners.open(background, lag, shutdown))
+        checks = {SET_UP_CHECK: self._check_set_up} if self._pending_set_up else {}
+        listeners = await stack.enter_async_context(Listeners.open(background, lag, shutdown, checks))
         self._listeners = listeners
         bootstrap = load_bootstrap(node_context.paths, node_context.identity)
         if bootstrap is not None:
@@ -114,12 +125,14 @@ class Daemon:
         if collector is not None and self._settings.telemetry.otlp_metrics_seconds:
             background.workers.add(MetricsPush(collector, self._settings, node_context.clock))
         self._shutdown = shutdown
-        _ = tasks.spawn(self._report_ready(node_context, listeners), name="readiness")
+        self._readiness = tasks.spawn(self._report_ready(node_context, listeners), name="readiness")
         if self._notifier.ping_seconds:
             _ = tasks.spawn(self._ping(), name="watchdog")
 
     async def stop(self) -> None:
         """Takes leave of clients and peers, and then stops everything that was started, last first."""
+        if self._readiness is not None:
+            self._readiness.cancel()
         async with self._stack:
             if self._shutdown is not None:
                 await self._shutdown.begin(failed=self.failure is not None)
@@ -146,9 +159,21 @@ class Daemon:
         _log.error("a node task failed", task=name)
         self._fail(error)
 
+    def _check_set_up(self) -> str:
+        return "the store is still being set up" if self._pending_set_up else ""
+
     async def _report_ready(self, node_context: NodeContext, listeners: Listeners) -> None:
-        while not listeners.context.health.started().passed:  # noqa: ASYNC110 - readiness turns with time too, nothing announces it
+        health = listeners.context.health
+        while not all(check.passed or check.name == SET_UP_CHECK for check in health.started().results):  # noqa: ASYNC110 - readiness turns with time too, nothing announces it
             await asyncio.sleep(READY_SECONDS)
+        if self._pending_set_up is not None:
+            try:
+                await self._pending_set_up(listeners.context)
+            except DwError as error:
+                self.set_up_error = error
+                self._on_stop()
+                return
+            self._pending_set_up = None
         self._notifier.ready(f"node {node_context.settings.node.name} is serving S3 on {listeners.addresses.s3}")
         _log.info("ready")
 

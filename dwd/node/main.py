@@ -21,7 +21,7 @@ from dwd.base.exits import Exit
 from dwd.node.config.descriptors import fd_budget
 from dwd.node.config.former_names import FormerName
 from dwd.node.config.settings import Settings
-from dwd.node.daemon import Daemon
+from dwd.node.daemon import Daemon, SetUp
 from dwd.node.feature_host import import_starts
 from dwd.node.features import FEATURES
 from dwd.node.interpreter import GC_THRESHOLDS, options_of, prepare_process
@@ -48,6 +48,7 @@ def run_daemon(
     *,
     notifier: Notifier | None = None,
     former: Sequence[FormerName] = (),
+    set_up: SetUp | None = None,
 ) -> int:
     """Run a node until it is told to stop, on `ports` instead of the real ones if any are given.
 
@@ -59,7 +60,7 @@ def run_daemon(
         _log.warning("a setting uses a deprecated name", setting=name.found, now=name.now, hint=name.fault.hint)
     STARTS.add(1)
     with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
-        code = runner.run(_serve(settings, ports or Ports(), notifier or notifier_from(os.environ)))
+        code = runner.run(_serve(settings, ports or Ports(), notifier or notifier_from(os.environ), set_up))
     _exit_if_a_disk_hangs(code)
     return code
 
@@ -86,14 +87,14 @@ def _say_descriptors(settings: Settings, limit: DescriptorLimit) -> None:
         _log.info("file descriptors", **facts)
 
 
-async def _serve(settings: Settings, ports: Ports, notifier: Notifier) -> int:
+async def _serve(settings: Settings, ports: Ports, notifier: Notifier, set_up: SetUp | None) -> int:
     gc.set_threshold(*GC_THRESHOLDS)
     stopping = asyncio.Event()
     loop = asyncio.get_running_loop()
     loop.set_default_executor(started_pool(DEFAULT_THREADS, "dwd-work"))
     for number in (signal.SIGTERM, signal.SIGINT):
         loop.add_signal_handler(number, stopping.set)
-    daemon = Daemon(settings, on_stop=stopping.set, notifier=notifier, ports=ports)
+    daemon = Daemon(settings, on_stop=stopping.set, notifier=notifier, ports=ports, set_up=set_up)
     try:
         with keeping_no_spare_memory():
             await daemon.start()
@@ -103,6 +104,8 @@ async def _serve(settings: Settings, ports: Ports, notifier: Notifier) -> int:
         _log.info("serving", **daemon.listening())
         await stopping.wait()
         notifier.stopping()
+        if daemon.set_up_error is not None:
+            raise daemon.set_up_error
         _log.info("stopping")
     except DwError as error:
         _log.error("cannot start", code=error.code, error=error.message, hint=error.hint)

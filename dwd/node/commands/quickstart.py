@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import os
+import signal
 import sys
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
@@ -32,19 +34,36 @@ def quickstart(
     """Run a single-node store for personal use, and create it if it does not exist.
 
     It keeps one copy of each object, so a disk failure loses the data. More nodes can join later.
+
+    Every start sets up the key in DWD_QUICKSTART_ACCESS_KEY and DWD_QUICKSTART_SECRET_KEY, the buckets in
+    DWD_QUICKSTART_BUCKETS, and the file in DWD_QUICKSTART_APPLY.
     """
+    # A container's process 1 has no default handlers. The steps before the daemon sets its own can stop anywhere.
+    signal.signal(signal.SIGTERM, lambda *_: os._exit(0))
+    signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGTERM})
     with importing():
         from dwd.node.main import run_daemon
+        from dwd.node.setup.desired_state import DesiredState, read_desired_state
+        from dwd.node.setup.provisioning import provision
         from dwd.node.setup.quickstart import default_folder, prepare
         from dwd.runtime.clock import SystemClock, SystemRng
         from dwd.runtime.notify import notifier_from
 
     folder = (directory or default_folder(os.environ)).absolute()
     listen = {key: address for key, address in (("s3", s3), ("admin", admin), ("grpc", grpc)) if address}
+    desired = read_desired_state(os.environ)
     settings = prepare(
-        folder, listen, os.environ, clock=SystemClock(), rng=SystemRng(), minio_compatible=minio_compatible
+        folder,
+        listen,
+        os.environ,
+        clock=SystemClock(),
+        rng=SystemRng(),
+        minio_compatible=minio_compatible,
+        first_key=desired.key,
     )
-    sys.exit(run_daemon(settings, notifier=notifier_from(os.environ, greet=lambda: _greet(folder, settings))))
+    set_up = None if desired == DesiredState() else partial(provision, folder, settings, desired)
+    notifier = notifier_from(os.environ, greet=lambda: _greet(folder, settings))
+    sys.exit(run_daemon(settings, notifier=notifier, set_up=set_up))
 
 
 def _greet(folder: Path, settings: Settings) -> None:

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import difflib
 import errno
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -24,6 +24,7 @@ from dwd.node.config.accepted import broken_rule
 from dwd.node.config.client_limits import choose_worker_bytes
 from dwd.node.config.faults import Fault, refuse
 from dwd.node.config.former_names import FormerName, modernize_file, modernize_variables
+from dwd.node.config.quickstart_variables import QUICKSTART_VARIABLES
 from dwd.node.config.settings import Settings, relations
 from dwd.runtime.resources import suits_device_processes
 
@@ -133,12 +134,11 @@ def _override(tree: Tree, env: Mapping[str, str], origins: dict[str, str]) -> li
     }
     faults = []
     for variable, value in sorted(env.items()):
-        if not variable.startswith(ENV_PREFIX) or variable == ENV_CONFIG:
+        if not variable.startswith(ENV_PREFIX) or variable in {ENV_CONFIG, *QUICKSTART_VARIABLES}:
             continue
         if variable not in known:
-            faults.append(
-                _key_fault(path=variable, message="unknown setting in the environment", hint=_nearest(variable, known))
-            )
+            hint = _nearest(variable, [*known, *QUICKSTART_VARIABLES])
+            faults.append(_key_fault(path=variable, message="unknown setting in the environment", hint=hint))
             continue
         section, key = known[variable]
         holder = tree.setdefault(section, {})
@@ -265,7 +265,7 @@ def _suggest(key: str, model: type[BaseModel], place: Place) -> str:
     return f"{key} belongs in [{homes[0]}]" if homes else _nearest(key, model.model_fields)
 
 
-def _nearest(word: str, known: Mapping[str, object]) -> str:
+def _nearest(word: str, known: Iterable[str]) -> str:
     close = difflib.get_close_matches(word, list(known), n=1, cutoff=0.6)
     return f"did you mean {close[0]}?" if close else ""
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Mapping
 from contextlib import AsyncExitStack, asynccontextmanager
 from functools import partial
 
@@ -42,7 +42,7 @@ from dwd.objects.credentials import ControlCredentials
 from dwd.objects.iam.key_use import KeyUseRecorder
 from dwd.runtime.config.values import Address
 from dwd.runtime.loop_lag import LoopLag
-from dwd.runtime.observability.health import Health
+from dwd.runtime.observability.health import Check, Health
 
 
 @frozen
@@ -57,7 +57,13 @@ class Listeners:
 
     @classmethod
     @asynccontextmanager
-    async def open(cls, background: Background, lag: LoopLag, shutdown: GracefulShutdown) -> AsyncIterator[Listeners]:
+    async def open(
+        cls,
+        background: Background,
+        lag: LoopLag,
+        shutdown: GracefulShutdown,
+        start_checks: Mapping[str, Check] | None = None,
+    ) -> AsyncIterator[Listeners]:
         """Starts the features, and binds all listeners. Raises Unavailable when a port is taken."""
         node_context, network, metadata = background.node_context, background.network, background.metadata
         settings = node_context.settings
@@ -65,6 +71,8 @@ class Listeners:
             background.healing.pacing.lag = lag.seconds
             worker_pool = WorkerPool(node_context, metadata)
             context = feature_context(background, worker_pool, lag, shutdown, feature_stack)
+            for name, check in (start_checks or {}).items():
+                context.health.add_started(name, check)
             declare_settings()
             admin_tls, s3_tls = _certificates(background)
             options = gateway_options(settings, node_context.descriptors.s3, s3_tls)

@@ -82,6 +82,7 @@ def initialise(
     shards: int = 1,
     restore: bytes = b"",
     minio_compatible: bool = False,
+    first_key: AccessKey | None = None,
 ) -> Initialised:
     """Make this machine the first node of a new cluster. Raises AlreadyExists when it is a node already,
     SafetyRefused when its devices have a store's metadata, InvalidArgument, StorageFailed.
@@ -102,7 +103,7 @@ def initialise(
     wanted = request_certificate()
     host, lasting = settings.advertise.host, timedelta(minutes=settings.identity.certificate_minutes)
     certificate = authority.sign_node(wanted.request, node, clock=clock, names=(host,), lasting=lasting)
-    ring, sealing, key = new_keyring(), new_key_pair(), new_access_key()
+    ring, sealing, key = new_keyring(), new_key_pair(), first_key or new_access_key()
     sealed_ring = encrypt_keyring(ring, sealing.public)
     operator = authority.issue_operator(
         FOUNDER, clock=clock, lasting=timedelta(minutes=settings.identity.operator_certificate_minutes)

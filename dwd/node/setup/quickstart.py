@@ -4,6 +4,7 @@
     env          the variables for S3 clients and dwctl, with the secret key
     operator/    the certificate for dwctl
     .minio       present if the store was created with --minio-compatible
+    .key-id      the ID of the key that the environment gave last
     identity/ data/
 
 Every step may be repeated, so a first start that broke off is simply run again.
@@ -14,11 +15,14 @@ from __future__ import annotations
 import json
 import tempfile
 from collections.abc import Mapping
+from contextlib import suppress
 from pathlib import Path
 
 from dwd.base.client_variables import CONTEXT_VARIABLE, s3_variables, shell_lines
 from dwd.base.clock import Clock, Rng
 from dwd.base.errors import Conflict, InvalidArgument
+from dwd.base.user_files import read_text
+from dwd.net.keys.access_keys import AccessKey
 from dwd.net.pki import identity
 from dwd.node.config.check import check
 from dwd.node.config.faults import refuse
@@ -31,6 +35,7 @@ from dwd.runtime.system_errors import translated
 
 CONFIG, ENV, OPERATOR = "dwd.toml", "env", "operator"
 MINIO_MARK = ".minio"
+GIVEN_KEY_ID = ".key-id"
 
 
 def default_folder(environment: Mapping[str, str]) -> Path:
@@ -46,6 +51,7 @@ def prepare(
     clock: Clock,
     rng: Rng,
     minio_compatible: bool = False,
+    first_key: AccessKey | None = None,
 ) -> Settings:
     """Makes the store unless it is there, and returns its settings.
 
@@ -68,6 +74,7 @@ def prepare(
             raise Conflict("quickstart.moved", f"the identity of the store in {folder} is missing", hint=hint)
         if minio_compatible:
             write_private(folder / MINIO_MARK, b"")
+        record_given_key_id(folder, first_key.id if first_key else "")
         initialise(
             settings,
             cluster_name="quickstart",
@@ -75,6 +82,7 @@ def prepare(
             clock=clock,
             rng=rng,
             minio_compatible=portable.exists(folder / MINIO_MARK),
+            first_key=first_key,
         )
     elif minio_compatible and not portable.exists(folder / MINIO_MARK):
         hint = "start it without --minio-compatible, and run `dwctl settings set objects.minio_compatible on`"
@@ -83,9 +91,32 @@ def prepare(
     return settings
 
 
+def read_given_key_id(folder: Path) -> str:
+    """Returns an empty string if the environment never gave a key."""
+    return (folder / GIVEN_KEY_ID).read_text() if portable.exists(folder / GIVEN_KEY_ID) else ""
+
+
+def record_given_key_id(folder: Path, key_id: str) -> None:
+    if read_given_key_id(folder) != key_id:
+        write_private(folder / GIVEN_KEY_ID, key_id.encode())
+
+
+def publish_key(folder: Path, settings: Settings, key: AccessKey) -> None:
+    """Puts the key into the owner's files, except those from which the owner has removed it."""
+    fields = {"access_key": key.id, "secret_key": key.secret}
+    for path in (folder / OPERATOR / "cluster.json", folder / OPERATOR / "s3.json"):
+        with suppress(OSError, ValueError):
+            document = json.loads(read_text(path))
+            entry = document.get("s3", document)
+            if "secret_key" in entry and entry != entry | fields:
+                entry.update(fields)
+                write_private(path, json.dumps(document, indent=2).encode() + b"\n")
+    _write_env(folder, settings)
+
+
 def _write_config(folder: Path, listen: Mapping[str, str], environment: Mapping[str, str], clock: Clock) -> None:
     """Writes the settings only once a daemon could start with them."""
-    if portable.is_dir(folder) and any(path.name != f".{CONFIG}.new" for path in folder.iterdir()):
+    if portable.is_dir(folder) and any(path.name not in {f".{CONFIG}.new", "lost+found"} for path in folder.iterdir()):
         hint = "pass a new or empty directory with --dir"
         raise InvalidArgument("quickstart.not_empty", f"{folder} is not empty", hint=hint)
     text = _config_text(folder, listen)
@@ -130,5 +161,7 @@ def _write_env(folder: Path, settings: Settings) -> None:
 
 
 def endpoint(settings: Settings) -> str:
-    """Returns the URL of S3."""
-    return f"{'https' if settings.tls.s3_certificate else 'http'}://{settings.listen.s3}"
+    """Returns the URL of S3 for clients on this machine."""
+    address = settings.listen.s3
+    place = f"localhost:{address.port}" if address.is_wildcard else address
+    return f"{'https' if settings.tls.s3_certificate else 'http'}://{place}"

@@ -9,7 +9,11 @@ import pytest
 
 from dwctl.dev.layout import free_ports
 from dwd.base.errors import Conflict, InvalidArgument
+from dwd.base.exits import report
+from dwd.net.keys.access_keys import AccessKey
+from dwd.node.config.load import load
 from dwd.node.config.settings import Settings
+from dwd.node.setup.desired_state import DesiredState, read_desired_state
 from dwd.node.setup.quickstart import prepare
 from dwd.runtime.clock import SystemClock, SystemRng
 
@@ -58,3 +62,34 @@ def test_directory_is_refused_when_it_holds_other_files(tmp_path: Path, listen: 
     with pytest.raises(InvalidArgument, match="is not empty"):
         make(tmp_path, listen)
     assert [path.read_text() for path in tmp_path.iterdir()] == ["mine"]
+
+
+def read_variables(**values: str) -> DesiredState:
+    environment = {f"DWD_QUICKSTART_{name}": value for name, value in values.items()}
+    load(None, environment)
+    return read_desired_state(environment)
+
+
+def test_variables_and_secret_files_read_the_same_when_saved_on_windows(tmp_path: Path) -> None:
+    (tmp_path / "secret").write_text("not for logs\r\n", "utf-16")
+    desired = read_variables(ACCESS_KEY="ann\r", SECRET_KEY_FILE=str(tmp_path / "secret"), BUCKETS="abc, def,\r")
+    assert desired == DesiredState(key=AccessKey(id="ann", secret="not for logs"), buckets=("abc", "def"))
+
+
+@pytest.mark.parametrize(
+    ("values", "message"),
+    [
+        ({"ACCESS_KEY": "ann"}, "SECRET_KEY is empty or not set"),
+        ({"ACCESS_KEY": "", "SECRET_KEY": ""}, "ACCESS_KEY is empty or not set"),
+        ({"ACCESS_KEY": "ann", "SECRET_KEY": "hidden"}, "SECRET_KEY is not valid"),
+        ({"ACCESS_KEY": "hidden/!", "SECRET_KEY": "long enough"}, "ACCESS_KEY is not valid"),
+        ({"SECRET_KEY": "hidden", "SECRET_KEY_FILE": "file"}, "both"),
+        ({"SECRET_KEY_FILE": "hidden"}, "cannot read the file in"),
+        ({"SECRETKEY": "hidden"}, "did you mean DWD_QUICKSTART_SECRET_KEY"),
+        ({"BUCKETS": "photos,My_Files"}, "'My_Files' in DWD_QUICKSTART_BUCKETS"),
+    ],
+)
+def test_bad_variable_is_named_without_its_secret(values: dict[str, str], message: str) -> None:
+    with pytest.raises(InvalidArgument, match=message) as caught:
+        read_variables(**values)
+    assert "hidden" not in report(caught.value)

@@ -1,0 +1,76 @@
+"""Reads and checks what the environment asks `dwd quickstart` to set up.
+
+Invariant: errors never quote a variable of the key, because any of them may hold the secret by mistake.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from pathlib import Path
+
+from dwd.api.admin.users import check_given_key
+from dwd.base.errors import InvalidArgument
+from dwd.base.frozen import frozen
+from dwd.base.user_files import read_secret
+from dwd.net.keys.access_keys import AccessKey
+from dwd.node.config.quickstart_variables import APPLY, BUCKETS, FILE_SUFFIX, KEY_ID, KEY_SECRET
+from dwd.objects.core.names import NEW_BUCKET_NAME
+
+
+@frozen
+class DesiredState:
+    key: AccessKey | None = None
+    buckets: tuple[str, ...] = ()
+    file: Path | None = None
+
+
+def read_desired_state(environment: Mapping[str, str]) -> DesiredState:
+    """Raises InvalidArgument, which names the variable."""
+    file = Path(environment[APPLY]).absolute() if environment.get(APPLY) else None
+    return DesiredState(key=_read_key(environment), buckets=_read_buckets(environment), file=file)
+
+
+def _read_key(environment: Mapping[str, str]) -> AccessKey | None:
+    key_id, secret = _read_value(environment, KEY_ID), _read_value(environment, KEY_SECRET)
+    if key_id is None and secret is None:
+        return None
+    if not key_id or not secret:
+        hint = f"set both {KEY_ID} and {KEY_SECRET}, or neither for a generated key"
+        raise _refuse(f"{KEY_SECRET if key_id else KEY_ID} is empty or not set", hint)
+    key = AccessKey(id=key_id, secret=secret)
+    try:
+        check_given_key(key)
+    except InvalidArgument as error:
+        if error.code == "key.bad_secret":
+            raise _refuse(f"{KEY_SECRET} is not valid", error.message) from None
+        raise _refuse(f"{KEY_ID} is not valid", f"allowed: {error.fields['allowed']}") from None
+    return key
+
+
+def _read_value(environment: Mapping[str, str], variable: str) -> str | None:
+    """Returns the variable, or the first line of the file that its twin names, without spaces around it."""
+    value, file_variable = environment.get(variable), variable + FILE_SUFFIX
+    if not environment.get(file_variable):
+        return value and value.strip()
+    if value:
+        raise _refuse(f"both {variable} and {file_variable} are set", "unset one of them")
+    try:
+        return read_secret(Path(environment[file_variable]))
+    except OSError as error:
+        hint = "name a file that this user can read, and that contains only the value"
+        raise _refuse(f"cannot read the file in {file_variable}: {error.strerror}", hint) from None
+
+
+def _read_buckets(environment: Mapping[str, str]) -> tuple[str, ...]:
+    names = tuple(environment.get(BUCKETS, "").replace(",", " ").split())
+    for name in names:
+        try:
+            NEW_BUCKET_NAME.check(name)
+        except InvalidArgument as error:
+            message = f"{name[:64]!r} in {BUCKETS} is not a valid bucket name"
+            raise _refuse(message, f"allowed: {error.fields['allowed']}") from None
+    return names
+
+
+def _refuse(message: str, hint: str) -> InvalidArgument:
+    return InvalidArgument("quickstart.variable", message, hint=hint)

@@ -1,0 +1,111 @@
+"""Brings a running quickstart store to its desired state: the file, then the key, then the buckets.
+
+The file comes first, so that an invalid one changes nothing. Every step may be repeated.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import shutil
+import sys
+from contextlib import suppress
+from pathlib import Path
+
+import structlog
+
+from dwd.api.admin import iam, users
+from dwd.api.admin.context import AdminContext
+from dwd.base.errors import AlreadyExists, Conflict, DwError, InvalidArgument, NotFound, Unavailable
+from dwd.base.exits import Exit, exit_code
+from dwd.net.keys.access_keys import AccessKey
+from dwd.node.config.quickstart_variables import APPLY, KEY_ID
+from dwd.node.config.settings import Settings
+from dwd.node.identity.operator_issue import issue
+from dwd.node.setup.desired_state import DesiredState
+from dwd.node.setup.initialise import FIRST_USER
+from dwd.node.setup.quickstart import publish_key, read_given_key_id, record_given_key_id
+from dwd.objects.values import Caller
+
+OPERATOR_NAME = "quickstart"
+RETRY_SECONDS_MAX = 60
+_TEMPORARY = (Exit.UNAVAILABLE, Exit.OUTCOME_UNKNOWN)
+
+_log = structlog.get_logger("dwd.node")
+
+
+async def provision(folder: Path, settings: Settings, desired: DesiredState, context: AdminContext) -> None:
+    """Retries while the cluster is unavailable or full, so that it can be repaired meanwhile. Raises other errors."""
+    retry_seconds = 1
+    while True:
+        try:
+            if desired.file is not None:
+                await _apply_file(context, settings, desired.file, folder / ".apply")
+            if desired.key is not None:
+                await _set_key(context, folder, desired.key)
+                await asyncio.to_thread(publish_key, folder, settings, desired.key)
+            await _create_buckets(context, desired.buckets)
+        except DwError as error:
+            if exit_code(error) not in _TEMPORARY:
+                raise
+            _log.warning("cannot set up the store yet", error=error.message, retry_seconds=retry_seconds)
+            await asyncio.sleep(retry_seconds)
+            retry_seconds = min(2 * retry_seconds, RETRY_SECONDS_MAX)
+        else:
+            return
+
+
+async def _apply_file(context: AdminContext, settings: Settings, file: Path, operator_dir: Path) -> None:
+    """Runs `dwctl apply` with a new certificate, because the owner's may have expired or been moved."""
+    await asyncio.to_thread(shutil.rmtree, operator_dir, ignore_errors=True)
+    try:
+        await issue(settings, OPERATOR_NAME, "admin", operator_dir, clock=context.clock)
+        status = await _run_dwctl("apply", "-f", str(file), "--context", str(operator_dir))
+    finally:
+        await asyncio.to_thread(shutil.rmtree, operator_dir, ignore_errors=True)
+    if status in _TEMPORARY:
+        raise Unavailable("quickstart.apply_unfinished", f"applying {file} did not finish")
+    if status != Exit.DONE:
+        hint = f"correct the error above, or unset {APPLY} to start without the file"
+        raise InvalidArgument("quickstart.apply", f"cannot apply {file}", hint=hint)
+
+
+async def _run_dwctl(*arguments: str) -> int:
+    """Returns the exit code. Ctrl-C reaches only the daemon, which then cancels this call."""
+    child = await asyncio.create_subprocess_exec(
+        sys.executable, "-P", "-m", "dwctl.main", *arguments, stdin=asyncio.subprocess.DEVNULL, start_new_session=True
+    )
+    try:
+        return await child.wait()
+    finally:
+        with suppress(ProcessLookupError):
+            child.kill()
+        await child.wait()
+
+
+async def _set_key(context: AdminContext, folder: Path, key: AccessKey) -> None:
+    """Replaces the key that the variables named before. An ID is recorded before its key exists, so none is missed."""
+    own_ids = {row.access_key for row in (await users.user_view(context, FIRST_USER)).keys}
+    is_current = False
+    with suppress(NotFound):
+        is_current = await users.has_secret(context, key.id, key.secret)
+        if key.id not in own_ids:
+            raise Conflict("quickstart.key_taken", f"the key in {KEY_ID} is another user's", hint="choose another ID")
+    stale_ids = {await asyncio.to_thread(read_given_key_id, folder)} - {key.id}
+    if not is_current:  # nothing is deleted unless the new key can be created
+        iam.require_active(context)
+        await users.require_new_to_regions(context, key.id)
+        stale_ids.add(key.id)
+    for stale_id in stale_ids & own_ids:
+        await users.delete_access_key(context, stale_id)
+    await asyncio.to_thread(record_given_key_id, folder, key.id)
+    if not is_current:
+        await users.create_access_key(context, FIRST_USER, given=key)
+
+
+async def _create_buckets(context: AdminContext, names: tuple[str, ...]) -> None:
+    await context.meta.refresh_view(deadline=context.deadline())
+    owner = Caller(user=FIRST_USER, access_key="", admin=True)
+    for name in names:
+        if context.meta.view.bucket(name) is None:
+            with suppress(AlreadyExists):
+                await context.objects.create_bucket(owner, name, deadline=context.deadline())
