@@ -12,12 +12,14 @@ from http.client import HTTPConnection, HTTPException, HTTPSConnection
 from pathlib import Path
 
 CONFIG = Path("/etc/dwd/dwd.toml")
+QUICKSTART_CONFIG = Path("/var/lib/dwd/quickstart/dwd.toml")
 SECONDS = 3
 
 
 def setting(section: str, key: str) -> str:
     """Reads a setting as the daemon does: the variable first, then the file."""
-    in_file = tomllib.loads(CONFIG.read_text("utf-8-sig")).get(section, {}).get(key, "")
+    config = QUICKSTART_CONFIG if QUICKSTART_CONFIG.exists() else CONFIG
+    in_file = tomllib.loads(config.read_text("utf-8-sig")).get(section, {}).get(key, "")
     return os.environ.get(f"DWD_{section}_{key}".upper(), in_file)
 
 

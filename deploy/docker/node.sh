@@ -1,16 +1,44 @@
 #!/bin/sh
 # Entry point of the image. It sets up the node on the first start, then runs the daemon. Arguments:
+#   quickstart [OPTION]   run a store of one node, set up by the variables DWD_QUICKSTART_*
 #   first                 create the cluster
 #   join                  wait for this node's token in /tokens, and join the cluster
 #   invite NAME...        (not a node) create the join tokens of the other nodes, once
+#   apply FILE SHA256     (beside a running node) apply the file once it has this checksum
 # Any other arguments are run as a command, like `dwd check-config` or `dwctl status`.
 set -eu
 
 config=/etc/dwd/dwd.toml
 identity=/var/lib/dwd/identity/identity.json
 tokens=/tokens
+store=/var/lib/dwd/quickstart
 
-case "${1:?first, join, invite or a command}" in
+case "${1:?quickstart, first, join, invite, apply or a command}" in
+quickstart)
+  shift
+  if [ ! -e "$store/dwd.toml" ]; then
+    set -- --s3 "${DWD_LISTEN_S3:-0.0.0.0:7480}" --admin "${DWD_LISTEN_ADMIN:-0.0.0.0:7490}" "$@"
+  fi
+  # Selects the store for `docker exec CONTAINER dwctl`.
+  current=/var/lib/dwd/.config/dwctl/current
+  [ -s "$current" ] || { mkdir -p "${current%/*}" && echo "$store/operator" >"$current"; }
+  # Process 1 loses a signal that has no handler yet, unless it is blocked. dwd unblocks it.
+  exec env --block-signal=TERM dwd quickstart --dir "$store" "$@"
+  ;;
+apply)
+  # Kubernetes takes a minute or two to update a mounted ConfigMap.
+  waited=0
+  until echo "${3:?a checksum}  $2" | sha256sum --check --status 2>/dev/null; do
+    [ "$waited" -lt 240 ] || { echo "$2 does not have the expected content after $waited s" >&2; exit 1; }
+    waited=$((waited + 1))
+    sleep 1
+  done
+  operator=$(mktemp -d)
+  trap 'rm -rf "$operator"' EXIT
+  dwd operator-issue helm --role admin --out "$operator" --config "$config" >/dev/null
+  dwctl apply -f "$2" --context "$operator"
+  exit 0
+  ;;
 first)
   [ -e "$identity" ] || dwd init --config "$config" --operator-dir /operator
   ;;
