@@ -31,3 +31,4 @@ podAnnotations: {example.org/owner: storage}
 extraEnv: [{name: AWS_PROFILE, value: backups}]
 extraVolumes: [{name: backups, persistentVolumeClaim: {claimName: backups}}]
 extraVolumeMounts: [{name: backups, mountPath: /mnt/backups}]
+apply: {file: "buckets: {photos: {}}", kubectlImage: "registry.example.org/kubectl:1.34"}

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import base64
+import hashlib
 import json
 import subprocess
 from functools import cache
@@ -83,6 +84,19 @@ def test_the_own_certificate_is_good_for_the_service():
 
 
 @needs("helm")
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+def test_a_cluster_file_reaches_the_pods_unchanged_and_restarts_none(tmp_path, encoding):
+    content = "# Büro {{ x }}\r\nbuckets: {photos: {}}\r\n".encode(encoding)
+    (tmp_path / "cluster.yaml").write_bytes(content)
+    objects = rendered(f"--set-file=apply.file={tmp_path / 'cluster.yaml'}", "--set=apply.kubectlImage=kubectl")
+    assert base64.b64decode(objects["ConfigMap/dwd"]["binaryData"]["cluster.yaml"]) == content
+    (container,) = objects["Job/dwd-apply"]["spec"]["template"]["spec"]["containers"]
+    assert container["command"][-3:] == ["apply", "/etc/dwd/cluster.yaml", hashlib.sha256(content).hexdigest()]
+    assert objects["StatefulSet/dwd"] == rendered()["StatefulSet/dwd"]
+    assert "Job/dwd-apply" not in rendered()
+
+
+@needs("helm")
 def test_an_empty_list_of_peers_opens_no_port():
     _, *rules = rendered(*EVERY_VALUE)["NetworkPolicy/dwd"]["spec"]["ingress"]
     assert sorted(rule["ports"][0]["port"] for rule in rules if rule["from"]) == ["admin", "grpc"]
@@ -107,6 +121,7 @@ def test_prometheus_gets_the_rules_and_the_labels_that_they_need():
     ("value", "said"),
     [
         ("replica=3", "replica"),
+        ("apply.file=x", "apply.kubectlImage"),
         ("image.tag=latest", "tag"),
         ("image.tag=1.0.0", "tag"),
         ("tls.source=cert-manager", "issuerRef"),

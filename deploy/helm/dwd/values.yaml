@@ -27,6 +27,13 @@ ipv6: false
 # Sections and keys of dwd.toml, like {s3: {default_profile: rs-4-2}}. A change restarts the pods one by one.
 config: {}
 
+# Runs `dwctl apply` in the first pod after each install and upgrade, without --prune.
+apply:
+  # The file's content: --set-file apply.file=cluster.yaml. Its secrets come from extraEnv or extraVolumeMounts.
+  file: ""
+  # Required with a file: an image with a kubectl that suits your Kubernetes version.
+  kubectlImage: ""
+
 # Volume for identity, logs and metadata. It also stores the objects, unless `devices` is set.
 # Kubernetes does not allow changing this or `devices` later.
 storage:
@@ -88,7 +95,7 @@ prometheusRule:
 
 # required: no two nodes share a machine. preferred: nodes may share a machine (for testing only).
 antiAffinity: required
-# The limits decide how many processes a node starts (docs/how-to/serve-s3.md#use-more-cores).
+# The limits decide how many processes and SQL queries a node runs (docs/how-to/serve-s3.md#use-more-cores).
 resources:
   requests: {cpu: "1", memory: 2Gi}
   limits: {memory: 4Gi}
