@@ -33,3 +33,14 @@ argument_specs:
       dwd_more_settings:
         description: Extra TOML to append to dwd.toml, such as a [tls] section.
         type: str
+      dwd_apply_file:
+        description: A file for `dwctl apply`, on the machine that runs Ansible. Every run applies it, without --prune.
+        type: str
+      dwd_apply_includes:
+        description: Files and directories to copy next to that file, for its `from_file` references.
+        type: list
+        elements: path
+      dwd_apply_variables:
+        description: The values of its `from_env` references, by name. Keep them in Ansible Vault.
+        type: dict
+        no_log: true

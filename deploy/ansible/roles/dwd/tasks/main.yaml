@@ -32,3 +32,7 @@
   loop_control:
     loop_var: dwd_node
   when: inventory_hostname == dwd_first and hostvars[dwd_node].dwd_restart.stat.exists
+
+- name: Apply the cluster file
+  ansible.builtin.import_tasks: apply.yaml
+  when: dwd_apply_file | length > 0 and inventory_hostname == dwd_first and not ansible_check_mode

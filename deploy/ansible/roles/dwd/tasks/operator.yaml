@@ -4,4 +4,4 @@
     {{ dwd_as_daemon }} dwd operator-issue ansible --role admin --out {{ dwd_operator_dir }} --config {{ dwd_config }}
   delegate_to: "{{ dwd_first }}"
   throttle: 1
-  changed_when: true
+  changed_when: false # only the tasks that use it change the cluster
