@@ -1,0 +1,161 @@
+"""The image's scripts with the compose file's command and environment, and the Ansible tasks that apply a file.
+
+No container engine is needed: the scripts run with their paths moved into a directory, and listen on loopback.
+"""
+
+from __future__ import annotations
+
+import getpass
+import hashlib
+import json
+import os
+import shutil
+import subprocess
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
+import yaml
+from botocore.exceptions import ClientError
+
+from dwctl.dev.layout import free_ports
+from tests.integration.clients import client_at
+from tests.integration.harness import until
+
+pytestmark = [pytest.mark.integration, pytest.mark.campaign]
+DEPLOY = Path(__file__).parents[2] / "deploy"
+SERVICE = yaml.safe_load((DEPLOY / "docker" / "quickstart.yaml").read_text())["services"]["dwd"]
+CLUSTER_FILE = """\
+users: {app: {}}
+keys: {APPKEY: {user: app, secret: {from_file: secret}}}
+buckets: {logs: {owner: app, versioning: enabled}}
+"""
+
+
+class Container:
+    def __init__(self, root: Path) -> None:
+        self.root, self.log, self.store = root, root / "log", root / "quickstart"
+        for name in ("node.sh", "health.py"):
+            script = (DEPLOY / "docker" / name).read_text()
+            (root / name).write_text(script.replace("/var/lib/dwd", str(root)).replace("/etc/dwd", str(self.store)))
+        self.s3, admin, grpc = (f"127.0.0.1:{port}" for port in free_ports(3))
+        self.environment = dict(line.partition("=")[::2] for line in SERVICE["environment"]) | {
+            "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}",
+            "HOME": str(root),
+            "LC_ALL": "C.UTF-8",
+            "DWD_QUICKSTART_SECRET_KEY": "hidden-first",
+            "DWD_LISTEN_S3": self.s3,
+            "DWD_LISTEN_ADMIN": admin,
+            "DWD_LISTEN_GRPC": grpc,
+        }
+
+    def execute(self, *command: str) -> subprocess.CompletedProcess[str]:
+        result = subprocess.run(
+            command, env=self.environment, cwd=self.root, input="", capture_output=True, text=True, check=False
+        )
+        assert "hidden" not in result.stdout + result.stderr
+        return result
+
+    def check_health(self) -> str:
+        return self.execute("python", "-IS", "health.py").stderr
+
+    @contextmanager
+    def start(self, **variables: str) -> Iterator[subprocess.Popen[bytes]]:
+        environment = self.environment | {f"DWD_QUICKSTART_{name}": value for name, value in variables.items()}
+        command = ["sh", "node.sh", *SERVICE["command"]]
+        with (
+            self.log.open("w") as log,
+            subprocess.Popen(command, env=environment, cwd=self.root, stdout=log, stderr=log) as process,
+        ):
+            try:
+                yield process
+            finally:
+                process.terminate()
+        assert "hidden" not in self.log.read_text()
+
+    @contextmanager
+    def serve(self, **variables: str) -> Iterator[None]:
+        with self.start(**variables) as process:
+            until("it is set up", lambda: "Ctrl-C" in self.log.read_text() or process.poll() is not None, seconds=120)
+            assert not self.check_health(), self.log.read_text()
+            yield
+        assert process.returncode == 0
+
+    def list_buckets(self, key_id: str, secret: str) -> list[str]:
+        client = client_at({"access_key": key_id, "secret_key": secret, "region": "us-east-1"}, f"http://{self.s3}")
+        return [bucket["Name"] for bucket in client.list_buckets()["Buckets"]]
+
+
+def test_former_key_is_refused_when_the_variables_change(tmp_path: Path) -> None:
+    container = Container(tmp_path)
+    with container.serve():
+        assert container.list_buckets("admin", "hidden-first") == ["photos"]
+        assert "photos" in container.execute("dwctl", "bucket", "list").stdout
+    with container.serve(SECRET_KEY="hidden-second", BUCKETS="videos"):
+        assert container.list_buckets("admin", "hidden-second") == ["photos", "videos"]
+        assert "hidden-second" in (container.store / "env").read_text()
+        with pytest.raises(ClientError, match="SignatureDoesNotMatch"):
+            container.list_buckets("admin", "hidden-first")
+    with container.serve(ACCESS_KEY="ann"):
+        assert container.list_buckets("ann", "hidden-first") == ["photos", "videos"]
+        with pytest.raises(ClientError, match="InvalidAccessKeyId"):
+            container.list_buckets("admin", "hidden-second")
+
+
+def test_set_up_finishes_when_the_first_starts_were_interrupted(tmp_path: Path) -> None:
+    container, secret = Container(tmp_path), tmp_path / "secret"
+    (tmp_path / "cluster.yaml").write_text(CLUSTER_FILE)
+    for stop, status in ((subprocess.Popen.kill, -9), (subprocess.Popen.terminate, 0)):
+        os.mkfifo(secret)
+        with container.start(APPLY="cluster.yaml") as process:
+            with os.fdopen(until("apply reads", lambda: os.open(secret, os.O_WRONLY | os.O_NONBLOCK)), "w"):
+                assert "still being set up" in container.check_health()
+                stop(process)
+                assert process.wait(60) == status
+            secret.unlink()
+    with container.start(APPLY="cluster.yaml") as process:
+        assert process.wait(120) == 2
+        assert "cluster.yaml:2" in container.log.read_text()
+    secret.write_text("hidden-app\n")
+    shutil.rmtree(container.store / "operator")
+    with container.serve(APPLY="cluster.yaml"):
+        assert container.list_buckets("APPKEY", "hidden-app") == ["logs"]
+        assert "photos" in container.list_buckets("admin", "hidden-first")
+
+
+def test_command_of_the_helm_hook_applies_the_file(tmp_path: Path) -> None:
+    container = Container(tmp_path)
+    (tmp_path / "cluster.yaml").write_text(CLUSTER_FILE)
+    command = ("sh", "node.sh", "apply", "cluster.yaml", hashlib.sha256(CLUSTER_FILE.encode()).hexdigest())
+    with container.serve():
+        assert container.execute(*command).returncode == 2
+        (tmp_path / "secret").write_text("hidden-app\n")
+        assert container.execute(*command).returncode == 0
+        assert container.list_buckets("APPKEY", "hidden-app") == ["logs"]
+
+
+@pytest.mark.skipif(not shutil.which("ansible-playbook"), reason="ansible-playbook is not installed")
+def test_ansible_changes_nothing_when_it_applies_the_file_again(tmp_path: Path) -> None:
+    container, secret = Container(tmp_path), "hidden 'app' $HOME"
+    (tmp_path / "cluster.yaml").write_text(CLUSTER_FILE.replace("from_file: secret", "from_env: APP_SECRET"))
+    task = {"import_role": {"name": str(DEPLOY / "ansible" / "roles" / "dwd"), "tasks_from": "apply"}}
+    variables = {
+        "dwd_first": "localhost",
+        "dwd_user": getpass.getuser(),
+        "dwd_as_daemon": "",
+        "dwd_config": str(container.store / "dwd.toml"),
+        "dwd_operator_dir": str(tmp_path / "ansible"),
+        "dwd_apply_file": "cluster.yaml",
+        "dwd_apply_variables": {"APP_SECRET": secret},
+        "ansible_remote_tmp": str(tmp_path / "remote"),
+    }
+    (tmp_path / "variables.json").write_text(json.dumps(variables))
+    (tmp_path / "play.yaml").write_text(json.dumps([{"hosts": "localhost", "gather_facts": False, "tasks": [task]}]))
+    with container.serve():
+        for changes in (1, 0):
+            result = container.execute("ansible-playbook", "-vvv", "--diff", "-e", "@variables.json", "play.yaml")
+            assert result.returncode == 0, result.stdout[-2000:] + result.stderr
+            assert f"changed={changes} " in result.stdout
+        assert container.list_buckets("APPKEY", secret) == ["logs"]
