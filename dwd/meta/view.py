@@ -30,7 +30,7 @@ from dwd.meta.core.control.protections import regions as protections
 from dwd.meta.core.control.queries import AccessKeyAnswer, BucketDocument, ListBuckets, OperatorsAnswer, Topology
 from dwd.meta.core.control.records import table as records
 from dwd.meta.core.control.records.commands import ListRecords, RecordRow
-from dwd.meta.core.control.replication import accounts, federation_config
+from dwd.meta.core.control.replication import accounts, federation_config, named_keys
 from dwd.meta.core.control.replication.commands import Account, AccountKind
 from dwd.meta.core.control.rows import (
     AccessKeyRow,
@@ -222,9 +222,9 @@ class ControlView:
         """As `buckets`, for those who give others a turn of the loop between two pages."""
         after, more = "", True
         while more:
-            page, more = self._page(ListBuckets(owner=owner, after=after))
-            after = page[-1].name if page else ""
-            yield page
+            page = self._read(partial(read.buckets, query=ListBuckets(owner=owner, after=after)))
+            after, more = page.buckets[-1].name if page.buckets else "", page.more
+            yield page.buckets
 
     def deleting_buckets(self) -> tuple[BucketRow, ...]:
         """By name."""
@@ -238,6 +238,12 @@ class ControlView:
         if self._named_keys is None or self._named_keys[0] != version:
             self._named_keys = (version, {row.name: row for row in self._read(keys.named_keys)})
         return self._named_keys[1]
+
+    def find_key_account(self, name: str) -> Account:
+        return self._read(partial(named_keys.find_account, name=name))
+
+    def list_pending_key_accounts(self) -> list[Account]:
+        return self._read(named_keys.list_pending)
 
     def operators(self) -> OperatorsAnswer:
         """The same object until one changes."""
@@ -262,11 +268,8 @@ class ControlView:
 
     def records(self, prefix: str) -> tuple[RecordRow, ...]:
         """Returns the first page of the records whose paths begin so; the same object until any record changes."""
-
-        def look(reader: Reader) -> tuple[RecordRow, ...]:
-            return records.page(reader, ListRecords(prefix=prefix)).records
-
-        return self._records.get(prefix, self._versions[Part.RECORDS], lambda: self._read(look))
+        look = partial(records.page, query=ListRecords(prefix=prefix))
+        return self._records.get(prefix, self._versions[Part.RECORDS], lambda: self._read(look).records)
 
     def user(self, name: str) -> UserRow | None:
         return self._users.get(
@@ -355,10 +358,6 @@ class ControlView:
             self._watchers.pop(number, None)
 
         return stop
-
-    def _page(self, query: ListBuckets) -> tuple[tuple[BucketRow, ...], bool]:
-        answer = self._read(lambda reader: read.buckets(reader, query))
-        return answer.buckets, answer.more
 
     def _read(self, work: Callable[[Reader], A]) -> A:
         return self._databases.readers(CONTROL_GROUP).inside(work)

@@ -63,6 +63,7 @@ def create(client: Client, sink: Output, name: NameArgument) -> None:
     sink.value(
         as_document(made), f"created key {name}\nnext: dwctl bucket set BUCKET --encryption on --named-key {name}"
     )
+    _warn_of_regions(sink, made.region_warning)
 
 
 @app.command(epilog="Example: dwctl keyring vault payroll https://vault:8200 --key transit/dwd --secret-file token")
@@ -94,6 +95,7 @@ def vault(
     made = client.change(client.keys.PutVaultKey, request, seconds=VAULT_SECONDS)
     warning = f"\nwarning: {made.token_warning}" if made.token_warning else ""
     sink.value(as_document(made), f"key {name} {done}; its objects need {made.vault}{warning}")
+    _warn_of_regions(sink, made.region_warning)
 
 
 @app.command(epilog="Example: dwctl keyring enable payroll")
@@ -104,7 +106,7 @@ def enable(client: Client, sink: Output, name: NameArgument) -> None:
 
 @app.command(epilog="Example: dwctl keyring disable payroll --yes")
 def disable(client: Client, sink: Output, name: NameArgument, yes: YesFlag = False) -> None:
-    """Disable a named key. Objects encrypted with it cannot be read until it is enabled again."""
+    """Disable a named key in every region. Its objects cannot be read until it is enabled again."""
     confirm(f"Disable key {name}? Objects encrypted with it cannot be read until it is enabled again.", yes=yes)
     _set(client, sink, name, enabled=False)
 
@@ -134,3 +136,9 @@ def _set(client: Client, sink: Output, name: str, *, enabled: bool) -> None:
     sink.value(as_document(made), f"key {name} is {'enabled' if enabled else 'disabled'}")
     if made.warning:
         sink.note(made.warning)
+    _warn_of_regions(sink, made.region_warning)
+
+
+def _warn_of_regions(sink: Output, warnings: str) -> None:
+    for line in warnings.splitlines():
+        sink.note(f"warning: {line}")

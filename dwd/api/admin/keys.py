@@ -8,18 +8,20 @@ from dwd.api.admin.context import AdminContext
 from dwd.api.admin.points import SYSTEM_BUCKETS
 from dwd.api.admin.settings.changes import change, parse_edit
 from dwd.base import subjects
-from dwd.base.errors import InvalidArgument, NotFound
+from dwd.base.errors import AlreadyExists, InvalidArgument, NotFound
 from dwd.base.units import first_few
 from dwd.base.work import collect
 from dwd.meta import events
 from dwd.meta.core.control.commands import CreateNamedKey, SetNamedKeyState
 from dwd.meta.core.control.events.commands import RecordEvent, Severity
 from dwd.meta.core.control.queries import ListBoxes, ListNamedKeys
+from dwd.meta.core.control.replication import named_keys
 from dwd.meta.core.control.rows import BoxKind, NamedKeyRow, Standing
 from dwd.net.keys.boxes import box_version
 from dwd.net.keys.data_keys import new_named_key
 from dwd.objects.encryption import NOT_ENCRYPTED, Encryption, EncryptionMode
 from dwd.objects.settings import DEFAULT_COMPRESSION, DEFAULT_ENCRYPTION
+from dwd.regions.accounts.named_keys import DELIVER_SECONDS, deliver_key
 from dwd.runtime.turns import in_turns
 
 OFF, ON, DEFAULT = "off", "on", "default"
@@ -40,10 +42,28 @@ async def count_wrapped_keys(context: AdminContext) -> Counter[tuple[BoxKind, in
 
 
 async def create_named_key(context: AdminContext, name: str) -> NamedKeyRow:
-    """Raises InvalidArgument, AlreadyExists, Busy."""
+    """Raises InvalidArgument, AlreadyExists, Busy.
+
+    A key that was replicated to this region counts as created, so that a script may create it in every region.
+    """
     command = CreateNamedKey(name=name, sealed_key=new_named_key(context.keyring(), name))
-    await context.meta.control(command, deadline=context.deadline())
+    try:
+        await context.meta.control(command, deadline=context.deadline())
+    except AlreadyExists:
+        await context.meta.refresh_view(deadline=context.deadline())
+        view = context.meta.view
+        federation = view.federation()
+        if federation is None or not named_keys.is_replica(view.find_key_account(name), federation.own.number):
+            raise
     return await find_named_key(context, name)
+
+
+async def replicate_named_key(context: AdminContext, name: str) -> str:
+    """Delivers the key to the other regions. Returns one line for each region in which it did not take effect."""
+    if not name or context.meta.view.federation() is None:
+        return ""
+    deadline = context.deadline(DELIVER_SECONDS)
+    return "\n".join(await deliver_key(context.meta, context.regions.links, name, deadline=deadline))
 
 
 async def set_named_key(context: AdminContext, name: str, *, enabled: bool) -> NamedKeyRow:

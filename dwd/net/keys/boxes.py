@@ -17,6 +17,8 @@ HEADER = struct.Struct(f">BI{SALT_BYTES}s")
 
 OVERHEAD_BYTES = HEADER.size + NONCE_BYTES + TAG_BYTES
 """How much longer a box is than its plaintext."""
+LOCAL_BOX_BYTES_MAX = 128
+"""A named key's box that is longer holds a key in Vault."""
 
 
 def box_version(box: bytes) -> int:

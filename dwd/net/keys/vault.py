@@ -30,6 +30,7 @@ from dwd.base.frozen import frozen
 from dwd.base.json_form import from_json
 from dwd.base.units import KIB
 from dwd.net.http.egress import PRIVATE, EgressPolicy, is_secure, receive_json, requested
+from dwd.net.keys.boxes import LOCAL_BOX_BYTES_MAX
 from dwd.net.keys.data_keys import NAMED_PURPOSE, WrappingKey
 from dwd.net.keys.keyring import KEY_BYTES, Keyring
 from dwd.runtime.observability import metrics
@@ -46,8 +47,6 @@ LAG_SECONDS = (0.1, 0.4, 1.5)
 WANTED_SECONDS = 900.0
 """Background work cannot wait for a key, and may try again later than it is cached. So it is kept fresh this long."""
 ANSWER_BYTES_MAX = 64 * KIB
-LOCAL_BOX_BYTES_MAX = 128
-"""The box of a key that the cluster holds itself is shorter, and that of a `VaultKey` longer."""
 _REACH = EgressPolicy(networks=PRIVATE)
 _FETCHES = metrics.counter(
     "dwd.keys.vault.fetches",

@@ -49,3 +49,30 @@ class AskAccounts(Ask[AccountsPage]):
 
     after: Stamp
     revoked: bool
+
+
+@frozen
+class KeyState:
+    """A named key without its material."""
+
+    name: str
+    enabled: bool = True
+    in_vault: bool = False
+
+
+@frozen
+class KeyStates:
+    """A region's named keys. `shared` is false until its active version replicates them."""
+
+    keys: tuple[KeyState, ...] = ()
+    shared: bool = False
+
+    def find(self, name: str) -> KeyState | None:
+        return next((key for key in self.keys if key.name == name), None)
+
+
+@frozen
+class AskKeyStates(Ask[KeyStates]):
+    """Asks a region for the states of its named keys."""
+
+    audience: ClassVar[Audience] = Audience.STALE

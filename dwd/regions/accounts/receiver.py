@@ -17,6 +17,7 @@ from dwd.base.units import KIB
 from dwd.blocks.placement.settings import DEFAULT_PROFILE
 from dwd.meta.client import MetaClient
 from dwd.meta.codec import encode_value
+from dwd.meta.core.control.replication import named_keys
 from dwd.meta.core.control.replication.accounts import LIVE, MERGED_INTO, PROTECTIONS
 from dwd.meta.core.control.replication.commands import (
     MERGE_BUCKETS_VERSION,
@@ -27,10 +28,19 @@ from dwd.meta.core.control.replication.commands import (
     SumAccounts,
 )
 from dwd.net.keys.access_keys import AccessKey, encrypt_secret
+from dwd.net.keys.data_keys import new_named_key
 from dwd.net.keys.keyring import Keyring
 from dwd.objects.at_rest import ObjectKeys
 from dwd.regions.accounts import clashes
-from dwd.regions.accounts.messages import AccountsDigest, AskAccounts, OfferAccounts, OfferedAccount
+from dwd.regions.accounts.messages import (
+    AccountsDigest,
+    AskAccounts,
+    AskKeyStates,
+    KeyStates,
+    OfferAccounts,
+    OfferedAccount,
+)
+from dwd.regions.accounts.named_keys import read_key_states
 from dwd.regions.membership.ports import Links
 from dwd.runtime.concurrency import for_each_concurrent
 from dwd.runtime.worker import Progress
@@ -67,6 +77,8 @@ class AccountReceiver:
         self._keys = ObjectKeys(ring, meta.view)
         self._clock = clock
         self._protections_shown = False
+        self._keys_shared = False
+        links.serve(AskKeyStates, self._describe_keys)
         links.serve(OfferAccounts, self._offered)
 
     async def work(self) -> Progress:
@@ -74,6 +86,7 @@ class AccountReceiver:
         if federation is None or not self._meta.leads(CONTROL_GROUP):
             return Progress.IDLE
         await self._show_protections()
+        await self._share_earlier_keys()
         failure = None
         for bucket in (await self._meta.read(SumAccounts(), deadline=self._soon())).unsettled:
             try:
@@ -108,6 +121,18 @@ class AccountReceiver:
         for account in self._meta.view.unshown_protections() if active and not self._protections_shown else ():
             await (self._merge(OfferedAccount(account=account)) if account else asyncio.sleep(0))
         self._protections_shown = active
+
+    async def _share_earlier_keys(self) -> None:
+        """Merges, once, the named keys that were created or announced before the version that shares them."""
+        if not self._keys_shared and self._meta.version(CONTROL_GROUP) >= named_keys.VERSION:
+            for account in self._meta.view.list_pending_key_accounts():
+                await self._merge(OfferedAccount(account=account))
+            self._keys_shared = True
+
+    async def _describe_keys(self, sender: Region, _request: AskKeyStates) -> KeyStates:
+        if sender.witness:
+            raise PermissionDenied("federation.witness", "named keys are not replicated to a witness")
+        return await read_key_states(self._meta, deadline=self._soon())
 
     async def _settle(self, federation: Federation, bucket: Account) -> None:
         view = self._meta.view
@@ -155,6 +180,8 @@ class AccountReceiver:
             return
         if account.kind is AccountKind.BUCKET:
             box = self._keys.new_bucket_key(account.name)
+        elif account.kind is AccountKind.USER and account.name.startswith(named_keys.PREFIX):
+            box = new_named_key(self._ring, account.name.removeprefix(named_keys.PREFIX))
         elif one.secret:
             box = encrypt_secret(self._ring, AccessKey(id=account.name, secret=one.secret))
         profile = DEFAULT_PROFILE.of(self._meta.view.topology())
@@ -171,4 +198,4 @@ class AccountReceiver:
 
 
 def _rank(name: str) -> int:
-    return (name != PROTECTIONS + ALL_BUCKETS) + (not name.startswith(PROTECTIONS))
+    return (name != PROTECTIONS + ALL_BUCKETS) + (not name.startswith((PROTECTIONS, named_keys.PREFIX)))

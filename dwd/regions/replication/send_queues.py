@@ -27,6 +27,8 @@ DEFERRED_MS_MIN, DEFERRED_MS_MAX = 250, 60_000
 """A change that was deferred waits half its age, within these bounds."""
 PARKED_MS = 600_000
 """Dead letters are tried again this often: a lock may have ended, or a quota grown."""
+KEY_REFUSALS = ("objects.no_such_named_key", "objects.named_key_disabled")
+"""A young change with one of these is tried again sooner, because the key or its new state may be on its way."""
 SMALL_AT_ONCE = 32
 LARGE_AT_ONCE = 2
 
@@ -85,10 +87,11 @@ async def send_queued(replicator: ObjectReplicator, group: GroupId, *, large: bo
 def _again(debt: Debt, answer: Acknowledgement, earliest_unix_ms: int) -> Debt:
     """Returns the queue entry with the time and the reason of its next attempt."""
     age_ms = earliest_unix_ms - stamp_ms(debt.changed)
+    awaits_key = any(code in answer.reason for code in KEY_REFUSALS)
     pause_ms = {
         Reception.WANTED: 0,
         Reception.DEFERRED: min(max(age_ms // 2, DEFERRED_MS_MIN), DEFERRED_MS_MAX),
-        Reception.REFUSED: PARKED_MS,
+        Reception.REFUSED: min(max(age_ms // 2, DEFERRED_MS_MIN), PARKED_MS) if awaits_key else PARKED_MS,
     }[answer.reception]
     parked, reason = answer.reception is Reception.REFUSED, answer.reason[:REASON_CHARACTERS_MAX]
     return replace(debt, due_unix_ms=earliest_unix_ms + pause_ms, reason=reason, parked=parked)

@@ -34,7 +34,7 @@ class KeysServicer(Servicer, keys_pb2_grpc.KeysServicer):
         )
 
     async def CreateNamedKey(self, request: pb.CreateNamedKeyRequest, context: Context) -> pb.NamedKey:
-        return _named_key(self._context, await keys.create_named_key(self._context, request.name))
+        return await self._replicate(await keys.create_named_key(self._context, request.name))
 
     async def PutVaultKey(self, request: pb.PutVaultKeyRequest, context: Context) -> pb.NamedKey:
         mount, _, key = request.key.rpartition("/")
@@ -49,15 +49,13 @@ class KeysServicer(Servicer, keys_pb2_grpc.KeysServicer):
             auth_mount=request.auth_mount.strip("/").removeprefix("auth/") or vault.AUTH_MOUNT,
         )
         await put_vault_key(self._context, request.name, transit, request.cache_seconds)
-        reply = _named_key(self._context, await keys.find_named_key(self._context, request.name))
+        reply = await self._replicate(await keys.find_named_key(self._context, request.name))
         if warning := await describe_expiry(transit):
             reply.token_warning = warning
         return reply
 
     async def SetNamedKey(self, request: pb.SetNamedKeyRequest, context: Context) -> pb.NamedKey:
-        reply = _named_key(
-            self._context, await keys.set_named_key(self._context, request.name, enabled=request.enabled)
-        )
+        reply = await self._replicate(await keys.set_named_key(self._context, request.name, enabled=request.enabled))
         if not request.enabled:
             kept = await keys.warn_of_kept_data(self._context, request.name)
             others = [await warn(self._context) for warn in await KEY_WARNINGS.in_use(self._context)]
@@ -78,6 +76,7 @@ class KeysServicer(Servicer, keys_pb2_grpc.KeysServicer):
             compression=found.compression,
             encryption=keys.encryption_name(found.encryption),
             named_key=found.encryption.named_key,
+            region_warning=await keys.replicate_named_key(self._context, request.named_key) or None,
         )
 
     async def SetDefaults(self, request: pb.SetDefaultsRequest, context: Context) -> pb.Defaults:
@@ -85,6 +84,12 @@ class KeysServicer(Servicer, keys_pb2_grpc.KeysServicer):
         encryption, by = request.encryption, str(peer_of(context))
         await keys.set_defaults(self._context, compression=compression, encryption=encryption, by=by)
         return _defaults(self._context)
+
+    async def _replicate(self, row: NamedKeyRow) -> pb.NamedKey:
+        reply = _named_key(self._context, row)
+        if warning := await keys.replicate_named_key(self._context, row.name):
+            reply.region_warning = warning
+        return reply
 
 
 def _named_key(context: AdminContext, row: NamedKeyRow) -> pb.NamedKey:

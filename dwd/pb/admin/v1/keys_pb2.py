@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 from google.api import annotations_pb2 as google_dot_api_dot_annotations__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x17\x64wd/admin/v1/keys.proto\x12\x0c\x64wd.admin.v1\x1a\x1cgoogle/api/annotations.proto\"\x16\n\x14KeyringStatusRequest\"\xb8\x01\n\x12KeyringStatusReply\x12\x0f\n\x07version\x18\x01 \x01(\r\x12\x10\n\x08versions\x18\x02 \x03(\r\x12)\n\x06sealed\x18\x03 \x03(\x0b\x32\x19.dwd.admin.v1.SealedCount\x12*\n\nnamed_keys\x18\x04 \x03(\x0b\x32\x16.dwd.admin.v1.NamedKey\x12(\n\x08\x64\x65\x66\x61ults\x18\x05 \x01(\x0b\x32\x16.dwd.admin.v1.Defaults\";\n\x0bSealedCount\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\x0f\n\x07version\x18\x02 \x01(\r\x12\r\n\x05\x63ount\x18\x03 \x01(\x04\"\xb0\x01\n\x08NamedKey\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0f\n\x07\x65nabled\x18\x02 \x01(\x08\x12\x17\n\x0f\x63reated_unix_ms\x18\x03 \x01(\x03\x12\x14\n\x07warning\x18\x04 \x01(\tH\x00\x88\x01\x01\x12\x12\n\x05vault\x18\x05 \x01(\tH\x01\x88\x01\x01\x12\x1a\n\rtoken_warning\x18\x06 \x01(\tH\x02\x88\x01\x01\x42\n\n\x08_warningB\x08\n\x06_vaultB\x10\n\x0e_token_warning\"\xb8\x01\n\x12PutVaultKeyRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x10\n\x08\x65ndpoint\x18\x02 \x01(\t\x12\x0b\n\x03key\x18\x03 \x01(\t\x12\x13\n\x06secret\x18\x04 \x01(\tB\x03\x80\x01\x01\x12\x0f\n\x07role_id\x18\x05 \x01(\t\x12\x11\n\tnamespace\x18\x06 \x01(\t\x12\x11\n\tauthority\x18\x07 \x01(\t\x12\x15\n\rcache_seconds\x18\x08 \x01(\r\x12\x12\n\nauth_mount\x18\t \x01(\t\"%\n\x15\x43reateNamedKeyRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\"3\n\x12SetNamedKeyRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0f\n\x07\x65nabled\x18\x02 \x01(\x08\"w\n\x16SetBucketAtRestRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x18\n\x0b\x63ompression\x18\x02 \x01(\rH\x00\x88\x01\x01\x12\x12\n\nencryption\x18\x03 \x01(\t\x12\x11\n\tnamed_key\x18\x04 \x01(\tB\x0e\n\x0c_compression\"X\n\x0c\x42ucketAtRest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x13\n\x0b\x63ompression\x18\x02 \x01(\r\x12\x12\n\nencryption\x18\x03 \x01(\t\x12\x11\n\tnamed_key\x18\x04 \x01(\t\"R\n\x12SetDefaultsRequest\x12\x18\n\x0b\x63ompression\x18\x01 \x01(\rH\x00\x88\x01\x01\x12\x12\n\nencryption\x18\x02 \x01(\tB\x0e\n\x0c_compression\"3\n\x08\x44\x65\x66\x61ults\x12\x13\n\x0b\x63ompression\x18\x01 \x01(\r\x12\x12\n\nencryption\x18\x02 \x01(\t2\xb5\x05\n\x04Keys\x12n\n\rKeyringStatus\x12\".dwd.admin.v1.KeyringStatusRequest\x1a .dwd.admin.v1.KeyringStatusReply\"\x17\x82\xd3\xe4\x93\x02\x11\x12\x0f/api/v1/keyring\x12l\n\x0e\x43reateNamedKey\x12#.dwd.admin.v1.CreateNamedKeyRequest\x1a\x16.dwd.admin.v1.NamedKey\"\x1d\x82\xd3\xe4\x93\x02\x17\"\x12/api/v1/named-keys:\x01*\x12s\n\x0bPutVaultKey\x12 .dwd.admin.v1.PutVaultKeyRequest\x1a\x16.dwd.admin.v1.NamedKey\"*\x82\xd3\xe4\x93\x02$\x1a\x1f/api/v1/named-keys/{name}/vault:\x01*\x12m\n\x0bSetNamedKey\x12 .dwd.admin.v1.SetNamedKeyRequest\x1a\x16.dwd.admin.v1.NamedKey\"$\x82\xd3\xe4\x93\x02\x1e\x32\x19/api/v1/named-keys/{name}:\x01*\x12~\n\x0fSetBucketAtRest\x12$.dwd.admin.v1.SetBucketAtRestRequest\x1a\x1a.dwd.admin.v1.BucketAtRest\")\x82\xd3\xe4\x93\x02#2\x1e/api/v1/buckets/{name}/at-rest:\x01*\x12k\n\x0bSetDefaults\x12 .dwd.admin.v1.SetDefaultsRequest\x1a\x16.dwd.admin.v1.Defaults\"\"\x82\xd3\xe4\x93\x02\x1c\x32\x17/api/v1/bucket-defaults:\x01*b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x17\x64wd/admin/v1/keys.proto\x12\x0c\x64wd.admin.v1\x1a\x1cgoogle/api/annotations.proto\"\x16\n\x14KeyringStatusRequest\"\xb8\x01\n\x12KeyringStatusReply\x12\x0f\n\x07version\x18\x01 \x01(\r\x12\x10\n\x08versions\x18\x02 \x03(\r\x12)\n\x06sealed\x18\x03 \x03(\x0b\x32\x19.dwd.admin.v1.SealedCount\x12*\n\nnamed_keys\x18\x04 \x03(\x0b\x32\x16.dwd.admin.v1.NamedKey\x12(\n\x08\x64\x65\x66\x61ults\x18\x05 \x01(\x0b\x32\x16.dwd.admin.v1.Defaults\";\n\x0bSealedCount\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\x0f\n\x07version\x18\x02 \x01(\r\x12\r\n\x05\x63ount\x18\x03 \x01(\x04\"\xe0\x01\n\x08NamedKey\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0f\n\x07\x65nabled\x18\x02 \x01(\x08\x12\x17\n\x0f\x63reated_unix_ms\x18\x03 \x01(\x03\x12\x14\n\x07warning\x18\x04 \x01(\tH\x00\x88\x01\x01\x12\x12\n\x05vault\x18\x05 \x01(\tH\x01\x88\x01\x01\x12\x1a\n\rtoken_warning\x18\x06 \x01(\tH\x02\x88\x01\x01\x12\x1b\n\x0eregion_warning\x18\x07 \x01(\tH\x03\x88\x01\x01\x42\n\n\x08_warningB\x08\n\x06_vaultB\x10\n\x0e_token_warningB\x11\n\x0f_region_warning\"\xb8\x01\n\x12PutVaultKeyRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x10\n\x08\x65ndpoint\x18\x02 \x01(\t\x12\x0b\n\x03key\x18\x03 \x01(\t\x12\x13\n\x06secret\x18\x04 \x01(\tB\x03\x80\x01\x01\x12\x0f\n\x07role_id\x18\x05 \x01(\t\x12\x11\n\tnamespace\x18\x06 \x01(\t\x12\x11\n\tauthority\x18\x07 \x01(\t\x12\x15\n\rcache_seconds\x18\x08 \x01(\r\x12\x12\n\nauth_mount\x18\t \x01(\t\"%\n\x15\x43reateNamedKeyRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\"3\n\x12SetNamedKeyRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0f\n\x07\x65nabled\x18\x02 \x01(\x08\"w\n\x16SetBucketAtRestRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x18\n\x0b\x63ompression\x18\x02 \x01(\rH\x00\x88\x01\x01\x12\x12\n\nencryption\x18\x03 \x01(\t\x12\x11\n\tnamed_key\x18\x04 \x01(\tB\x0e\n\x0c_compression\"\x88\x01\n\x0c\x42ucketAtRest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x13\n\x0b\x63ompression\x18\x02 \x01(\r\x12\x12\n\nencryption\x18\x03 \x01(\t\x12\x11\n\tnamed_key\x18\x04 \x01(\t\x12\x1b\n\x0eregion_warning\x18\x05 \x01(\tH\x00\x88\x01\x01\x42\x11\n\x0f_region_warning\"R\n\x12SetDefaultsRequest\x12\x18\n\x0b\x63ompression\x18\x01 \x01(\rH\x00\x88\x01\x01\x12\x12\n\nencryption\x18\x02 \x01(\tB\x0e\n\x0c_compression\"3\n\x08\x44\x65\x66\x61ults\x12\x13\n\x0b\x63ompression\x18\x01 \x01(\r\x12\x12\n\nencryption\x18\x02 \x01(\t2\xb5\x05\n\x04Keys\x12n\n\rKeyringStatus\x12\".dwd.admin.v1.KeyringStatusRequest\x1a .dwd.admin.v1.KeyringStatusReply\"\x17\x82\xd3\xe4\x93\x02\x11\x12\x0f/api/v1/keyring\x12l\n\x0e\x43reateNamedKey\x12#.dwd.admin.v1.CreateNamedKeyRequest\x1a\x16.dwd.admin.v1.NamedKey\"\x1d\x82\xd3\xe4\x93\x02\x17\"\x12/api/v1/named-keys:\x01*\x12s\n\x0bPutVaultKey\x12 .dwd.admin.v1.PutVaultKeyRequest\x1a\x16.dwd.admin.v1.NamedKey\"*\x82\xd3\xe4\x93\x02$\x1a\x1f/api/v1/named-keys/{name}/vault:\x01*\x12m\n\x0bSetNamedKey\x12 .dwd.admin.v1.SetNamedKeyRequest\x1a\x16.dwd.admin.v1.NamedKey\"$\x82\xd3\xe4\x93\x02\x1e\x32\x19/api/v1/named-keys/{name}:\x01*\x12~\n\x0fSetBucketAtRest\x12$.dwd.admin.v1.SetBucketAtRestRequest\x1a\x1a.dwd.admin.v1.BucketAtRest\")\x82\xd3\xe4\x93\x02#2\x1e/api/v1/buckets/{name}/at-rest:\x01*\x12k\n\x0bSetDefaults\x12 .dwd.admin.v1.SetDefaultsRequest\x1a\x16.dwd.admin.v1.Defaults\"\"\x82\xd3\xe4\x93\x02\x1c\x32\x17/api/v1/bucket-defaults:\x01*b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -53,21 +53,21 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_SEALEDCOUNT']._serialized_start=282
   _globals['_SEALEDCOUNT']._serialized_end=341
   _globals['_NAMEDKEY']._serialized_start=344
-  _globals['_NAMEDKEY']._serialized_end=520
-  _globals['_PUTVAULTKEYREQUEST']._serialized_start=523
-  _globals['_PUTVAULTKEYREQUEST']._serialized_end=707
-  _globals['_CREATENAMEDKEYREQUEST']._serialized_start=709
-  _globals['_CREATENAMEDKEYREQUEST']._serialized_end=746
-  _globals['_SETNAMEDKEYREQUEST']._serialized_start=748
-  _globals['_SETNAMEDKEYREQUEST']._serialized_end=799
-  _globals['_SETBUCKETATRESTREQUEST']._serialized_start=801
-  _globals['_SETBUCKETATRESTREQUEST']._serialized_end=920
-  _globals['_BUCKETATREST']._serialized_start=922
-  _globals['_BUCKETATREST']._serialized_end=1010
-  _globals['_SETDEFAULTSREQUEST']._serialized_start=1012
-  _globals['_SETDEFAULTSREQUEST']._serialized_end=1094
-  _globals['_DEFAULTS']._serialized_start=1096
-  _globals['_DEFAULTS']._serialized_end=1147
-  _globals['_KEYS']._serialized_start=1150
-  _globals['_KEYS']._serialized_end=1843
+  _globals['_NAMEDKEY']._serialized_end=568
+  _globals['_PUTVAULTKEYREQUEST']._serialized_start=571
+  _globals['_PUTVAULTKEYREQUEST']._serialized_end=755
+  _globals['_CREATENAMEDKEYREQUEST']._serialized_start=757
+  _globals['_CREATENAMEDKEYREQUEST']._serialized_end=794
+  _globals['_SETNAMEDKEYREQUEST']._serialized_start=796
+  _globals['_SETNAMEDKEYREQUEST']._serialized_end=847
+  _globals['_SETBUCKETATRESTREQUEST']._serialized_start=849
+  _globals['_SETBUCKETATRESTREQUEST']._serialized_end=968
+  _globals['_BUCKETATREST']._serialized_start=971
+  _globals['_BUCKETATREST']._serialized_end=1107
+  _globals['_SETDEFAULTSREQUEST']._serialized_start=1109
+  _globals['_SETDEFAULTSREQUEST']._serialized_end=1191
+  _globals['_DEFAULTS']._serialized_start=1193
+  _globals['_DEFAULTS']._serialized_end=1244
+  _globals['_KEYS']._serialized_start=1247
+  _globals['_KEYS']._serialized_end=1940
 # @@protoc_insertion_point(module_scope)

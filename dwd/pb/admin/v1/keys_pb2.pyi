@@ -111,6 +111,7 @@ class NamedKey(_message.Message):
     WARNING_FIELD_NUMBER: _builtins.int
     VAULT_FIELD_NUMBER: _builtins.int
     TOKEN_WARNING_FIELD_NUMBER: _builtins.int
+    REGION_WARNING_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     enabled: _builtins.bool
     created_unix_ms: _builtins.int
@@ -122,6 +123,8 @@ class NamedKey(_message.Message):
     """The address and the path of the transit key, if Vault protects this key."""
     token_warning: _builtins.str
     """Set in the response to PutVaultKey if the token will expire."""
+    region_warning: _builtins.str
+    """Set in the response to a change. One line for each region in which the change is not known to have taken effect."""
     def __init__(
         self,
         *,
@@ -131,17 +134,22 @@ class NamedKey(_message.Message):
         warning: _builtins.str | None = ...,
         vault: _builtins.str | None = ...,
         token_warning: _builtins.str | None = ...,
+        region_warning: _builtins.str | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_token_warning", b"_token_warning", "_vault", b"_vault", "_warning", b"_warning", "token_warning", b"token_warning", "vault", b"vault", "warning", b"warning"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_region_warning", b"_region_warning", "_token_warning", b"_token_warning", "_vault", b"_vault", "_warning", b"_warning", "region_warning", b"region_warning", "token_warning", b"token_warning", "vault", b"vault", "warning", b"warning"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_token_warning", b"_token_warning", "_vault", b"_vault", "_warning", b"_warning", "created_unix_ms", b"created_unix_ms", "enabled", b"enabled", "name", b"name", "token_warning", b"token_warning", "vault", b"vault", "warning", b"warning"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_region_warning", b"_region_warning", "_token_warning", b"_token_warning", "_vault", b"_vault", "_warning", b"_warning", "created_unix_ms", b"created_unix_ms", "enabled", b"enabled", "name", b"name", "region_warning", b"region_warning", "token_warning", b"token_warning", "vault", b"vault", "warning", b"warning"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__region_warning: _TypeAlias = _typing.Literal["region_warning"]  # noqa: Y015
+    _WhichOneofArgType__region_warning: _TypeAlias = _typing.Literal["_region_warning", b"_region_warning"]  # noqa: Y015
     _WhichOneofReturnType__token_warning: _TypeAlias = _typing.Literal["token_warning"]  # noqa: Y015
     _WhichOneofArgType__token_warning: _TypeAlias = _typing.Literal["_token_warning", b"_token_warning"]  # noqa: Y015
     _WhichOneofReturnType__vault: _TypeAlias = _typing.Literal["vault"]  # noqa: Y015
     _WhichOneofArgType__vault: _TypeAlias = _typing.Literal["_vault", b"_vault"]  # noqa: Y015
     _WhichOneofReturnType__warning: _TypeAlias = _typing.Literal["warning"]  # noqa: Y015
     _WhichOneofArgType__warning: _TypeAlias = _typing.Literal["_warning", b"_warning"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__region_warning) -> _WhichOneofReturnType__region_warning | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__token_warning) -> _WhichOneofReturnType__token_warning | None: ...
     @_typing.overload
@@ -282,11 +290,14 @@ class BucketAtRest(_message.Message):
     COMPRESSION_FIELD_NUMBER: _builtins.int
     ENCRYPTION_FIELD_NUMBER: _builtins.int
     NAMED_KEY_FIELD_NUMBER: _builtins.int
+    REGION_WARNING_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     compression: _builtins.int
     encryption: _builtins.str
     """Either "off" or "on"."""
     named_key: _builtins.str
+    region_warning: _builtins.str
+    """One line for each region that may be unable to use the named key."""
     def __init__(
         self,
         *,
@@ -294,12 +305,15 @@ class BucketAtRest(_message.Message):
         compression: _builtins.int = ...,
         encryption: _builtins.str = ...,
         named_key: _builtins.str = ...,
+        region_warning: _builtins.str | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_region_warning", b"_region_warning", "region_warning", b"region_warning"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["compression", b"compression", "encryption", b"encryption", "name", b"name", "named_key", b"named_key"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_region_warning", b"_region_warning", "compression", b"compression", "encryption", b"encryption", "name", b"name", "named_key", b"named_key", "region_warning", b"region_warning"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__region_warning: _TypeAlias = _typing.Literal["region_warning"]  # noqa: Y015
+    _WhichOneofArgType__region_warning: _TypeAlias = _typing.Literal["_region_warning", b"_region_warning"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__region_warning) -> _WhichOneofReturnType__region_warning | None: ...
 
 Global___BucketAtRest: _TypeAlias = BucketAtRest  # noqa: Y015
 

@@ -12,10 +12,10 @@ from dwd.meta.core.control.iam import table as iam_table
 from dwd.meta.core.control.iam.entities import Entity
 from dwd.meta.core.control.protections import regions as protections
 from dwd.meta.core.control.protections.stored import readable
-from dwd.meta.core.control.replication import accounts
+from dwd.meta.core.control.replication import accounts, named_keys
 from dwd.meta.core.control.replication.accounts import ADMIN, AT_REST, BORN, DOCUMENT, LIVE, OWNER, USER
 from dwd.meta.core.control.replication.commands import AccountKind
-from dwd.meta.core.control.rows import Standing
+from dwd.meta.core.control.rows import BoxKind, Standing
 from dwd.meta.core.control.state import Control, Part
 from dwd.meta.core.tx import At
 
@@ -36,6 +36,7 @@ def begin(control: Control, own: RegionId, at: At) -> None:
         for (name,) in list(control.tx.rows(statement)):
             created(control, name, at)
     iam.begin(control, at)
+    named_keys.begin(control, at)
 
 
 def implied_by(control: Control, command: commands.ControlCommand) -> list[commands.ControlCommand]:
@@ -87,7 +88,18 @@ def track(control: Control, command: commands.ControlCommand, at: At) -> None:  
         case commands.FinishDeleteBucket():
             _bucket_deleted(control, command.name, at)
         case _:
-            return
+            _track_named_keys(control, command, at)
+
+
+def _track_named_keys(control: Control, command: commands.ControlCommand, at: At) -> None:
+    if isinstance(command, commands.CreateNamedKey):
+        named_keys.reconcile(control, command.name, at)
+    elif isinstance(command, commands.SetNamedKeyState):
+        named_keys.share_state(control, command.name, command.standing, at)
+    elif isinstance(command, commands.RewrapBoxes):  # this is how a key moves to Vault
+        for change in command.boxes:
+            if change.kind is BoxKind.NAMED_KEY:
+                named_keys.reconcile(control, change.name, at)
 
 
 def _is_noted_whole(control: Control, command: SetBucketDocument) -> bool:

@@ -23,7 +23,7 @@ from dwd.meta.core.control.iam import table as iam_table
 from dwd.meta.core.control.iam.entities import Entity
 from dwd.meta.core.control.keyring_version import require_present
 from dwd.meta.core.control.protections import regions as protections
-from dwd.meta.core.control.replication import accounts
+from dwd.meta.core.control.replication import accounts, named_keys
 from dwd.meta.core.control.replication.accounts import (
     ADMIN,
     AT_REST,
@@ -65,6 +65,8 @@ def merge_account(control: Control, command: MergeAccount, at: At) -> None:
     match new.kind:
         case AccountKind.USER if new.name.startswith(accounts.PROTECTIONS) and protections.are_shared(control.tx):
             protections.show_account(control, old, new, at)
+        case AccountKind.USER if new.name.startswith(named_keys.PREFIX) and named_keys.are_shared(control.tx):
+            named_keys.reconcile(control, new.name.removeprefix(named_keys.PREFIX), at, new_box=command.box)
         case AccountKind.USER:
             _show_user(control, old, new, at)
         case AccountKind.KEY:

@@ -1,0 +1,103 @@
+"""Shares the names and states of named keys between regions. Each region generates its own key material.
+
+    material:REGION   how that region got its key: "created", "replicated" or "vault"
+    disabled          "yes"; this wins over a concurrent enabling
+
+The account has the kind of a user, and a name that no user can have. A region below version 20 only passes it on.
+
+Invariant: no region generates a key that it knows another to keep in Vault, because that would bypass Vault.
+"""
+
+from __future__ import annotations
+
+from dwd.meta.core.control.replication import accounts
+from dwd.meta.core.control.replication.accounts import DISABLED
+from dwd.meta.core.control.replication.commands import Account, AccountKind
+from dwd.meta.core.control.rows import Standing
+from dwd.meta.core.control.state import Control, Part
+from dwd.meta.core.tx import At, Reader, has_version
+from dwd.net.keys.boxes import LOCAL_BOX_BYTES_MAX
+
+VERSION = 20
+PREFIX = "named-key/"
+_CREATED, _REPLICATED, _VAULT = "created", "replicated", "vault"
+
+
+def are_shared(reader: Reader) -> bool:
+    return has_version(reader, VERSION) and accounts.are_shared(reader)
+
+
+def find_account(reader: Reader, name: str) -> Account:
+    return accounts.find(reader, AccountKind.USER, PREFIX + name)
+
+
+def is_replica(account: Account, region: int) -> bool:
+    """Returns whether the region has the key only because another region created it."""
+    return _REPLICATED in account.notes.values(_name_material_note(region))
+
+
+def list_accounts(reader: Reader) -> list[Account]:
+    """Returns the account of every key that any region has. A key that was never shared has no notes."""
+    if not are_shared(reader):
+        return []
+    shared = reader.rows("SELECT name FROM accounts WHERE kind = ? AND name GLOB ?", (AccountKind.USER, PREFIX + "*"))
+    names = {name.removeprefix(PREFIX) for (name,) in shared}
+    names.update(name for (name,) in reader.rows("SELECT name FROM named_keys"))
+    return [find_account(reader, name) for name in sorted(names)]
+
+
+def list_pending(reader: Reader) -> list[Account]:
+    """Returns the accounts that `reconcile` has not completed here, such as those from before version 20."""
+    return [account for account in list_accounts(reader) if not account.notes.values(_name_own_note(reader))]
+
+
+def begin(control: Control, at: At) -> None:
+    """Shares the keys that a cluster has when it becomes a region."""
+    for account in list_accounts(control.tx):
+        reconcile(control, account.name.removeprefix(PREFIX), at)
+
+
+def share_state(control: Control, name: str, standing: Standing, at: At) -> None:
+    """Notes that the key was enabled or disabled in this region."""
+    if are_shared(control.tx):
+        changes = {DISABLED: None if standing == Standing.ENABLED else "yes"}
+        accounts.edit(control, find_account(control.tx, name), changes, at)
+        reconcile(control, name, at)
+
+
+def reconcile(control: Control, name: str, at: At, *, new_box: bytes = b"") -> None:
+    """Makes the key's row and its account agree. A missing key is created with the material in `new_box`."""
+    tx = control.tx
+    if not are_shared(tx):
+        return
+    account, origin = find_account(tx, name), _CREATED
+    row = tx.row("SELECT standing, sealed_key FROM named_keys WHERE name = ?", (name,))
+    if row is None:
+        if not new_box or any(note.value == _VAULT for note in account.notes.kept):
+            return
+        tx.run("INSERT INTO named_keys VALUES (?, ?, ?, ?)", (name, Standing.ENABLED, at.stamp, new_box))
+        row, origin = (Standing.ENABLED, new_box), _REPLICATED
+
+    own_note = _name_own_note(tx)
+    noted_origins = account.notes.values(own_note)
+    changes: dict[str, str] = {}
+    if not noted_origins:
+        changes = {own_note: origin} if row[0] == Standing.ENABLED else {own_note: origin, DISABLED: "yes"}
+    if len(row[1]) > LOCAL_BOX_BYTES_MAX and _VAULT not in noted_origins:
+        changes[own_note] = _VAULT
+    if changes:
+        accounts.edit(control, account, changes, at)
+
+    standing = Standing.DISABLED if DISABLED in changes or account.notes.values(DISABLED) else Standing.ENABLED
+    if standing != row[0] or origin == _REPLICATED:
+        tx.run("UPDATE named_keys SET standing = ? WHERE name = ?", (standing, name))
+        control.touched.add(Part.BUCKETS)
+
+
+def _name_own_note(reader: Reader) -> str:
+    ((own,),) = reader.rows("SELECT own FROM account_sums")
+    return _name_material_note(own)
+
+
+def _name_material_note(region: int) -> str:
+    return f"material:{region}"

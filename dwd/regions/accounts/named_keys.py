@@ -1,0 +1,77 @@
+"""Delivers a changed named key to the other regions at once, and reports where it did not take effect."""
+
+from __future__ import annotations
+
+from dwd.base.errors import DwError, InvariantViolation
+from dwd.base.ids import CONTROL_GROUP
+from dwd.base.regions import Region
+from dwd.meta.client import MetaClient
+from dwd.meta.core.control.queries import ListNamedKeys
+from dwd.meta.core.control.replication import named_keys
+from dwd.meta.core.control.rows import Standing
+from dwd.net.keys.vault import is_in_vault
+from dwd.regions.accounts.messages import AskKeyStates, KeyState, KeyStates, OfferAccounts, OfferedAccount
+from dwd.regions.membership.ports import UNKNOWN_METHOD, Links
+from dwd.runtime.concurrency import map_concurrent
+
+DELIVER_SECONDS = 5.0
+
+
+async def read_key_states(meta: MetaClient, *, deadline: float) -> KeyStates:
+    """Describes this region's named keys. Raises as `MetaClient` does."""
+    rows = (await meta.read(ListNamedKeys(), deadline=deadline)).keys
+    states = tuple(
+        KeyState(name=row.name, enabled=row.standing is Standing.ENABLED, in_vault=is_in_vault(row.sealed_key))
+        for row in rows
+    )
+    return KeyStates(keys=states, shared=meta.version(CONTROL_GROUP) >= named_keys.VERSION)
+
+
+def describe_difference(key: KeyState, other: KeyState | None) -> tuple[str, str] | None:
+    """Returns what another region's key lacks of this one, and the command that corrects it there."""
+    if key.in_vault and not (other and other.in_vault):
+        problem = "is not protected by Vault" if other else "is missing"
+        return problem, f"dwctl keyring vault {key.name} ADDRESS --key MOUNT/NAME --secret-file FILE"
+    if other is None:
+        return "is missing", f"dwctl keyring create {key.name}"
+    if other.enabled == key.enabled:
+        return None
+    if key.enabled:
+        return "is still disabled", f"dwctl keyring enable {key.name}"
+    return "is still enabled", f"dwctl keyring disable {key.name}"
+
+
+async def deliver_key(meta: MetaClient, links: Links, name: str, *, deadline: float) -> list[str]:
+    """Returns a warning for each data region in which the key is not known to be as it is here."""
+    federation = meta.view.federation()
+    if federation is None or federation.own.witness or not federation.peers():
+        return []
+    await meta.refresh_view(deadline=deadline)
+    own = await read_key_states(meta, deadline=deadline)
+    if (key := own.find(name)) is None:
+        return []
+
+    async def deliver(region: Region) -> str:
+        try:
+            if own.shared:
+                offer = OfferAccounts(accounts=(OfferedAccount(account=meta.view.find_key_account(name)),))
+                await links.ask(region, offer, deadline=deadline)
+            theirs = await links.ask(region, AskKeyStates(), deadline=deadline)
+        except InvariantViolation:
+            raise
+        except DwError as error:
+            if error.code == UNKNOWN_METHOD or not own.shared:
+                return (
+                    f"key {name} is not replicated to region {region.name} until both regions have finalized "
+                    "release 1.3: create, enable or disable it there too"
+                )
+            return (
+                f"region {region.name} has not confirmed the state of key {name} ({error.code}): "
+                "run `dwctl failover readiness` once it is reachable"
+            )
+        if (difference := describe_difference(key, theirs.find(name))) is None:
+            return ""
+        problem, command = difference
+        return f"key {name} {problem} in region {region.name}: run `{command}` there"
+
+    return list(filter(None, await map_concurrent(federation.peers(), deliver)))
