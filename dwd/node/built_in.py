@@ -1,5 +1,6 @@
 """Declares the storage system's own services, jobs and settings, in the way that a feature does."""
 
+from dwd.api.admin.kinds.declaration import KINDS
 from dwd.api.admin.services import BUILT_IN_SERVICES
 from dwd.api.admin.settings.catalogue import BUILT_IN_SETTINGS
 from dwd.api.plugins.access import ADMINS, CONTENTS, RUNNING
@@ -44,4 +45,5 @@ BUILT_IN = Feature(
         JobSpec("shard.move", RUNNING, _JOBS),
         JobSpec("shard.split", RUNNING, _JOBS),
     ),
+    extensions=(KINDS.add("dwd.api.admin.kinds.built_in:KINDS"),),
 )

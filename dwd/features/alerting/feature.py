@@ -1,5 +1,6 @@
 """Evaluates alert rules, and notifies people through their channels."""
 
+from dwd.api.admin.kinds.declaration import KINDS
 from dwd.api.admin.points import CLUSTER_STATUS, EXPLAINERS
 from dwd.api.plugins.access import ADMIN, OPERATE, READ, STATUS, STATUS_OR_NODE
 from dwd.api.plugins.feature import Feature, Service, WorkerSpec, has_records
@@ -59,6 +60,7 @@ FEATURE = Feature(
         ),
     ),
     extensions=(
+        KINDS.add("dwd.features.alerting.kinds:KINDS"),
         DOCTOR_CHECKS.add("dwd.features.alerting.doctor:CHECKS"),
         ALERT_RULES.add("dwd.features.alerting.rules.table:BUILT_IN"),
         CLUSTER_STATUS.add("dwd.features.alerting.api.queries:add_status"),

@@ -1,5 +1,6 @@
 """Records requests in a tamper-evident log, archives the log, and exports it to a SIEM."""
 
+from dwd.api.admin.kinds.declaration import KINDS
 from dwd.api.admin.points import NODE_STATUS, SETTINGS_CHECKS, SYSTEM_BUCKETS
 from dwd.api.plugins.access import ADMIN, AUDIT, OPERATE, READ, STATUS
 from dwd.api.plugins.feature import Feature, Service, WorkerSpec, has_records
@@ -52,6 +53,7 @@ FEATURE = Feature(
     settings=(OBJECTS, *SETTINGS),
     admin_only=("audit.", "siem."),
     extensions=(
+        KINDS.add("dwd.features.audit.kinds:KINDS"),
         SQL_TABLES.add("dwd.features.audit.sql_table:TABLE"),
         DOCTOR_CHECKS.add("dwd.features.audit.doctor:CHECKS"),
         NODE_STATUS.add("dwd.features.audit.wiring:add_status"),

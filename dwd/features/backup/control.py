@@ -7,13 +7,13 @@ from collections import defaultdict
 from collections.abc import AsyncIterator, Iterator
 from dataclasses import replace
 
+from dwd.api.admin.kinds.declaration import load_kinds
 from dwd.base.errors import Corrupt, VersionRefused
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.settings.frameworks import ENABLED
 from dwd.base.settings.keys import Level, split_key
 from dwd.base.work import collect
 from dwd.features.backup.context import DrContext
-from dwd.features.backup.core.control_kinds import RECORDS, SAVED_RECORDS, LeftOut, Saved
 from dwd.features.backup.core.saved import Scope
 from dwd.features.backup.core.saved_control import (
     SavedAccessKey,
@@ -25,6 +25,8 @@ from dwd.features.backup.core.saved_control import (
     SavedRemote,
     SavedUser,
 )
+from dwd.features.backup.saved_kinds import collect_record_rules, collect_saved_records
+from dwd.meta.core.control.backup_rules import LeftOut, Saved
 from dwd.meta.core.control.commands import Holder
 from dwd.meta.core.control.iam.entities import Entity
 from dwd.meta.core.control.queries import ListAccessKeys, ListApiTokens, ListNamedKeys, ListRemotes, ListUsers
@@ -81,8 +83,9 @@ async def save_control(dr: DrContext, scope: Scope) -> SavedControl:
 
 async def save_records(dr: DrContext) -> SavedRecords:
     """Returns the records that backups hold, by this node's copy of control."""
+    _ = await load_kinds()
     records, left_out = list[SavedRecord](), list(_left_out(dr.meta.view))
-    for kind, fate in SAVED_RECORDS.items():
+    for kind, fate in collect_saved_records().items():
         async for row in record_rows(dr, kind):
             try:
                 records.append(opened_record(dr, row, fate))
@@ -116,7 +119,7 @@ def _left_out(view: ControlView) -> Iterator[str]:
         yield "charter"
     if any(job.kind == _MIRROR for job in view.live_jobs()):
         yield "jobs"
-    for kind, fate in RECORDS.items():
+    for kind, fate in collect_record_rules().items():
         if isinstance(fate, LeftOut) and fate.to_do and view.has_records(kind):
             yield kind
 

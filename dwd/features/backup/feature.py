@@ -1,5 +1,6 @@
 """Backs buckets up into repositories, archives their changes, and restores them."""
 
+from dwd.api.admin.kinds.declaration import KINDS
 from dwd.api.admin.points import CLUSTER_STATUS, KEY_WARNINGS, REMOTE_CHECKS
 from dwd.api.plugins.access import ADMIN, ADMINS, CONTENTS, NODES_ONLY, READ
 from dwd.api.plugins.feature import Feature, JobSpec, Service, WorkerSpec, has_records
@@ -64,6 +65,7 @@ FEATURE = Feature(
         WorkerSpec("dr.founding", "dwd.features.backup.wiring:bootstrap_workers", exists=starts_from_backup),
     ),
     extensions=(
+        KINDS.add("dwd.features.backup.kinds:KINDS"),
         DOCTOR_CHECKS.add("dwd.features.backup.doctor:CHECKS"),
         CLUSTER_STATUS.add("dwd.features.backup.wiring:add_status", when=has_restores),
         REMOTE_CHECKS.add("dwd.features.backup.wiring:check_remote"),

@@ -17,7 +17,6 @@ from dwd.features.backup import schedules
 from dwd.features.backup.capture.policy_cursors import RUN_KIND
 from dwd.features.backup.catalogue.entries import POLICY_KIND, REPO_KIND, Policy, Repo, policies, repos
 from dwd.features.backup.catalogue.lookup import lost_ends, open_named, require_repo, target_at
-from dwd.features.backup.core.control_kinds import Resumed
 from dwd.features.backup.core.saved_control import SavedRecord
 from dwd.features.backup.maintenance.registry import record_archive_ends, remove_repo
 from dwd.features.backup.maintenance.status import PRUNE
@@ -29,6 +28,7 @@ from dwd.features.backup.restore.history import Restoration, restorations
 from dwd.features.backup.restore.progress import why_pending
 from dwd.features.backup.restore.settings import Settings
 from dwd.features.backup.restore.sources import Sources
+from dwd.meta.core.control.backup_rules import Resumed
 from dwd.meta.core.control.jobs import RESULT_CHARACTERS_MAX
 from dwd.meta.jobs.kinds import JobPlan, LeaseLost, RunningJob
 from dwd.meta.records import numbered

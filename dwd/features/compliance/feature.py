@@ -1,5 +1,6 @@
 """Classifies data, enforces the controls of a compliance framework, and reports to auditors."""
 
+from dwd.api.admin.kinds.declaration import KINDS
 from dwd.api.admin.points import NOT_ROLLED_BACK, SETTINGS_CHECKS
 from dwd.api.plugins.access import ADMIN, ADMINS, AUDIT, EVERYBODY, OPERATE, READ, RUNNING, Access
 from dwd.api.plugins.feature import Feature, JobSpec, Service, WorkerSpec, has_records
@@ -105,6 +106,7 @@ FEATURE = Feature(
     settings=(*ENABLED.values(), ALLOWED_NUMBERS, DETECT_PERCENT, INCIDENT_SILENCE, LOGOFF, REVIEW_INTERVAL),
     admin_only=("classes.", "compliance."),
     extensions=(
+        KINDS.add("dwd.features.compliance.kinds:KINDS"),
         SETTINGS_CHECKS.add("dwd.features.compliance.enforcement.floors:require_compliant"),
         NOT_ROLLED_BACK.add("dwd.features.compliance.enforcement.core.switches:is_switch"),
         GUARDED_BUCKETS.add("dwd.features.compliance.classification.audit_levels:is_regulated"),

@@ -6,6 +6,7 @@ from functools import cache
 from pathlib import Path
 from typing import Any
 
+from dwd.api.admin.kinds.declaration import KINDS
 from dwd.api.plugins.access import ADMIN, OPERATE, READ, RUNNING
 from dwd.api.plugins.feature import Feature, JobSpec, Service, WorkerSpec, has_records
 from dwd.features.alerting.points import ALERT_RULES
@@ -49,5 +50,5 @@ FEATURE = Feature(
     ),
     audited_fields="cron format scenario",
     audited_arguments="rpo rto scenario timeout",
-    extensions=(ALERT_RULES.add("dwd.features.drills.alerts:SECTIONS"),),
+    extensions=(KINDS.add("dwd.features.drills.kinds:KINDS"), ALERT_RULES.add("dwd.features.drills.alerts:SECTIONS")),
 )

@@ -1,5 +1,6 @@
 """Detects attacks on the listeners, and throttles or locks out their sources."""
 
+from dwd.api.admin.kinds.declaration import KINDS
 from dwd.api.plugins.access import ADMIN, EVERYBODY, NODES_ONLY, STATUS, Access
 from dwd.api.plugins.feature import Feature, Service
 from dwd.features.intrusion.core.settings import SETTINGS
@@ -30,4 +31,5 @@ FEATURE = Feature(
     settings=SETTINGS,
     admin_only=("security.",),
     audited_fields="address comment credential detector detectors target",
+    extensions=(KINDS.add("dwd.features.intrusion.kinds:KINDS"),),
 )

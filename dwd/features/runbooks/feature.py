@@ -1,5 +1,6 @@
 """Runs scripted procedures as durable jobs, with approvals."""
 
+from dwd.api.admin.kinds.declaration import KINDS
 from dwd.api.plugins.access import OPERATE, READ, RUNNING, STATUS
 from dwd.api.plugins.feature import Feature, JobSpec, Service
 from dwd.api.points import CONSOLE_PAGES
@@ -32,7 +33,7 @@ FEATURE = Feature(
     jobs=(
         JobSpec("runbook.run", RUNNING, _JOBS, endless=True, check_change="dwd.features.runbooks.wiring:check_change"),
     ),
-    extensions=(CONSOLE_PAGES.add("dwd.features.runbooks.pages:PAGES"),),
+    extensions=(KINDS.add("dwd.features.runbooks.kinds:KINDS"), CONSOLE_PAGES.add("dwd.features.runbooks.pages:PAGES")),
     audited_fields="step",
     audited_arguments="order runbook",
 )

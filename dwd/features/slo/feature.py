@@ -1,5 +1,6 @@
 """Counts requests against service level objectives, and tracks their error budgets."""
 
+from dwd.api.admin.kinds.declaration import KINDS
 from dwd.api.plugins.access import OPERATE, READ, STATUS
 from dwd.api.plugins.feature import Feature, Service, WorkerSpec
 from dwd.api.points import CONSOLE_PAGES
@@ -34,6 +35,7 @@ FEATURE = Feature(
     ),
     settings=(HOLD_RISKY_WORK, TIME_ZONE),
     extensions=(
+        KINDS.add("dwd.features.slo.kinds:KINDS"),
         SQL_TABLES.add("dwd.features.slo.sql_table:TABLE"),
         CONSOLE_PAGES.add("dwd.features.slo.pages:PAGES"),
         ALERT_RULES.add("dwd.features.slo.alerts:SECTIONS"),

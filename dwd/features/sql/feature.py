@@ -1,5 +1,6 @@
 """Answers SQL over files in buckets and over the cluster's own state."""
 
+from dwd.api.admin.kinds.declaration import KINDS
 from dwd.api.plugins.access import EVERYBODY, OPERATE, READ, READ_OR_NODE, Access
 from dwd.api.plugins.feature import Feature, Service, WorkerSpec
 from dwd.api.points import LISTENERS, REST_ENDPOINTS
@@ -39,6 +40,7 @@ FEATURE = Feature(
     settings=SETTINGS,
     admin_only=("sql.sandbox", "sql.watch"),
     extensions=(
+        KINDS.add("dwd.features.sql.kinds:KINDS"),
         REST_ENDPOINTS.add("dwd.features.sql.wiring:endpoints"),
         DOCTOR_CHECKS.add("dwd.features.sql.doctor:CHECKS"),
         MACHINE_FACTS.add("dwd.features.sql.wiring:add_sandbox", when=lambda context: BUILT in context.components),

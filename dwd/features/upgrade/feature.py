@@ -1,5 +1,6 @@
 """Upgrades and rolls back a running cluster, node by node."""
 
+from dwd.api.admin.kinds.declaration import KINDS
 from dwd.api.admin.points import CLUSTER_REASONS, CLUSTER_STATUS, EXPLAINERS
 from dwd.api.plugins.access import ADMIN, ADMINS, OPERATE, READ, RUNNING, STATUS, Access
 from dwd.api.plugins.feature import Feature, JobSpec, Service, WorkerSpec, has_records
@@ -51,6 +52,7 @@ FEATURE = Feature(
     ),
     workers=(WorkerSpec("upgrade.tend", _WORKERS, when=has_records("upgrade.run"), wakes_on=frozenset({Part.JOBS})),),
     extensions=(
+        KINDS.add("dwd.features.upgrade.kinds:KINDS"),
         DOCTOR_CHECKS.add("dwd.features.upgrade.doctor:CHECKS"),
         CLUSTER_STATUS.add("dwd.features.upgrade.progress:add_status"),
         EXPLAINERS.add("dwd.features.upgrade.why:FINDERS"),

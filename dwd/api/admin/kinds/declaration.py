@@ -11,11 +11,14 @@ from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import field
 from enum import Enum
 from graphlib import TopologicalSorter
-from typing import Any
+from typing import Protocol
 
 from dwd.api.plugins.feature import ExtensionPoint
+from dwd.base.clock import Clock
 from dwd.base.frozen import frozen
+from dwd.meta.client import MetaClient
 from dwd.meta.core.control.backup_rules import LeftOut, Saved
+from dwd.net.keys.keyring import Keyring
 from dwd.runtime import lazy
 
 
@@ -27,6 +30,18 @@ class Replication(Enum):
     WITH_BUCKET = "with its bucket"
 
 
+class StoredState(Protocol):
+    """What a rollback check can read."""
+
+    @property
+    def meta(self) -> MetaClient: ...
+    @property
+    def ring(self) -> Keyring: ...
+    @property
+    def clock(self) -> Clock: ...
+    def deadline(self) -> float: ...
+
+
 @frozen
 class RollbackCheck:
     """Refuses a rollback to a version before `version` while `find` returns any names."""
@@ -34,8 +49,7 @@ class RollbackCheck:
     version: int
     when: str
     """The condition in a few words, for the manual."""
-    find: Callable[[Any], Awaitable[list[str]]]
-    """Takes the node's context."""
+    find: Callable[[StoredState], Awaitable[list[str]]]
     message: str
     """The names take the place of `{}`."""
     hint: str = ""
@@ -53,6 +67,8 @@ class Kind:
     records: Mapping[str, Saved | LeftOut] = field(default_factory=dict)
     stored_with: str = ""
     """The kind whose tables or records also hold this one."""
+    note: str = ""
+    """The exceptions that the manual mentions."""
     replication: Replication = Replication.NONE
     rollback_checks: tuple[RollbackCheck, ...] = ()
     handler: str = ""

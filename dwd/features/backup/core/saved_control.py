@@ -1,6 +1,6 @@
 """What a backup holds of control: who may do what, the buckets with their settings, and records.
 
-`dwd.features.backup.core.control_kinds` says what is saved, and why the rest is not.
+Each `dwd.api.admin.kinds.declaration.Kind` says what is saved, and why the rest is not.
 
 Secrets stand here in the clear, because the repository seals the whole value. Keys of buckets and named keys are left
 out: saved versions carry their data keys unwrapped, so a cluster that restores them draws keys of its own.

@@ -17,7 +17,6 @@ from dwd.base.units import counted, format_bytes
 from dwd.base.versions import UNLOCKED, Versioning
 from dwd.features.backup.catalogue import repo_lock
 from dwd.features.backup.catalogue.lookup import lost_ends
-from dwd.features.backup.core.control_kinds import Resumed
 from dwd.features.backup.core.saved import UNSAVED_NAMES_MAX, VersionName
 from dwd.features.backup.core.saved_control import SavedBucket, SavedControl
 from dwd.features.backup.repository.archive import FOR_EVER
@@ -35,6 +34,7 @@ from dwd.features.backup.restore.source import Source, requested_view
 from dwd.features.backup.restore.sources import Sources
 from dwd.features.backup.restore.verifier import RestoreVerifier
 from dwd.features.backup.restore.version_writer import VersionWriter, leading
+from dwd.meta.core.control.backup_rules import Resumed
 from dwd.meta.core.control.commands import ControlCommand, SetBucketDocument
 from dwd.meta.core.control.documents import ENABLED, OBJECT_LOCK, VERSIONING
 from dwd.meta.core.control.queries import GetBucket

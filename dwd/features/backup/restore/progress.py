@@ -12,7 +12,7 @@ from dwd.base.frozen import frozen
 from dwd.base.ids import job_name
 from dwd.base.units import counted
 from dwd.features.backup.context import DrContext
-from dwd.features.backup.core.control_kinds import PAUSED, Resumed, saved_kind, to_do
+from dwd.features.backup.core.control_kinds import PAUSED
 from dwd.features.backup.core.saved_control import SavedControl
 from dwd.features.backup.restore.attempts import outstanding
 from dwd.features.backup.restore.core.spec import KIND, RestoreSpec, VersionChoice, parse_spec, time_of
@@ -20,6 +20,8 @@ from dwd.features.backup.restore.planner import OBJECTS
 from dwd.features.backup.restore.records import paused_summary
 from dwd.features.backup.restore.settings import ACTING
 from dwd.features.backup.restore.source import Source
+from dwd.features.backup.saved_kinds import saved_kind, to_do
+from dwd.meta.core.control.backup_rules import Resumed
 from dwd.meta.core.control.job_rows import JobRow
 from dwd.meta.jobs.kinds import RunningJob
 from dwd.meta.records import Records

@@ -18,8 +18,10 @@ from dwd.features.alerting.engine.store import HEAD, OPEN
 from dwd.features.backup.catalogue.entries import REPO_KIND
 from dwd.features.backup.context import DrContext
 from dwd.features.backup.control import opened_record, record_rows
-from dwd.features.backup.core.control_kinds import PAUSED, Resumed, Saved, saved_kind
+from dwd.features.backup.core.control_kinds import PAUSED
 from dwd.features.backup.core.saved_control import SavedControl, SavedRecord
+from dwd.features.backup.saved_kinds import saved_kind
+from dwd.meta.core.control.backup_rules import Resumed, Saved
 from dwd.meta.core.control.records.commands import ABSENT, ListRecords, RecordRow, SetRecord, SetRecords
 from dwd.meta.jobs.kinds import RunningJob
 from dwd.meta.records import until_uncontended

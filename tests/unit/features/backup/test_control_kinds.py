@@ -30,7 +30,7 @@ INDIRECT = {
     "dwd.meta.records": set(),
 }
 """The modules that compute their paths, each with the kinds that only it knows."""
-HOW = "say in dwd/features/backup/core/control_kinds.py whether backups hold these"
+HOW = "declare these in the kinds.py of their feature, or in dwd/api/admin/kinds/built_in.py"
 
 
 def text_of(node: ast.expr, names: dict[str, Any]) -> str:

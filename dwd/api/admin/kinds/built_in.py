@@ -1,0 +1,203 @@
+"""The kinds of configuration and state that the storage system itself owns."""
+
+from __future__ import annotations
+
+from dwd.api.admin.kinds import rollback_checks
+from dwd.api.admin.kinds.declaration import Kind, Replication
+from dwd.meta.core.control.backup_rules import DERIVED, HISTORY, TEMPORARY, LeftOut, Resumed, Saved
+
+_HARDWARE = LeftOut("It describes the nodes and devices of the lost cluster.")
+_CONSENSUS = LeftOut("It belongs to the Raft log of the lost cluster.")
+_SHARDS = LeftOut("A new cluster has its own shards.")
+_REGIONS = LeftOut("A new cluster belongs to no federation.")
+
+KINDS = (
+    Kind(
+        name="remotes",
+        title="Remotes",
+        tables={"remotes": Saved("remote", Resumed.ON_CONNECT)},
+        handler="dwd.api.admin.kinds.remotes:RemoteHandler",
+    ),
+    Kind(
+        name="settings",
+        title="Cluster settings",
+        tables={"settings": Saved("setting")},
+        note="Values that fit only one cluster are not restored.",
+        handler="dwd.api.admin.kinds.settings:SettingHandler",
+        after=("remotes",),
+    ),
+    Kind(
+        name="named_keys",
+        title="Named keys",
+        tables={"named_keys": Saved("named key")},
+        records={"vault.login": DERIVED},
+        note="Backups hold neither key material nor Vault's credentials.",
+        replication=Replication.WITH_BUCKET,
+        rollback_checks=(rollback_checks.KEY_IN_VAULT, rollback_checks.AUTH_MOUNT),
+        handler="dwd.api.admin.kinds.named_keys:NamedKeyHandler",
+    ),
+    Kind(
+        name="policies",
+        title="IAM policies",
+        tables={"iam": Saved("IAM entity")},
+        replication=Replication.ALL_REGIONS,
+        rollback_checks=(rollback_checks.IAM_IN_USE, rollback_checks.EXTENDED_POLICY),
+        handler="dwd.api.admin.kinds.iam:PolicyHandler",
+    ),
+    Kind(
+        name="providers",
+        title="OIDC providers",
+        stored_with="policies",
+        replication=Replication.ALL_REGIONS,
+        handler="dwd.api.admin.kinds.providers:ProviderHandler",
+    ),
+    Kind(
+        name="sign_on",
+        title="Single sign-on",
+        records={
+            "operator.sign_on": LeftOut(
+                "Operators are not restored.", "enable single sign-on again: `dwctl oidc sign-on`"
+            )
+        },
+        rollback_checks=(rollback_checks.CLIENT_SECRET,),
+        handler="dwd.api.admin.kinds.providers:SignOnHandler",
+        after=("providers",),
+    ),
+    Kind(
+        name="groups",
+        title="Groups",
+        stored_with="policies",
+        replication=Replication.ALL_REGIONS,
+        handler="dwd.api.admin.kinds.iam:GroupHandler",
+        after=("policies",),
+    ),
+    Kind(
+        name="roles",
+        title="Roles",
+        stored_with="policies",
+        replication=Replication.ALL_REGIONS,
+        handler="dwd.api.admin.kinds.iam:RoleHandler",
+        after=("policies", "providers"),
+    ),
+    Kind(
+        name="users",
+        title="Users",
+        tables={"users": Saved("user")},
+        replication=Replication.ALL_REGIONS,
+        handler="dwd.api.admin.kinds.users:UserHandler",
+        after=("groups", "roles"),
+    ),
+    Kind(
+        name="keys",
+        title="Access keys",
+        tables={"access_keys": Saved("access key")},
+        records={"key.used": HISTORY},
+        replication=Replication.ALL_REGIONS,
+        handler="dwd.api.admin.kinds.users:KeyHandler",
+        after=("users",),
+    ),
+    Kind(
+        name="buckets",
+        title="Buckets",
+        tables={"buckets": Saved("bucket"), "bucket_documents": Saved("bucket configuration")},
+        note="Notifications are not replicated. They, lifecycle rules and access logs are restored on connect.",
+        replication=Replication.ALL_REGIONS,
+        after=("users", "named_keys", "settings"),
+    ),
+    Kind(
+        name="bucket_settings",
+        title="Cluster settings of one bucket",
+        stored_with="settings",
+        handler="dwd.api.admin.kinds.settings:BucketSettingHandler",
+        after=("buckets",),
+    ),
+    Kind(
+        name="quotas",
+        title="Quotas",
+        tables={"quotas": Saved("quota")},
+        note="Files hold them in users and buckets. A quota for all regions is replicated, and not restored.",
+    ),
+    Kind(name="tokens", title="API tokens", tables={"api_tokens": Saved("API token")}),
+    Kind(
+        name="revoked_links",
+        title="Revoked links",
+        records={"share.revoked": Saved("revoked link")},
+        rollback_checks=(rollback_checks.REVOKED_LINK,),
+    ),
+    Kind(
+        name="operators",
+        title="Operators",
+        tables={
+            "operators": LeftOut(
+                "Their certificates were signed by the CA of the lost cluster.",
+                "issue new certificates to the other operators: `dwctl operator add`",
+            )
+        },
+        records={
+            "operator.scope": LeftOut(
+                "Operators are not restored.", "assign scopes again to the operators that had them"
+            )
+        },
+    ),
+    Kind(
+        name="federation",
+        title="Federation",
+        tables={
+            "charter": LeftOut(
+                _REGIONS.reason, "the lost cluster was a region of a federation: join or create a federation again"
+            ),
+            **dict.fromkeys(("outlook", "accounts", "account_sums", "bucket_identities"), _REGIONS),
+        },
+        records=dict.fromkeys(
+            (
+                "watermark-told",
+                "watermark-heard",
+                "region-behind",
+                "strong-unused-votes",
+                "unknown-copies",
+                "region-inventory",
+                "region-waiver",
+            ),
+            _REGIONS,
+        ),
+        replication=Replication.ALL_REGIONS,
+    ),
+    Kind(
+        name="jobs",
+        title="Mirrors and other jobs",
+        tables={"jobs": LeftOut(TEMPORARY.reason, "mirrors were running: start them again with `dwctl bucket mirror`")},
+        records={"job.stalls": DERIVED},
+    ),
+    Kind(
+        name="authorities",
+        title="Certificate authority and keyring",
+        tables={"authorities": LeftOut("A new cluster has its own certificate authority.")},
+        records={"keyring.rotation": HISTORY},
+    ),
+    Kind(
+        name="nodes",
+        title="Nodes, devices and layouts",
+        tables=dict.fromkeys(
+            ("cluster", "nodes", "removed_nodes", "devices", "join_tokens", "layouts", "staged_layout"), _HARDWARE
+        ),
+        records=dict.fromkeys(("node.disk_shortage", "notifying.room"), DERIVED),
+    ),
+    Kind(
+        name="events",
+        title="Events and metrics",
+        tables=dict.fromkeys(("events", "event_subjects", "setting_changes"), HISTORY),
+        records={"failover.local": HISTORY},
+    ),
+    Kind(name="records", tables={"records": Saved("record")}),
+    Kind(
+        name="consensus",
+        tables=dict.fromkeys(
+            ("position", "sessions", "answered", "migrations", "state_hash", "checkpoints"), _CONSENSUS
+        ),
+    ),
+    Kind(
+        name="shards",
+        tables=dict.fromkeys(("shard_map", "shard_ranges", "reshardings", "last_group"), _SHARDS),
+        records=dict.fromkeys(("shard.decision", "shard.ledger", "shard.seasons"), _SHARDS),
+    ),
+)

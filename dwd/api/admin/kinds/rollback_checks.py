@@ -1,0 +1,94 @@
+"""Finds what the core has stored that an earlier release would misread."""
+
+from __future__ import annotations
+
+from dwd.api.admin.kinds.declaration import RollbackCheck, StoredState
+from dwd.api.admin.single_sign_on import SECRET_VERSION
+from dwd.meta.core.audit.commands import RENEWAL_VERSION
+from dwd.meta.core.control.api_tokens import SIGN_ON_RECORDS
+from dwd.meta.core.control.iam.entities import VERSION as IAM_VERSION
+from dwd.meta.core.control.queries import ListNamedKeys
+from dwd.net.keys import vault
+from dwd.objects.access.document import names_sessions
+from dwd.objects.access.policy import EXTENDED_VERSION
+from dwd.objects.access.stored_format import POLICY
+from dwd.objects.iam.stored_policies import read_stored_policies
+from dwd.objects.revoked_links import REVOKED_LINKS
+
+
+async def _list_iam_entities(state: StoredState) -> list[str]:
+    view = state.meta.view
+    policies = {name: view.documents(name).get(POLICY) for name in view.buckets_with(POLICY)}
+    return view.iam_entities() + [f"bucket {name}" for name, text in policies.items() if text and names_sessions(text)]
+
+
+async def _list_extended_policies(state: StoredState) -> list[str]:
+    stored = read_stored_policies(state.meta.view)
+    return [f"{kind} {name}" async for kind, name, policy in stored if policy.is_extended]
+
+
+async def _list_keys_in_vault(state: StoredState) -> list[str]:
+    answer = await state.meta.read(ListNamedKeys(), deadline=state.deadline())
+    return [row.name for row in answer.keys if vault.is_in_vault(row.sealed_key)]
+
+
+async def _list_keys_with_auth_mount(state: StoredState) -> list[str]:
+    return [
+        name
+        for name, row in state.meta.view.named_keys().items()
+        if vault.is_in_vault(row.sealed_key)
+        and vault.open_vault_key(state.ring, name, row.sealed_key).transit.auth_mount != vault.AUTH_MOUNT
+    ]
+
+
+async def _list_providers_with_secret(state: StoredState) -> list[str]:
+    folder = f"{SIGN_ON_RECORDS}/"
+    return [row.path.removeprefix(folder) for row in state.meta.view.records(folder) if row.sealed]
+
+
+async def _list_revoked_links(state: StoredState) -> list[str]:
+    return [row.path for row in state.meta.view.records(f"{REVOKED_LINKS}/")]
+
+
+IAM_IN_USE = RollbackCheck(
+    version=IAM_VERSION,
+    when="any use of IAM",
+    find=_list_iam_entities,
+    message="earlier releases would ignore the access settings of {}",
+    hint="delete the policies, groups, roles, providers and limited or imported keys, and reset the users",
+)
+EXTENDED_POLICY = RollbackCheck(
+    version=EXTENDED_VERSION,
+    when="other services or `s3:LocationConstraint`",
+    find=_list_extended_policies,
+    message="earlier releases cannot read the policy document of {}",
+    hint="remove other services and s3:LocationConstraint from these policies, and replace these keys",
+)
+KEY_IN_VAULT = RollbackCheck(
+    version=vault.VERSION,
+    when="a key in Vault",
+    find=_list_keys_in_vault,
+    message="earlier releases cannot read the objects of named keys in Vault: {}",
+    hint="stay on this release",
+)
+AUTH_MOUNT = RollbackCheck(
+    version=vault.AUTH_MOUNT_VERSION,
+    when="`--auth-mount`",
+    find=_list_keys_with_auth_mount,
+    message="earlier releases cannot log in to Vault for the named keys {}",
+    hint="run `dwctl keyring vault` without --auth-mount",
+)
+CLIENT_SECRET = RollbackCheck(
+    version=SECRET_VERSION,
+    when="a client secret",
+    find=_list_providers_with_secret,
+    message="earlier releases cannot sign operators in with the client secret of {}",
+    hint="run `dwctl oidc sign-on` with a client that needs no secret, or turn single sign-on off",
+)
+REVOKED_LINK = RollbackCheck(
+    version=RENEWAL_VERSION,
+    when="a revoked link",
+    find=_list_revoked_links,
+    message="revoked shared links become valid again until they expire",
+    only_warns=True,
+)

@@ -1,0 +1,40 @@
+"""Declares what backups and restores store in the control group."""
+
+from __future__ import annotations
+
+from dwd.api.admin.kinds.declaration import Kind
+from dwd.features.backup.core.control_kinds import PAUSED
+from dwd.meta.core.control.backup_rules import DERIVED, HISTORY, TEMPORARY, Resumed, Saved
+
+KINDS = (
+    Kind(
+        name="backup_repositories",
+        title="Backup repositories",
+        records={"backup.repo": Saved("repository", Resumed.ON_TAKE_OVER)},
+        handler="dwd.features.backup.kind_handlers:RepositoryHandler",
+        after=("remotes",),
+    ),
+    Kind(
+        name="backup_policies",
+        title="Backup policies",
+        records={"backup.policy": Saved("backup policy", Resumed.ON_TAKE_OVER)},
+        handler="dwd.features.backup.kind_handlers:BackupPolicyHandler",
+        after=("backup_repositories", "buckets"),
+    ),
+    Kind(
+        name="schedules",
+        records={"schedule": Saved("schedule", Resumed.ON_TAKE_OVER, progress=("due_unix_ms", "last_job", "trouble"))},
+    ),
+    Kind(
+        name="backup_runs",
+        records={
+            **dict.fromkeys(("backup.run", "backup.gap", "backup.verdict", "backup.restored"), HISTORY),
+            **dict.fromkeys(("backup.locked", "backup.archive_end"), DERIVED),
+            **dict.fromkeys(("backup.gate", "backup.track", "backup.deleted_key"), TEMPORARY),
+        },
+    ),
+    Kind(
+        name="restores",
+        records={PAUSED: Saved("paused record"), "restore.attempt": TEMPORARY, "restore.pending": TEMPORARY},
+    ),
+)

@@ -1,0 +1,32 @@
+"""Looks up what backups hold in the declarations of all kinds."""
+
+from __future__ import annotations
+
+from dwd.api.admin.kinds.declaration import KINDS
+from dwd.features.backup.core.control_kinds import PAUSED
+from dwd.meta.core.control.backup_rules import LeftOut, Saved
+
+
+def collect_table_rules() -> dict[str, Saved | LeftOut]:
+    return {name: rule for kinds in KINDS.all() for kind in kinds for name, rule in kind.tables.items()}
+
+
+def collect_record_rules() -> dict[str, Saved | LeftOut]:
+    return {name: rule for kinds in KINDS.all() for kind in kinds for name, rule in kind.records.items()}
+
+
+def collect_saved_records() -> dict[str, Saved]:
+    """Returns the kinds of record that backups hold, in a fixed order, with paused records last."""
+    saved = {name: rule for name, rule in collect_record_rules().items() if isinstance(rule, Saved)}
+    return {name: saved[name] for name in sorted(saved, key=lambda name: (name == PAUSED, name))}
+
+
+def saved_kind(path: str) -> Saved | None:
+    """Returns how a record is saved, or None where this release saves no such record."""
+    return next((rule for name, rule in collect_saved_records().items() if path.startswith(f"{name}/")), None)
+
+
+def to_do(name: str) -> str:
+    """Returns what operators have to do because a table or a kind of record was left out."""
+    rule = collect_record_rules().get(name) or collect_table_rules().get(name)
+    return rule.to_do if isinstance(rule, LeftOut) else f"{name} is not restored"

@@ -1,0 +1,9 @@
+"""The backup tables of release 1.2, derived from what the features declare."""
+
+import dwd.node.features  # noqa: F401 - it registers the kinds
+from dwd.features.backup import saved_kinds
+
+TABLES = saved_kinds.collect_table_rules()
+RECORDS = saved_kinds.collect_record_rules()
+SAVED_RECORDS = saved_kinds.collect_saved_records()
+saved_kind, to_do = saved_kinds.saved_kind, saved_kinds.to_do
