@@ -65,13 +65,13 @@ async def set_remote(context: AdminContext, spec: RemoteSpec, *, by: str) -> Rem
     """Raises InvalidArgument, Busy, Conflict meta.version_needed, and meta.remote_in_use for another endpoint while
     blocks are kept at the known one: the other server never had them.
     """
-    _check(spec)
+    check_remote(spec)
     spec = replace(spec, endpoint=check_endpoint(spec.endpoint) if spec.endpoint else "")
     known = next((row for row in await list_remotes(context) if row.name == spec.name), None)
     if known is not None and not spec.endpoint:
         spec = _stay(spec, known)
     elif known is not None and spec.endpoint != known.endpoint:
-        await _require_unused_by_features(context, spec.name)
+        await require_unused_by_features(context, spec.name)
         _ = await check_unused(context, spec.name)
     sealed = b""
     if spec.source is KeySource.STORED:
@@ -125,7 +125,7 @@ async def fetch_policy(context: AdminContext, name: str, bucket: str) -> str:
 
 async def remove_remote(context: AdminContext, name: str, *, by: str) -> None:
     """Raises NotFound, Conflict meta.remote_in_use, Busy."""
-    await _require_unused_by_features(context, name)
+    await require_unused_by_features(context, name)
     remote_tiers = await check_unused(context, name)
     await propose(context, RemoveRemote(name=name), deadline=context.deadline())
     await forget_tiers(context, remote_tiers)
@@ -145,7 +145,7 @@ def _stay(spec: RemoteSpec, known: RemoteRow) -> RemoteSpec:
     )
 
 
-def _check(spec: RemoteSpec) -> None:
+def check_remote(spec: RemoteSpec) -> None:
     if spec.region and _REGION.fullmatch(spec.region) is None:
         raise InvalidArgument(
             "remote.region", f"{spec.region[:40]!r} is not a valid region name", hint="use a name such as eu-west-1"
@@ -174,6 +174,6 @@ def check_authority(authority: bytes) -> None:
             raise InvalidArgument("remote.authority", "the CA file does not contain a PEM certificate") from error
 
 
-async def _require_unused_by_features(context: AdminContext, name: str) -> None:
+async def require_unused_by_features(context: AdminContext, name: str) -> None:
     for check in await REMOTE_CHECKS.in_use(context):
         await check(context, name)

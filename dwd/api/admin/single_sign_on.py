@@ -86,7 +86,7 @@ class SingleSignOn:
         self, name: str, client_id: str, rules: list[str], scopes: list[str], *, by: str, client_secret: str = ""
     ) -> None:
         """New settings, but not a new secret, sign out the provider's people. Raises InvalidArgument, NotFound."""
-        _check(client_id, rules, scopes)
+        check_sign_on(client_id, rules, scopes)
         if len(client_secret) > SECRET_CHARACTERS_MAX or not client_secret.isprintable():
             raise InvalidArgument("sign_on.arguments", "the client secret is invalid", hint="check the file")
         if client_secret and self._context.meta.version(CONTROL_GROUP) < SECRET_VERSION:
@@ -170,7 +170,7 @@ def _parts(rule: str) -> tuple[str, str, str]:
     return role, claim, pattern
 
 
-def _check(client_id: str, rules: list[str], scopes: list[str]) -> None:
+def check_sign_on(client_id: str, rules: list[str], scopes: list[str]) -> None:
     texts = [client_id, *rules, *scopes]
     if not rules or len(texts) > RULES_MAX or not all(0 < len(one) <= RULE_CHARACTERS_MAX for one in texts):
         message = f"a client ID and at least one rule are required, with at most {RULES_MAX} values in all"

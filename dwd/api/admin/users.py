@@ -42,7 +42,7 @@ from dwd.net.keys.api_tokens import PREFIX as TOKEN_PREFIX
 from dwd.objects.iam.sessions import SESSION_PREFIX
 
 PAGE = 1_000
-_USER_NAME = declare(
+USER_NAME = declare(
     TextField(
         name="user.name",
         about="The name of an S3 user. It can be an email address.",
@@ -79,9 +79,9 @@ class UserView:
 
 async def create_user(context: AdminContext, name: str, *, admin: bool, no_new_buckets: bool = False) -> UserView:
     """Raises InvalidArgument, AlreadyExists."""
-    _USER_NAME.check(name)
+    USER_NAME.check(name)
     if no_new_buckets:
-        _require_limitable(context, admin=admin)
+        require_limitable(context, admin=admin)
     await context.meta.control(CreateUser(name=name, admin=admin), deadline=context.deadline())
     return await set_user(context, name, enabled=None, no_new_buckets=no_new_buckets or None)
 
@@ -98,7 +98,7 @@ async def set_user(
     if minio_compatible is not None and context.meta.version(CONTROL_GROUP) < MINIO_USER_VERSION:
         raise too_early("MinIO compatibility", MINIO_USER_VERSION)
     if no_new_buckets is not None:
-        _require_limitable(context, admin=no_new_buckets and (await user_view(context, name)).user.admin)
+        require_limitable(context, admin=no_new_buckets and (await user_view(context, name)).user.admin)
         await iam.change(context, edit_of(Entity.USER, name, {NO_NEW_BUCKETS: YES if no_new_buckets else ""}))
     if minio_compatible is not None:
         await iam.change(context, edit_of(Entity.USER, name, {MINIO_USER: YES if minio_compatible else ""}))
@@ -108,7 +108,7 @@ async def set_user(
     return await user_view(context, name)
 
 
-def _require_limitable(context: AdminContext, *, admin: bool) -> None:
+def require_limitable(context: AdminContext, *, admin: bool) -> None:
     iam.require_active(context)
     if admin:
         hint = "attach a policy that denies s3:CreateBucket instead"

@@ -34,7 +34,7 @@ async def put_vault_key(context: AdminContext, name: str, transit: vault.Transit
         raise too_early("keeping keys in Vault", vault.VERSION)
     if transit.auth_mount != vault.AUTH_MOUNT and context.meta.version(CONTROL_GROUP) < vault.AUTH_MOUNT_VERSION:
         raise too_early("another mount of AppRole", vault.AUTH_MOUNT_VERSION)
-    _check(transit, cache_seconds := cache_seconds or CACHE_SECONDS_DEFAULT)
+    check_transit(transit, cache_seconds := cache_seconds or CACHE_SECONDS_DEFAULT)
     await context.meta.refresh_view(deadline=context.deadline())
     row = context.meta.view.named_key(name)
     logins = SharedLogins(context.meta, context.keyring(), context.clock)
@@ -85,7 +85,7 @@ async def _material(
             raise error from None
 
 
-def _check(transit: vault.Transit, cache_seconds: int) -> None:
+def check_transit(transit: vault.Transit, cache_seconds: int) -> None:
     def require(holds: object, message: str, hint: str) -> None:
         if not holds:
             raise InvalidArgument("vault.arguments", message, hint=hint)

@@ -67,30 +67,34 @@ class Handler(ABC, Generic[E]):
 
     def __init__(self, context: AdminContext) -> None:
         self.context, self.view = context, context.meta.view
+        self.warnings: list[str] = []
+        """What the operator should know before relying on the export, or agreeing to the plan."""
+        self.planned_settings: dict[str, str] = {}
+        """The edits of settings that this request has planned so far. Its handlers share them."""
 
     @abstractmethod
     async def read(self) -> dict[str, E]:
         """Returns all entries by name, with their secrets, and without those that the cluster made for itself."""
 
     @abstractmethod
-    async def plan_put(self, name: str, wanted: E, current: E | None) -> list[Call]:
+    async def plan_put(self, name: str, wanted: E, current: E | None, /) -> list[Call]:
         """Validates an entry that differs from `current`, and returns the calls that make it so. Raises DwError.
 
         What the entry refers to may not exist yet. After some of the calls were made, a new plan has the rest.
         """
 
     @abstractmethod
-    async def plan_removal(self, name: str, current: E) -> list[Call]:
+    async def plan_removal(self, name: str, current: E, /) -> list[Call]:
         """Returns the calls that remove an entry, or none if it is never pruned. Raises DwError."""
 
-    def normalize(self, name: str, wanted: E, current: E | None) -> E:
+    def normalize(self, _name: str, wanted: E, current: E | None, /) -> E:
         """Returns the entry as `read` would return it once applied, so that `==` compares them. Raises DwError."""
         if isinstance(wanted, Entry) and isinstance(current, Entry):
             kept = {key: old for key, old in current if isinstance(old, SecretStr) and getattr(wanted, key) is None}
             return wanted.model_copy(update=kept) if kept else wanted
         return wanted
 
-    def list_references(self, name: str, entry: E) -> Iterable[Reference]:
+    def list_references(self, _name: str, _entry: E, /) -> Iterable[Reference]:
         return ()
 
     async def combine(self, calls: list[Call]) -> list[Call]:
@@ -101,7 +105,11 @@ class Handler(ABC, Generic[E]):
 async def load_handlers(context: AdminContext) -> dict[str, Handler[Any]]:
     """Returns new handlers by section, in the order in which they are applied. Raises Unavailable."""
     await context.meta.refresh_view(deadline=context.deadline())
-    return {kind.name: (await lazy.load(kind.handler))(context) for kind in await load_kinds() if kind.handler}
+    handlers = {kind.name: (await lazy.load(kind.handler))(context) for kind in await load_kinds() if kind.handler}
+    planned_settings: dict[str, str] = {}
+    for handler in handlers.values():
+        handler.planned_settings = planned_settings
+    return handlers
 
 
 def reveal(secret: Secret) -> str:

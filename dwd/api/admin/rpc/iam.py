@@ -91,7 +91,7 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
         attributes = {
             **iam.references(Entity.POLICY, request.policies),
             **iam.references(Entity.PROVIDER, filter(None, [request.provider])),
-            **_role_limits(request.claims, request.seconds_max or SECONDS_DEFAULT),
+            **encode_role_limits(request.claims, request.seconds_max or SECONDS_DEFAULT),
             entities.GENERATION: secrets.token_hex(8),
         }
         role = iam.creation(self._context, Entity.ROLE, request.name, attributes)
@@ -111,7 +111,7 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
         if not Entity.PROVIDER.among(await iam.current(self._context, Entity.ROLE, request.name)) and request.claims:
             message = f"role {request.name} has no provider, so it takes no conditions on claims"
             raise InvalidArgument("iam.bad_role", message, hint="create a role with a provider")
-        changes = _role_limits(request.claims, request.seconds_max)
+        changes = encode_role_limits(request.claims, request.seconds_max)
         if request.HasField("enabled"):
             changes[entities.DISABLED] = "" if request.enabled else entities.YES
         if request.revoke_sessions or request.claims or changes.get(entities.DISABLED):
@@ -135,7 +135,7 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
             entities.AUTHORITY: request.authority,
             entities.KEYS: request.key_set,
         }
-        await _require_usable(oidc.Provider.of(attributes))
+        await require_usable_provider(oidc.Provider.of(attributes))
         await iam.put(self._context, Entity.PROVIDER, request.name, attributes)
         return self._provider(request.name)
 
@@ -247,7 +247,7 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
         return provider
 
 
-def _role_limits(claims: Sequence[str], seconds: int) -> dict[str, str]:
+def encode_role_limits(claims: Sequence[str], seconds: int) -> dict[str, str]:
     """Returns the attributes for what was given."""
     if seconds and not SECONDS_MIN <= seconds <= SECONDS_LIMIT:
         message = f"a session lasts from {format_duration(SECONDS_MIN)} to {format_duration(SECONDS_LIMIT)}"
@@ -263,7 +263,7 @@ def _role_limits(claims: Sequence[str], seconds: int) -> dict[str, str]:
     return {name: str(value) for name, value in given.items() if value}
 
 
-async def _require_usable(provider: oidc.Provider) -> None:
+async def require_usable_provider(provider: oidc.Provider) -> None:
     texts = provider.issuer, provider.authority, provider.keys, *provider.audiences
     if not provider.issuer or not provider.audiences or not all(provider.audiences):
         raise InvalidArgument(

@@ -38,7 +38,7 @@ async def require_policy(dr: DrContext, name: str) -> Policy:
 async def set_policy(dr: DrContext, name: str, policy: Policy, timetable: Timetable | None, *, by: str) -> None:
     """Keeps a policy in place of the one of that name. Raises InvalidArgument, NotFound, Conflict."""
     check_name(name, "policy")
-    _check(policy)
+    check_policy(policy)
     for times in filter(None, (timetable, Timetable(cron="daily", zone=policy.retention.zone))):
         _ = times.next_after(dr.clock.unix_ms())
     await require_repo(dr, policy.repo, writable=True)
@@ -73,7 +73,7 @@ async def remove_policy(dr: DrContext, name: str) -> None:
     await policy_cursors(dr).put(name, PolicyCursor())
 
 
-def _check(policy: Policy) -> None:
+def check_policy(policy: Policy) -> None:
     scope = policy.scope
     if scope.prefix and (not scope.bucket or len(scope.prefix.encode()) > KEY_BYTES_MAX):
         message = f"a prefix requires a bucket and must be at most {KEY_BYTES_MAX} bytes long"

@@ -203,15 +203,23 @@ async def create_repository(
         for one in dict.fromkeys([*recipients, *escrow])
     )
     config = Config(generation=1, owner=cluster, public=key.public, recipients=wrapped, lock_days=lock_days)
-    hint = "choose an empty location, or open the existing repository with one of its identities"
-    taken = AlreadyExists("repository.exists", "the location is not empty", hint=hint)
-    async for file in target.files():
-        if not file.path.startswith("partial/"):
-            raise taken
+    await require_empty(target)
     await _check_fit(target, lock_days)
     if not await _put_config(target, key, config):
-        raise taken
+        raise _location_taken()
     return Repository(target, key, config, scratch)
+
+
+async def require_empty(target: Target) -> None:
+    """Raises AlreadyExists unless a repository can be created there."""
+    async for file in target.files():
+        if not file.path.startswith("partial/"):
+            raise _location_taken()
+
+
+def _location_taken() -> AlreadyExists:
+    hint = "choose an empty location, or open the existing repository with one of its identities"
+    return AlreadyExists("repository.exists", "the location is not empty", hint=hint)
 
 
 async def open_repository(target: Target, key: Identity | bytes, *, scratch: Path, fingerprint: str = "") -> Repository:

@@ -1,0 +1,77 @@
+"""The types of fields that entries share, and the checks of their values."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from typing import Annotated, Any
+
+from pydantic import BeforeValidator, Field, JsonValue, SecretStr
+
+from dwd.api.admin.context import AdminContext
+from dwd.api.admin.kinds.handler import InvalidField, Secret
+from dwd.base.errors import InvalidArgument
+from dwd.base.ids import CONTROL_GROUP
+from dwd.base.quantities import parse_bytes, parse_duration
+from dwd.meta.core.command_versions import too_early
+
+_PLAIN_NAME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9._-]{0,62}")
+
+
+def _accept_units(parse: Callable[[str], int]) -> BeforeValidator:
+    def convert(value: object) -> object:
+        try:
+            return (int(value) if value.isdecimal() else parse(value)) if isinstance(value, str) else value
+        except InvalidArgument as error:
+            raise ValueError(f"{error.message}; {error.hint}" if error.hint else error.message) from None
+
+    return BeforeValidator(convert, json_schema_input_type=int | str)
+
+
+def _decode_json(value: object) -> object:
+    try:
+        return json.loads(value.removeprefix("\ufeff")) if isinstance(value, str) else value
+    except RecursionError:
+        raise ValueError("the document is nested too deeply") from None
+
+
+Count = Annotated[int, Field(ge=0, lt=2**32)]
+Seconds = Annotated[int, Field(ge=0, lt=2**32, strict=True), _accept_units(parse_duration)]
+Bytes = Annotated[int, Field(ge=0, lt=2**63, strict=True), _accept_units(parse_bytes)]
+PolicyDocument = Annotated[
+    dict[str, JsonValue], BeforeValidator(_decode_json, json_schema_input_type=dict[str, Any] | str)
+]
+"""A mapping, or its JSON as a text. Layout and the order of keys make no difference."""
+
+
+def encode_policy(document: PolicyDocument) -> str:
+    """Returns the shortest form, so that an exported policy stays within the limit of size."""
+    return json.dumps(document, separators=(",", ":"), ensure_ascii=False)
+
+
+def conceal(text: str) -> Secret:
+    return SecretStr(text) if text else None
+
+
+@contextmanager
+def blaming(field_name: str) -> Iterator[None]:
+    """Turns an InvalidArgument into an InvalidField, so that the error names the field's line."""
+    try:
+        yield
+    except InvalidArgument as error:
+        raise InvalidField(field_name, error.message, hint=error.hint) from None
+
+
+def check_plain_name(name: str) -> None:
+    """Raises InvalidArgument for a name that the control group would refuse for a remote or a named key."""
+    if not _PLAIN_NAME.fullmatch(name):
+        hint = "use 1 to 63 letters, digits, dots, dashes and underscores"
+        raise InvalidArgument("config.invalid", f"{name[:64]!r} is not a valid name", hint=hint)
+
+
+def require_version(context: AdminContext, what: str, version: int) -> None:
+    """Raises Conflict meta.version_needed."""
+    if context.meta.version(CONTROL_GROUP) < version:
+        raise too_early(what, version)

@@ -1,0 +1,164 @@
+"""Policies, groups and roles in a configuration file. A user's entry names its groups and roles."""
+
+from __future__ import annotations
+
+import json
+from abc import abstractmethod
+from collections.abc import Iterable
+from typing import TypeVar
+
+from dwd.api.admin import iam
+from dwd.api.admin.kinds.fields import PolicyDocument, Seconds, blaming, encode_policy
+from dwd.api.admin.kinds.handler import Call, Entry, Handler, InvalidField, Names, Reference, require_unchanged
+from dwd.api.admin.rpc.iam import encode_role_limits
+from dwd.base.errors import InvalidArgument
+from dwd.base.work import collect
+from dwd.meta.core.control.iam import entities
+from dwd.meta.core.control.iam.entities import Attributes, Entity
+from dwd.meta.core.control.iam.table import REFERENCES_MAX
+from dwd.objects.iam.issuer import SECONDS_DEFAULT
+from dwd.runtime.turns import in_turns
+
+E = TypeVar("E", bound=Entry)
+ENTRIES_A_TURN = 64
+_SECTIONS = {Entity.POLICY: "policies", Entity.GROUP: "groups", Entity.ROLE: "roles", Entity.USER: "users"}
+
+
+class PolicyEntry(Entry):
+    document: PolicyDocument
+    """An IAM policy without Principal."""
+
+
+class GroupEntry(Entry):
+    policies: Names = ()
+
+
+class RoleEntry(Entry):
+    enabled: bool = True
+    policies: Names = ()
+    provider: str = ""
+    """The OIDC provider whose tokens may assume the role. It cannot be changed."""
+    claims: Names = ()
+    """Conditions on those tokens, as CLAIM=PATTERN. A change revokes the role's sessions."""
+    seconds_max: Seconds = SECONDS_DEFAULT
+    """The longest session."""
+
+
+class EntityHandler(Handler[E]):
+    """Reads and removes the IAM entities of one kind."""
+
+    entity: Entity
+    removal_method: str
+
+    @abstractmethod
+    def decode(self, attributes: Attributes) -> E: ...
+
+    async def read(self) -> dict[str, E]:
+        stored = ((name, self.view.iam(self.entity, name)) for name in self.view.iam_names(self.entity))
+        entries = ((name, self.decode(attributes)) for name, attributes in stored if attributes)
+        return dict(await in_turns(collect(entries, ENTRIES_A_TURN)))
+
+    async def plan_removal(self, name: str, _current: E) -> list[Call]:
+        return [Call(self.removal_method, {"name": name})]
+
+    def check_name(self, name: str) -> None:
+        iam.require_active(self.context)
+        _ = iam.creation(self.context, self.entity, name, {})
+
+
+class PolicyHandler(EntityHandler[PolicyEntry]):
+    model, entity = PolicyEntry, Entity.POLICY
+    read_method, removal_method = "Iam/GetIamPolicy", "Iam/DeleteIamPolicy"
+
+    def decode(self, attributes: Attributes) -> PolicyEntry:
+        return PolicyEntry.model_validate({"document": attributes[entities.DOCUMENT]})
+
+    async def plan_put(self, name: str, wanted: PolicyEntry, _current: PolicyEntry | None) -> list[Call]:
+        self.check_name(name)
+        if name in entities.BUILT_IN_POLICIES:
+            raise InvalidArgument("iam.built_in", f"policy {name} is built in", hint="choose another name")
+        with blaming("document"):
+            document = await iam.checked_policy(encode_policy(wanted.document), self.context)
+        return [Call("Iam/PutIamPolicy", {"name": name, "document": document})]
+
+
+class GroupHandler(EntityHandler[GroupEntry]):
+    model, entity = GroupEntry, Entity.GROUP
+    read_method, removal_method = "Iam/ListIamGroups", "Iam/DeleteIamGroup"
+
+    def decode(self, attributes: Attributes) -> GroupEntry:
+        return GroupEntry(policies=tuple(Entity.POLICY.among(attributes)))
+
+    def list_references(self, _name: str, entry: GroupEntry) -> Iterable[Reference]:
+        return refer_to_policies(entry.policies)
+
+    async def plan_put(self, name: str, wanted: GroupEntry, current: GroupEntry | None) -> list[Call]:
+        self.check_name(name)
+        links = plan_links(Entity.GROUP, name, Entity.POLICY, wanted.policies, current.policies if current else ())
+        return links if current else [Call("Iam/CreateIamGroup", {"name": name, "policies": wanted.policies})]
+
+
+class RoleHandler(EntityHandler[RoleEntry]):
+    model, entity = RoleEntry, Entity.ROLE
+    read_method, removal_method = "Iam/ListIamRoles", "Iam/DeleteIamRole"
+
+    def decode(self, attributes: Attributes) -> RoleEntry:
+        claims = json.loads(attributes.get(entities.CLAIMS, "{}"))
+        return RoleEntry(
+            enabled=entities.DISABLED not in attributes,
+            policies=tuple(Entity.POLICY.among(attributes)),
+            provider="".join(Entity.PROVIDER.among(attributes)[-1:]),
+            claims=tuple(f"{claim}={pattern}" for claim, patterns in claims.items() for pattern in patterns),
+            seconds_max=int(attributes.get(entities.SECONDS_MAX, SECONDS_DEFAULT)),
+        )
+
+    def normalize(self, _name: str, wanted: RoleEntry, _current: RoleEntry | None) -> RoleEntry:
+        return wanted.model_copy(update={"seconds_max": wanted.seconds_max or SECONDS_DEFAULT})
+
+    def list_references(self, _name: str, entry: RoleEntry) -> Iterable[Reference]:
+        yield from refer_to_policies(entry.policies)
+        if entry.provider:
+            yield Reference("provider", "providers", entry.provider)
+
+    async def plan_put(self, name: str, wanted: RoleEntry, current: RoleEntry | None) -> list[Call]:
+        self.check_name(name)
+        if bool(wanted.provider) != bool(wanted.claims):
+            message = "a provider and conditions on its claims are required together"
+            raise InvalidField("claims", message, hint="to accept all tokens, use the condition sub=*")
+        _ = encode_role_limits(wanted.claims, wanted.seconds_max)
+        calls = []
+        links = plan_links(Entity.ROLE, name, Entity.POLICY, wanted.policies, current.policies if current else ())
+        if current is None:
+            # An enabled role gets all its policies at once. A disabled one gets none until it is disabled.
+            current = wanted.model_copy(update={"enabled": True, "policies": wanted.policies if wanted.enabled else ()})
+            calls.append(Call("Iam/CreateIamRole", {"name": name, **current.model_dump(exclude={"enabled"})}))
+            links = [] if wanted.enabled else links
+        require_unchanged(wanted, current, "provider", hint="create a role with another name")
+        changes = {key: value for key, value in wanted if key != "policies" and value != getattr(current, key)}
+        update = [Call("Iam/SetIamRole", {"name": name, **changes})] if changes else []
+        return calls + (update + links if current.enabled else links + update)
+
+
+def refer_to_policies(names: Names) -> list[Reference]:
+    return [Reference("policies", "policies", name) for name in names if name not in entities.BUILT_IN_POLICIES]
+
+
+def plan_links(holder: Entity, name: str, kind: Entity, wanted: Names, current: Names) -> list[Call]:
+    """Returns the calls that give an entity exactly these policies, groups or roles. Raises InvalidField.
+
+    Additions come first where the limit allows, so that access, or a denial, in both the old and the new never lapses.
+    """
+    limit, section = REFERENCES_MAX[kind], _SECTIONS[kind]
+    if len(wanted) > limit:
+        raise InvalidField(section, f"a {holder.label} can have at most {limit} {section}", hint="combine some of them")
+
+    def link(target: str, *, add: bool) -> Call:
+        if kind is Entity.POLICY:
+            method = "Iam/AttachIamPolicy" if add else "Iam/DetachIamPolicy"
+            return Call(method, {"name": target, _SECTIONS[holder]: [name]})
+        method = "Iam/SetIamGroup" if kind is Entity.GROUP else "Iam/SetIamRole"
+        return Call(method, {"name": target, "add_users" if add else "remove_users": [name]})
+
+    added = [link(target, add=True) for target in wanted if target not in current]
+    removed = [link(target, add=False) for target in current if target not in wanted]
+    return added + removed if len(current) + len(added) <= limit else removed + added

@@ -1,0 +1,94 @@
+"""Named encryption keys in a configuration file. Key material is never in a file, and keys are never pruned."""
+
+from __future__ import annotations
+
+from dwd.api.admin.kinds.fields import Seconds, blaming, check_plain_name, conceal, require_version
+from dwd.api.admin.kinds.handler import Call, Entry, Handler, InvalidField, Secret, reveal
+from dwd.api.admin.vault_keys import CACHE_SECONDS_DEFAULT, check_transit
+from dwd.meta.core.control.rows import NamedKeyRow, Standing
+from dwd.net.keys import vault
+
+
+class VaultEntry(Entry):
+    endpoint: str
+    key: str
+    """The transit key, as MOUNT/NAME."""
+    role_id: str = ""
+    namespace: str = ""
+    authority: str = ""
+    auth_mount: str = vault.AUTH_MOUNT
+    cache_seconds: Seconds = CACHE_SECONDS_DEFAULT
+
+
+class NamedKeyEntry(Entry):
+    enabled: bool = True
+    vault: VaultEntry | None = None
+    vault_secret: Secret = None
+    """A token, or with `role_id` the secret ID of an AppRole."""
+
+
+class NamedKeyHandler(Handler[NamedKeyEntry]):
+    model, read_method = NamedKeyEntry, "Keys/KeyringStatus"
+
+    async def read(self) -> dict[str, NamedKeyEntry]:
+        return {name: self._decode(row) for name, row in self.view.named_keys().items()}
+
+    def normalize(self, name: str, wanted: NamedKeyEntry, current: NamedKeyEntry | None) -> NamedKeyEntry:
+        """A stored secret is kept only for the same server."""
+        if (given := wanted.vault) is None:
+            return wanted
+        spelled = {
+            "endpoint": given.endpoint.removesuffix("/"),
+            "namespace": given.namespace.strip("/"),
+            "auth_mount": given.auth_mount.strip("/").removeprefix("auth/") or vault.AUTH_MOUNT,
+        }
+        wanted = wanted.model_copy(update={"vault": given.model_copy(update=spelled)})
+        is_same = current and current.vault and current.vault.endpoint == spelled["endpoint"]
+        return super().normalize(name, wanted, current if is_same else None)
+
+    async def plan_put(self, name: str, wanted: NamedKeyEntry, current: NamedKeyEntry | None) -> list[Call]:
+        check_plain_name(name)
+        calls, before = [], current or NamedKeyEntry()
+        if (wanted.vault, wanted.vault_secret) != (before.vault, before.vault_secret):
+            if wanted.vault is None:
+                message = "a key cannot leave Vault" if before.vault else "vault_secret requires vault"
+                raise InvalidField("vault", message, hint="add `vault` with its endpoint and key")
+            calls.append(self._plan_vault(name, wanted.vault, reveal(wanted.vault_secret)))
+        elif current is None:
+            calls.append(Call("Keys/CreateNamedKey", {"name": name}))
+        if wanted.enabled != before.enabled:
+            calls.append(Call("Keys/SetNamedKey", {"name": name, "enabled": wanted.enabled}))
+            if current and not wanted.enabled:
+                self.warnings.append(f"objects under the named key {name} cannot be read while it is disabled")
+        return calls
+
+    async def plan_removal(self, _name: str, _current: NamedKeyEntry) -> list[Call]:
+        return []
+
+    def _plan_vault(self, name: str, entry: VaultEntry, secret: str) -> Call:
+        version = vault.VERSION if entry.auth_mount == vault.AUTH_MOUNT else vault.AUTH_MOUNT_VERSION
+        require_version(self.context, "keeping this key in Vault", version)
+        mount, _, key = entry.key.rpartition("/")
+        login = entry.model_dump(exclude={"endpoint", "key", "cache_seconds"})
+        with blaming("vault"):
+            check_transit(
+                vault.Transit(address=entry.endpoint, mount=mount, key=key, secret=secret, **login), entry.cache_seconds
+            )
+        return Call("Keys/PutVaultKey", {"name": name, "secret": secret, **dict(entry)})
+
+    def _decode(self, row: NamedKeyRow) -> NamedKeyEntry:
+        enabled = row.standing is Standing.ENABLED
+        if not vault.is_in_vault(row.sealed_key):
+            return NamedKeyEntry(enabled=enabled)
+        stored = vault.open_vault_key(self.context.keyring(), row.name, row.sealed_key)
+        transit = stored.transit
+        entry = VaultEntry(
+            endpoint=transit.address,
+            key=f"{transit.mount}/{transit.key}",
+            role_id=transit.role_id,
+            namespace=transit.namespace,
+            authority=transit.authority,
+            auth_mount=transit.auth_mount,
+            cache_seconds=stored.cache_seconds,
+        )
+        return NamedKeyEntry(enabled=enabled, vault=entry, vault_secret=conceal(transit.secret))

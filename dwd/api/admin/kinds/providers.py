@@ -1,0 +1,84 @@
+"""OIDC providers, and the single sign-on of operators through them, in a configuration file."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from dwd.api.admin.kinds.fields import conceal, require_version
+from dwd.api.admin.kinds.handler import Call, Entry, Handler, InvalidField, Names, Reference, Secret, reveal
+from dwd.api.admin.kinds.iam import EntityHandler
+from dwd.api.admin.rpc.iam import require_usable_provider
+from dwd.api.admin.single_sign_on import SECRET_CHARACTERS_MAX, SECRET_VERSION, SingleSignOn, check_sign_on
+from dwd.meta.core.control.iam.entities import Attributes, Entity
+from dwd.objects.iam.oidc import Provider
+
+
+class ProviderEntry(Entry):
+    issuer: str
+    audiences: Names
+    authority: str = ""
+    """CA certificates in PEM, if the system's do not cover the provider."""
+    key_set: str = ""
+    """A JSON Web Key Set. With it, the provider is never contacted."""
+
+
+class SignOnEntry(Entry):
+    """It has the name of its provider. A change signs out those who use it."""
+
+    client_id: str
+    rules: Names
+    """Each has the form ROLE:CLAIM=PATTERN."""
+    scopes: Names = ()
+    client_secret: Secret = None
+
+
+class ProviderHandler(EntityHandler[ProviderEntry]):
+    model, entity = ProviderEntry, Entity.PROVIDER
+    read_method, removal_method = "Iam/ListOidcProviders", "Iam/DeleteOidcProvider"
+
+    def decode(self, attributes: Attributes) -> ProviderEntry:
+        stored = Provider.of(attributes)
+        return ProviderEntry(
+            issuer=stored.issuer, audiences=stored.audiences, authority=stored.authority, key_set=stored.keys
+        )
+
+    async def plan_put(self, name: str, wanted: ProviderEntry, current: ProviderEntry | None) -> list[Call]:
+        self.check_name(name)
+        ends_sign_on = current and (wanted.issuer != current.issuer or wanted.key_set)
+        if ends_sign_on and name in SingleSignOn(self.context).providers():
+            message = f"this change would end single sign-on through {name}"
+            raise InvalidField("issuer", message, hint="add a provider with another name, and move sign_on to it")
+        await require_usable_provider(
+            Provider(issuer=wanted.issuer, audiences=wanted.audiences, authority=wanted.authority, keys=wanted.key_set)
+        )
+        return [Call("Iam/PutOidcProvider", {"name": name, **dict(wanted)})]
+
+
+class SignOnHandler(Handler[SignOnEntry]):
+    model, read_method = SignOnEntry, "Iam/ListOidcProviders"
+
+    async def read(self) -> dict[str, SignOnEntry]:
+        sign_on = SingleSignOn(self.context)
+        return {
+            provider.name: SignOnEntry(
+                client_id=provider.settings.client_id,
+                rules=provider.settings.rules,
+                scopes=provider.settings.scopes,
+                client_secret=conceal(provider.client_secret),
+            )
+            for provider in map(sign_on.provider, sign_on.providers())
+        }
+
+    def list_references(self, name: str, _entry: SignOnEntry) -> Iterable[Reference]:
+        return [Reference("", "providers", name)]
+
+    async def plan_put(self, name: str, wanted: SignOnEntry, _current: SignOnEntry | None) -> list[Call]:
+        check_sign_on(wanted.client_id, list(wanted.rules), list(wanted.scopes))
+        if secret := reveal(wanted.client_secret):
+            require_version(self.context, "single sign-on with a client secret", SECRET_VERSION)
+        if len(secret) > SECRET_CHARACTERS_MAX or not secret.isprintable():
+            raise InvalidField("client_secret", "the client secret is invalid", hint="check its file or variable")
+        return [Call("Iam/SetSignOn", {"name": name, **dict(wanted), "client_secret": secret})]
+
+    async def plan_removal(self, name: str, _current: SignOnEntry) -> list[Call]:
+        return [Call("Iam/SetSignOn", {"name": name})]

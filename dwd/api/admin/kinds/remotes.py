@@ -1,0 +1,84 @@
+"""Remote S3 servers in a configuration file."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from dwd.api.admin import remotes
+from dwd.api.admin.kinds.fields import blaming, check_plain_name, conceal
+from dwd.api.admin.kinds.handler import Call, Entry, Handler, InvalidField, Secret, require_unchanged, reveal
+from dwd.api.admin.storage_classes import check_unused
+from dwd.meta.core.control.rows import KeySource
+from dwd.net.keys.remote_keys import PURPOSE, decrypt_remote_keys
+from dwd.objects.s3client.core.address import AWS_REGION, check_endpoint
+
+
+class RemoteEntry(Entry):
+    endpoint: str = ""
+    """Empty means AWS."""
+    region: str = AWS_REGION
+    virtual_host: bool = False
+    authority: str = ""
+    """CA certificates in PEM, to use instead of the system's."""
+    source: str = "stored"
+    """Where the credentials come from: "stored", or the "environment" or a "profile" of each node."""
+    profile: str = ""
+    access_key: str = ""
+    secret_key: Secret = None
+    session_token: Secret = None
+
+
+class RemoteHandler(Handler[RemoteEntry]):
+    model, read_method = RemoteEntry, "Remotes/ListRemotes"
+
+    async def read(self) -> dict[str, RemoteEntry]:
+        ring, entries = self.context.keyring().for_purpose(PURPOSE), {}
+        for row in await remotes.list_remotes(self.context):
+            secret, token = decrypt_remote_keys(ring, row.name, row.sealed_keys) if row.sealed_keys else ("", "")
+            entries[row.name] = RemoteEntry(
+                endpoint=row.endpoint,
+                region=row.region,
+                virtual_host=row.virtual_host,
+                authority=row.authority.decode(errors="replace"),
+                source=remotes.source_name(row.source),
+                profile=row.profile,
+                access_key=row.access_key,
+                secret_key=conceal(secret),
+                session_token=conceal(token),
+            )
+        return entries
+
+    def normalize(self, name: str, wanted: RemoteEntry, current: RemoteEntry | None) -> RemoteEntry:
+        """A stored secret is kept only for the same server and access key."""
+        with blaming("endpoint"):
+            endpoint = wanted.endpoint and check_endpoint(wanted.endpoint)
+        wanted = wanted.model_copy(update={"endpoint": endpoint, "region": wanted.region or AWS_REGION})
+        is_same = current and (current.endpoint, current.access_key) == (endpoint, wanted.access_key)
+        return super().normalize(name, wanted, current if is_same else None)
+
+    async def plan_put(self, name: str, wanted: RemoteEntry, current: RemoteEntry | None) -> list[Call]:
+        check_plain_name(name)
+        with blaming("source"):
+            source = remotes.parse_source(wanted.source)
+        if source is KeySource.STORED and not wanted.secret_key:
+            raise InvalidField(
+                "secret_key", "the secret key is missing", hint="add `secret_key` with a file or a variable"
+            )
+        if current and not wanted.endpoint:  # SetRemote would keep these
+            cleared = (key for key in ("endpoint", "virtual_host", "authority") if not getattr(wanted, key))
+            require_unchanged(wanted, current, *cleared, hint="name the endpoint, or add a remote with another name")
+        fields: dict[str, Any] = {
+            **dict(wanted),
+            "name": name,
+            "authority": wanted.authority.encode(),
+            "secret_key": reveal(wanted.secret_key),
+            "session_token": reveal(wanted.session_token),
+        }
+        remotes.check_remote(remotes.RemoteSpec(**{**fields, "source": source}))
+        if current and current.endpoint != wanted.endpoint:
+            await remotes.require_unused_by_features(self.context, name)
+            _ = await check_unused(self.context, name)
+        return [Call("Remotes/SetRemote", fields)]
+
+    async def plan_removal(self, name: str, _current: RemoteEntry) -> list[Call]:
+        return [Call("Remotes/RemoveRemote", {"name": name})]

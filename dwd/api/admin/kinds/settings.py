@@ -1,0 +1,137 @@
+"""Cluster settings in a configuration file, as NAME, NAME@node/NODE, NAME@region/REGION or NAME@bucket/BUCKET.
+
+A storage class on another server has the value remote:REMOTE/BUCKET.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from contextlib import suppress
+from typing import Annotated
+
+from pydantic import BeforeValidator
+
+from dwd.api.admin.kinds.handler import Call, Handler, InvalidField, Reference
+from dwd.api.admin.settings.changes import parse_edit, plan_edits
+from dwd.api.admin.settings.names import require_scope, scope_named, scope_words, setting_named
+from dwd.api.admin.settings.snapshot import read_snapshot
+from dwd.api.plugins.registry import CATALOGUE
+from dwd.base.errors import InvalidArgument, NotFound
+from dwd.base.settings.declaration import AnySetting
+from dwd.base.settings.frameworks import ENABLED
+from dwd.base.settings.keys import Scope, split_key
+from dwd.blocks.placement.core.remote_tiers import is_remote_tier, parse_remote_tier
+from dwd.blocks.placement.settings import CLASS_PLACES
+from dwd.meta.core.control.settings.commands import SettingEdit
+from dwd.meta.core.control.settings.table import EDITS_MAX
+from dwd.meta.settings import VERSION_MAX
+
+_CHANGE, _REMOTE = "ClusterSettings/ChangeSettings", "remote:"
+_CLASSES = {setting: name for name, setting in CLASS_PLACES.items()}
+_OWN_COMMANDS = {VERSION_MAX: "dwctl settings set", **dict.fromkeys(ENABLED.values(), "dwctl compliance enable")}
+"""Files do not hold these, so pruning can neither activate a new version nor end a framework."""
+
+
+def _spell_scalar(value: object) -> object:
+    if isinstance(value, bool):
+        return "on" if value else "off"
+    return str(value) if isinstance(value, int | float) else value
+
+
+class SettingHandler(Handler[str]):
+    model = Annotated[str, BeforeValidator(_spell_scalar, json_schema_input_type=str | bool | float)]
+    read_method = "ClusterSettings/ListClusterSettings"
+    of_buckets = False
+
+    async def read(self) -> dict[str, str]:
+        topology, entries = self.view.topology(), {}
+        for row in topology.settings:
+            name, scope = split_key(row.name)
+            if name not in CATALOGUE or (scope.bucket and self.view.bucket(scope.bucket) is None):
+                continue
+            if owner := scope_words(self.context, scope):
+                name += "@" + owner.replace(" ", "/", 1)
+            with suppress(InvalidArgument, NotFound):  # it is not for this section, or it counts as not set
+                setting, _ = self._resolve(name)
+                is_remote = setting in _CLASSES and is_remote_tier(row.value)
+                entries[name] = _REMOTE + topology.setting(row.value) if is_remote else _spell(setting, row.value)
+        return entries
+
+    def normalize(self, name: str, wanted: str, _current: str | None) -> str:
+        if tier := _find_remote_tier(name, wanted):
+            return _REMOTE + tier
+        return _spell(self._resolve(name)[0], wanted)
+
+    def list_references(self, name: str, entry: str) -> Iterable[Reference]:
+        if bucket := name.partition("@bucket/")[2]:
+            yield Reference("", "buckets", bucket)
+        if tier := _find_remote_tier(name, entry):
+            yield Reference("", "remotes", parse_remote_tier(tier).remote)
+
+    async def plan_put(self, name: str, wanted: str, _current: str | None) -> list[Call]:
+        if tier := _find_remote_tier(name, wanted):
+            return [Call("Lifecycle/SetStorageClass", {"name": _CLASSES[self._resolve(name)[0]], "depot": tier})]
+        return self._plan(name, wanted)
+
+    async def plan_removal(self, name: str, _current: str) -> list[Call]:
+        return self._plan(name, None)
+
+    async def combine(self, calls: list[Call]) -> list[Call]:
+        """Settings constrain each other, so they are validated and changed together."""
+        changes = [change for call in calls if call.method == _CHANGE for change in call.fields["wishes"]]
+        if not changes:
+            return calls
+        edits = [SettingEdit(key=key, value=value) for key, value in self.planned_settings.items()]
+        self.warnings += plan_edits(self.context, edits, await read_snapshot(self.context)).proposal.dangers()
+        batches = (changes[start : start + EDITS_MAX] for start in range(0, len(changes), EDITS_MAX))
+        joined = [Call(_CHANGE, {"wishes": batch, "reason": "applied from a file"}) for batch in batches]
+        return joined + [call for call in calls if call.method != _CHANGE]
+
+    def _plan(self, name: str, value: str | None) -> list[Call]:
+        setting, scope = self._resolve(name)
+        edit = parse_edit(setting, value, node=scope.node, bucket=scope.bucket, region=scope.region)
+        if edit.value == self.view.topology().setting(edit.key):
+            return []
+        self.planned_settings[edit.key] = edit.value
+        return [Call(_CHANGE, {"wishes": [{"name": setting.name, "value": value, **_parse_owner(name)}]})]
+
+    def _resolve(self, name: str) -> tuple[AnySetting, Scope]:
+        """Raises InvalidArgument, NotFound. A bucket need not exist yet."""
+        setting, owner = setting_named(self.context, name.partition("@")[0]), _parse_owner(name)
+        if setting in _OWN_COMMANDS:
+            raise InvalidField("", f"a file cannot set {setting.name}", hint=f"use `{_OWN_COMMANDS[setting]}`")
+        if ("bucket" in owner) != self.of_buckets:
+            hint = "put NAME@bucket/BUCKET under bucket_settings, and all others under settings"
+            raise InvalidField("", f"{setting.name} is in the wrong section", hint=hint)
+        scope = Scope(bucket=owner["bucket"]) if self.of_buckets else scope_named(self.context, **owner)
+        require_scope(setting, scope)
+        if owner and (spelled := scope_words(self.context, scope).partition(" ")[2]) not in owner.values():
+            raise InvalidField("", f"a file must call a {scope.level} by its name", hint=f"write {spelled}")
+        return setting, scope
+
+
+class BucketSettingHandler(SettingHandler):
+    of_buckets = True
+
+
+def _parse_owner(name: str) -> dict[str, str]:
+    if "@" not in name:
+        return {}
+    level, _, owner = name.partition("@")[2].partition("/")
+    if level not in {"node", "region", "bucket"} or not owner:
+        raise InvalidField("", "invalid scope after @", hint="use @node/NODE, @region/REGION or @bucket/BUCKET")
+    return {level: owner}
+
+
+def _find_remote_tier(name: str, value: str) -> str:
+    is_remote = CATALOGUE.get(name) in _CLASSES and value.startswith(_REMOTE)
+    return str(parse_remote_tier(value.removeprefix(_REMOTE))) if is_remote else ""
+
+
+def _spell(setting: AnySetting, text: str) -> str:
+    """Returns the value as people read it, unless that form is rounded. Raises InvalidArgument."""
+    value = setting.parse(text)
+    with suppress(InvalidArgument):
+        if setting.parse(shown := setting.kind.show(value)) == value:
+            return shown
+    return setting.kind.store(value)

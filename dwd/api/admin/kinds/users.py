@@ -1,0 +1,219 @@
+"""Users with their quotas, and access keys, in a configuration file."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable
+from datetime import UTC, datetime, timedelta
+from typing import Annotated
+
+from pydantic import AwareDatetime, Field
+
+from dwd.api.admin import iam, users
+from dwd.api.admin.kinds.fields import Bytes, PolicyDocument, blaming, conceal, encode_policy, require_version
+from dwd.api.admin.kinds.handler import (
+    Call,
+    Entry,
+    Handler,
+    InvalidField,
+    Names,
+    Reference,
+    Secret,
+    require_unchanged,
+    reveal,
+)
+from dwd.api.admin.kinds.iam import ENTRIES_A_TURN, plan_links, refer_to_policies
+from dwd.api.admin.points import SYSTEM_BUCKETS
+from dwd.base.work import collect
+from dwd.meta.core.control.commands import NO_QUOTA, Holder, Quota
+from dwd.meta.core.control.iam import entities
+from dwd.meta.core.control.iam.entities import Entity
+from dwd.meta.core.control.queries import ListBoxes, ListUsers
+from dwd.meta.core.control.rows import AccessKeyRow, BoxKind, Standing, UserRow
+from dwd.net.keys.access_keys import PURPOSE, AccessKey, decrypt_secret
+from dwd.net.keys.keyring import Keyring
+from dwd.runtime.turns import in_turns
+
+_EPOCH, _MILLISECOND = datetime.fromtimestamp(0, UTC), timedelta(milliseconds=1)
+_LAST_UNIX_MS = (datetime.max.replace(tzinfo=UTC) - _EPOCH) // _MILLISECOND
+
+
+class UserQuota(Entry):
+    """0 means no limit."""
+
+    bytes: Bytes = 0
+    objects: Annotated[int, Field(ge=0, lt=2**63)] = 0
+
+
+_UNLIMITED = UserQuota()
+
+
+class UserEntry(Entry):
+    admin: bool = False
+    """It cannot be changed. The oldest administrator is never pruned."""
+    enabled: bool = True
+    no_new_buckets: bool = False
+    minio_compatible: bool = False
+    policies: Names = ()
+    groups: Names = ()
+    roles: Names = ()
+    """The roles that the user may assume."""
+    quota: UserQuota = _UNLIMITED
+    quota_all_regions: UserQuota = _UNLIMITED
+
+
+class KeyEntry(Entry):
+    """Its name is the access key id. Only `enabled` can be changed."""
+
+    user: str
+    secret: Secret = None
+    enabled: bool = True
+    expires: AwareDatetime | None = None
+    policy: PolicyDocument | None = None
+    """The key may do only what both this policy and its user allow."""
+
+
+class UserHandler(Handler[UserEntry]):
+    model, read_method = UserEntry, "Admin/ListUsers"
+    _oldest_admin = ""
+
+    async def read(self) -> dict[str, UserEntry]:
+        rows, more = list[UserRow](), True
+        while more:
+            query = ListUsers(after=rows[-1].name if rows else "", limit=users.PAGE)
+            page = await self.context.meta.read(query, deadline=self.context.deadline())
+            rows += page.users
+            more = page.more
+        _, self._oldest_admin = min(((row.created, row.name) for row in rows if row.admin), default=(0, ""))
+        system = await SYSTEM_BUCKETS.in_use(self.context)  # such a bucket has an owner of the same name
+        entries = (
+            (row.name, self._decode(row))
+            for row in rows
+            if row.name != entities.STS_USER and not any(is_system(self.view, row.name) for is_system in system)
+        )
+        return dict(await in_turns(collect(entries, ENTRIES_A_TURN)))
+
+    def list_references(self, _name: str, entry: UserEntry) -> Iterable[Reference]:
+        yield from refer_to_policies(entry.policies)
+        yield from (Reference("groups", "groups", group) for group in entry.groups)
+        yield from (Reference("roles", "roles", role) for role in entry.roles)
+
+    async def plan_put(self, name: str, wanted: UserEntry, current: UserEntry | None) -> list[Call]:
+        calls = []
+        if current is None:
+            users.USER_NAME.check(name)
+            calls.append(Call("Admin/CreateUser", {"name": name, "admin": wanted.admin}))
+            current = UserEntry(admin=wanted.admin)
+        self._check(wanted, current)
+        changes = {key: value for key, value in wanted if isinstance(value, bool) and value != getattr(current, key)}
+        update = [Call("Admin/SetUser", {"name": name, **changes})] if changes else []
+        links = [
+            *plan_links(Entity.USER, name, Entity.POLICY, wanted.policies, current.policies),
+            *plan_links(Entity.USER, name, Entity.GROUP, wanted.groups, current.groups),
+            *plan_links(Entity.USER, name, Entity.ROLE, wanted.roles, current.roles),
+        ]
+        for key, all_regions in (("quota", False), ("quota_all_regions", True)):
+            if (quota := getattr(wanted, key)) != getattr(current, key):
+                fields = {"holder": "user", "name": name, "all_regions": all_regions, **dict(quota)}
+                calls.append(Call("Lifecycle/SetQuota", fields))
+        return calls + (update + links if current.enabled else links + update)
+
+    async def plan_removal(self, name: str, _current: UserEntry) -> list[Call]:
+        return [] if name == self._oldest_admin else [Call("Admin/DeleteUser", {"name": name})]
+
+    def _check(self, wanted: UserEntry, current: UserEntry) -> None:
+        require_unchanged(
+            wanted, current, "admin", hint=f"write `admin: {str(current.admin).lower()}`, or add another user"
+        )
+        if wanted.policies:
+            iam.require_active(self.context)
+        if wanted.no_new_buckets:
+            with blaming("no_new_buckets"):
+                users.require_limitable(self.context, admin=wanted.admin)
+        if wanted.minio_compatible != current.minio_compatible:
+            require_version(self.context, "MinIO compatibility", entities.MINIO_USER_VERSION)
+        if wanted.quota_all_regions != _UNLIMITED and self.view.federation() is None:
+            raise InvalidField("quota_all_regions", "this cluster has no regions", hint="use `quota`")
+
+    def _decode(self, row: UserRow) -> UserEntry:
+        attributes = self.view.iam(Entity.USER, row.name)
+        shared = self.view.federal_quota(Holder.USER, row.name) if self.view.federation() else NO_QUOTA
+        return UserEntry(
+            admin=row.admin,
+            enabled=row.standing is Standing.ENABLED,
+            no_new_buckets=entities.NO_NEW_BUCKETS in attributes,
+            minio_compatible=entities.MINIO_USER in attributes,
+            policies=tuple(Entity.POLICY.among(attributes)),
+            groups=tuple(Entity.GROUP.among(attributes)),
+            roles=tuple(Entity.ROLE.among(attributes)),
+            quota=_decode_quota(self.view.quota(Holder.USER, row.name)),
+            quota_all_regions=_decode_quota(shared),
+        )
+
+
+class KeyHandler(Handler[KeyEntry]):
+    model, read_method = KeyEntry, "Iam/GetAccessKey"
+
+    async def read(self) -> dict[str, KeyEntry]:
+        ids, more = list[str](), True
+        while more:
+            query = ListBoxes(kind=BoxKind.ACCESS_KEY, after=ids[-1] if ids else "")
+            page = await self.context.meta.read(query, deadline=self.context.deadline())
+            ids += [box.name for box in page.boxes]
+            more = page.more and bool(page.boxes)
+        ring, rows = self.context.keyring().for_purpose(PURPOSE), (self.view.access_key(key).key for key in ids)
+        entries = ((row.access_key, self._decode(row, ring)) for row in rows if row and row.user != entities.STS_USER)
+        return dict(await in_turns(collect(entries, ENTRIES_A_TURN)))
+
+    def normalize(self, name: str, wanted: KeyEntry, current: KeyEntry | None) -> KeyEntry:
+        if wanted.expires:
+            wanted = wanted.model_copy(update={"expires": _decode_time((wanted.expires - _EPOCH) // _MILLISECOND)})
+        return super().normalize(name, wanted, current)
+
+    def list_references(self, _name: str, entry: KeyEntry) -> Iterable[Reference]:
+        return [Reference("user", "users", entry.user)]
+
+    async def plan_put(self, name: str, wanted: KeyEntry, current: KeyEntry | None) -> list[Call]:
+        switch = Call("Admin/SetAccessKey", {"id": name, "enabled": wanted.enabled})
+        if current is not None:
+            hint = "add a key with another id, and remove this one once it is unused"
+            require_unchanged(wanted, current, "user", "secret", "expires", "policy", hint=hint)
+            return [switch]
+        iam.require_active(self.context)
+        if not wanted.secret:
+            raise InvalidField(
+                "secret", "a new access key requires a secret", hint="add `secret` with a file or a variable"
+            )
+        users.check_given_key(AccessKey(id=name, secret=reveal(wanted.secret)))
+        if self.view.federation():
+            await users.require_new_to_regions(self.context, name)
+        fields: dict[str, object] = {"id": name, "user": wanted.user, "secret": reveal(wanted.secret)}
+        if wanted.expires:
+            fields["expires_unix_ms"] = expires = (wanted.expires - _EPOCH) // _MILLISECOND
+            if expires <= self.context.clock.unix_ms():
+                raise InvalidField("expires", "the key has expired", hint="remove it, or choose a time in the future")
+        if wanted.policy is not None:
+            with blaming("policy"):
+                fields["policy"] = await iam.checked_policy(encode_policy(wanted.policy), self.context)
+        return [Call("Admin/CreateAccessKey", fields), *([] if wanted.enabled else [switch])]
+
+    async def plan_removal(self, name: str, _current: KeyEntry) -> list[Call]:
+        return [Call("Admin/DeleteAccessKey", {"id": name})]
+
+    def _decode(self, row: AccessKeyRow, ring: Keyring) -> KeyEntry:
+        limits = self.view.iam(Entity.KEY, row.access_key)
+        return KeyEntry(
+            user=row.user,
+            secret=conceal(decrypt_secret(ring, row.access_key, row.sealed_secret)),
+            enabled=row.standing is Standing.ENABLED,
+            expires=_decode_time(int(limits[entities.EXPIRES])) if entities.EXPIRES in limits else None,
+            policy=json.loads(limits.get(entities.DOCUMENT, "null").encode()),
+        )
+
+
+def _decode_quota(quota: Quota) -> UserQuota:
+    return _UNLIMITED if quota == NO_QUOTA else UserQuota(bytes=quota.bytes, objects=quota.objects)
+
+
+def _decode_time(unix_ms: int) -> datetime:
+    return _EPOCH + max(0, min(unix_ms, _LAST_UNIX_MS)) * _MILLISECOND

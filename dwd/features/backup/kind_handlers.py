@@ -1,0 +1,281 @@
+"""Backup repositories and policies in a configuration file. Pruning either leaves the backups in place."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterable
+from typing import Any, cast
+
+from dwd.api.admin.kinds.fields import Bytes, Count, Seconds, blaming
+from dwd.api.admin.kinds.handler import (
+    Call,
+    Entry,
+    Handler,
+    InvalidField,
+    Names,
+    Reference,
+    Secret,
+    require_unchanged,
+    reveal,
+)
+from dwd.base.errors import DwError
+from dwd.features.backup.capture.policies import check_policy, schedule_name
+from dwd.features.backup.catalogue.entries import Policy, check_name, policies, repos
+from dwd.features.backup.catalogue.lookup import open_named, target_at
+from dwd.features.backup.context import dr_context
+from dwd.features.backup.core.saved import Scope
+from dwd.features.backup.core.timetable import Timetable
+from dwd.features.backup.maintenance import status
+from dwd.features.backup.maintenance.registry import check_directory
+from dwd.features.backup.repository.identities import parse_identity, wrap
+from dwd.features.backup.repository.repository import Repository, open_repository, require_empty
+from dwd.features.backup.schedules import schedules
+from dwd.features.context import FeatureContext
+
+OPEN_SECONDS = 5.0
+_ON_TARGET = ("recipients", "escrows", "lock_days")
+
+
+class UpkeepEntry(Entry):
+    schedule: str
+    zone: str = "UTC"
+
+
+class RepositoryEntry(Entry):
+    location: str
+    """/a/directory or REMOTE:bucket/prefix. It cannot be changed."""
+    recipients: Names | None = None
+    """The public keys that open the backups. A new repository requires one."""
+    escrows: Names | None = None
+    lock_days: Count | None = None
+    upkeep: dict[str, UpkeepEntry] | None = None
+    """The schedules of the tasks catalogue, content, restore and prune."""
+    identity: Secret = None
+    """Attaches a repository that exists, with either read_only or take_over. It is not stored."""
+    read_only: bool = False
+    take_over: bool = False
+    """The cluster that wrote to the repository before can no longer do so."""
+
+
+class BackupPolicyEntry(Entry):
+    repo: str
+    bucket: str = ""
+    """Empty means the whole cluster."""
+    prefix: str = ""
+    schedule: str = ""
+    """A cron expression, or hourly, daily, weekly or monthly. Empty means manual backups only."""
+    zone: str = "UTC"
+    window_seconds: Seconds = 0
+    continuous: bool = False
+    urgent: bool = False
+    bytes_per_second: Bytes = 0
+    hold_bytes: Bytes = Policy(repo="").hold_bytes
+    rpo_objective_seconds: Seconds = 0
+    keep_last: Count = 0
+    """If this and all other keep_ fields are 0, all backups are kept."""
+    keep_daily: Count = 0
+    keep_weekly: Count = 0
+    keep_monthly: Count = 0
+    keep_yearly: Count = 0
+    keep_point_in_time_days: Count = 0
+
+
+class RepositoryHandler(Handler[RepositoryEntry]):
+    """Reading contacts each target, because only the repository itself knows its recipients."""
+
+    model, read_method = RepositoryEntry, "Repositories/ShowRepository"
+
+    async def read(self) -> dict[str, RepositoryEntry]:
+        self._dr = dr = dr_context(cast("FeatureContext", self.context))
+        stored = {record.name: record.value async for record in repos(dr).each()}
+        times = {record.name: record.value.timetable async for record in schedules(dr).each()}
+        entries = {}
+        for name, on_target in zip(stored, await asyncio.gather(*map(self._read_target, stored)), strict=True):
+            upkeep = {
+                work: UpkeepEntry(schedule=timetable.cron, zone=timetable.zone)
+                for work in status.WORKS
+                if (timetable := times.get(status.schedule_name(name, work)))
+            }
+            entries[name] = RepositoryEntry(
+                location=stored[name].location, read_only=stored[name].read_only, upkeep=upkeep, **on_target
+            )
+        return entries
+
+    def normalize(self, _name: str, wanted: RepositoryEntry, current: RepositoryEntry | None) -> RepositoryEntry:
+        if current is None:
+            return wanted
+        unchanged = {key: value for key, value in current if getattr(wanted, key) is None or value is None}
+        if wanted.take_over and current.read_only:
+            return wanted.model_copy(update={**unchanged, "identity": wanted.identity})
+        return wanted.model_copy(update={**unchanged, "take_over": False})
+
+    def list_references(self, _name: str, entry: RepositoryEntry) -> Iterable[Reference]:
+        if remote := _find_remote(entry.location):
+            yield Reference("location", "remotes", remote)
+
+    async def plan_put(self, name: str, wanted: RepositoryEntry, current: RepositoryEntry | None) -> list[Call]:
+        check_name(name, "repository")
+        _check_recipients(wanted)
+        calls, upkeep = [], self._plan_upkeep(name, wanted, None if wanted.take_over else current)
+        if current:
+            require_unchanged(wanted, current, "location", "lock_days", hint="add a repository with another name")
+        if current is None or wanted.take_over:
+            current = await self._check_addition(wanted)
+            keys = {"identity": reveal(wanted.identity), "take_over": wanted.take_over}
+            fields = keys if wanted.identity else wanted.model_dump(include=set(_ON_TARGET), exclude_none=True)
+            calls.append(Call("Repositories/AddRepository", {"name": name, "location": wanted.location, **fields}))
+        require_unchanged(wanted, current, "read_only", hint="to write to it, add `identity` and `take_over: true`")
+        return calls + _plan_recipients(name, wanted, current) + upkeep
+
+    async def plan_removal(self, name: str, _current: RepositoryEntry) -> list[Call]:
+        self.warnings.append(f"the backups in {name} stay in place, but only an identity file can open them again")
+        return [Call("Repositories/RemoveRepository", {"name": name})]
+
+    async def _read_target(self, name: str) -> dict[str, Any]:
+        try:
+            async with asyncio.timeout(OPEN_SECONDS):
+                return _describe_target(await open_named(self._dr, name))
+        except (DwError, TimeoutError):
+            self.warnings.append(f"repository {name} cannot be opened, so its recipients and lock_days are left out")
+            return {}
+
+    async def _check_addition(self, wanted: RepositoryEntry) -> RepositoryEntry:
+        """Returns the entry as it will be once the repository is added."""
+        if wanted.read_only + wanted.take_over != bool(wanted.identity) or not (wanted.identity or wanted.recipients):
+            hint = "give `recipients` for a new one, or `identity` with either `read_only` or `take_over`"
+            raise InvalidField("", "it is not clear whether to create or to attach this repository", hint=hint)
+        with blaming("identity"):
+            identity = parse_identity(reveal(wanted.identity)) if wanted.identity else None
+        if wanted.take_over:
+            self.warnings.append(f"no other cluster can back up to {wanted.location} once it is taken over")
+        if (remote := _find_remote(wanted.location)) and self.view.remote(remote) is None:
+            return wanted
+        with blaming("location"):
+            target = await target_at(self._dr, wanted.location)
+            if not remote:
+                await check_directory(self._dr, wanted.location)
+        if identity is None:
+            await require_empty(target)
+            return wanted
+        return wanted.model_copy(
+            update=_describe_target(await open_repository(target, identity, scratch=self._dr.scratch))
+        )
+
+    def _plan_upkeep(self, name: str, wanted: RepositoryEntry, current: RepositoryEntry | None) -> list[Call]:
+        if wanted.upkeep is None:
+            return []
+        works = [work for work in status.WORKS if not (wanted.read_only and work == status.PRUNE)]
+        for work, entry in wanted.upkeep.items():
+            if work not in works:
+                raise InvalidField("upkeep", f"cannot schedule {work[:32]!r}", hint=f"use one of: {', '.join(works)}")
+            with blaming("upkeep"):
+                _ = Timetable(cron=entry.schedule, zone=entry.zone).next_after(self.context.clock.unix_ms())
+        calls, off = [], UpkeepEntry(schedule="off")
+        for work in works:
+            entry = wanted.upkeep.get(work, off)
+            if current is None or entry != (current.upkeep or {}).get(work, off):
+                fields = {"name": name, "work": work, "cron": entry.schedule, "zone": entry.zone}
+                calls.append(Call("Repositories/ScheduleUpkeep", fields))
+        return calls
+
+
+class BackupPolicyHandler(Handler[BackupPolicyEntry]):
+    model, read_method = BackupPolicyEntry, "Backups/ListBackupPolicies"
+
+    async def read(self) -> dict[str, BackupPolicyEntry]:
+        dr = dr_context(cast("FeatureContext", self.context))
+        times = {record.name: record.value.timetable async for record in schedules(dr).each(schedule_name(""))}
+        return {
+            record.name: _describe_policy(record.value, times.get(schedule_name(record.name), Timetable(cron="")))
+            async for record in policies(dr).each()
+        }
+
+    def normalize(self, _name: str, wanted: BackupPolicyEntry, _current: BackupPolicyEntry | None) -> BackupPolicyEntry:
+        return wanted if wanted.schedule else wanted.model_copy(update={"window_seconds": 0})
+
+    def list_references(self, _name: str, entry: BackupPolicyEntry) -> Iterable[Reference]:
+        yield Reference("repo", "backup_repositories", entry.repo)
+        if entry.bucket:
+            yield Reference("bucket", "buckets", entry.bucket)
+
+    async def plan_put(self, name: str, wanted: BackupPolicyEntry, _current: BackupPolicyEntry | None) -> list[Call]:
+        check_name(name, "policy")
+        scope = Scope(bucket=wanted.bucket, prefix=wanted.prefix)
+        check_policy(
+            Policy(
+                repo=wanted.repo, scope=scope, hold_bytes=wanted.hold_bytes, bytes_per_second=wanted.bytes_per_second
+            )
+        )
+        for field_name, cron in (("zone", "daily"), ("schedule", wanted.schedule or "daily")):
+            with blaming(field_name):
+                _ = Timetable(cron=cron, zone=wanted.zone).next_after(self.context.clock.unix_ms())
+        return [Call("Backups/SetBackupPolicy", {"name": name, "settings": dict(wanted)})]
+
+    async def plan_removal(self, name: str, _current: BackupPolicyEntry) -> list[Call]:
+        return [Call("Backups/RemoveBackupPolicy", {"name": name})]
+
+
+def _find_remote(location: str) -> str:
+    return location.partition(":")[0] if ":" in location and not location.startswith("/") else ""
+
+
+def _check_recipients(entry: RepositoryEntry) -> None:
+    for field_name in ("recipients", "escrows"):
+        with blaming(field_name):
+            for recipient in getattr(entry, field_name) or ():
+                _ = wrap(recipient, b"")
+    if set(entry.recipients or ()) & set(entry.escrows or ()):
+        raise InvalidField("escrows", "a key is both a recipient and an escrow", hint="list it only once")
+    if entry.recipients == () and not entry.escrows:
+        raise InvalidField("recipients", "nobody could open the backups", hint="list at least one recipient")
+
+
+def _plan_recipients(name: str, wanted: RepositoryEntry, current: RepositoryEntry) -> list[Call]:
+    old, old_escrows = set(current.recipients or ()), set(current.escrows or ())
+    new = old if wanted.recipients is None else set(wanted.recipients)
+    new_escrows = old_escrows if wanted.escrows is None else set(wanted.escrows)
+    if (old, old_escrows) == (new, new_escrows):
+        return []
+    if wanted.read_only:
+        raise InvalidField(
+            "recipients", "a read-only repository keeps its recipients", hint="omit them and the escrows"
+        )
+    fields = {
+        "name": name,
+        "add": sorted(new - old),
+        "add_escrows": sorted(new_escrows - old_escrows),
+        "remove": sorted((old | old_escrows) - new - new_escrows),
+    }
+    return [Call("Repositories/ChangeRecipients", fields)]
+
+
+def _describe_target(repository: Repository) -> dict[str, Any]:
+    config = repository.config
+    return {
+        "recipients": tuple(key.recipient for key in config.recipients if not key.escrow),
+        "escrows": tuple(key.recipient for key in config.recipients if key.escrow),
+        "lock_days": config.lock_days,
+    }
+
+
+def _describe_policy(policy: Policy, timetable: Timetable) -> BackupPolicyEntry:
+    keep = policy.retention
+    return BackupPolicyEntry(
+        repo=policy.repo,
+        bucket=policy.scope.bucket,
+        prefix=policy.scope.prefix,
+        schedule=timetable.cron,
+        zone=keep.zone,
+        window_seconds=timetable.window_seconds,
+        continuous=policy.continuous,
+        urgent=policy.urgent,
+        bytes_per_second=policy.bytes_per_second,
+        hold_bytes=policy.hold_bytes,
+        rpo_objective_seconds=policy.rpo_seconds,
+        keep_last=keep.last,
+        keep_daily=keep.daily,
+        keep_weekly=keep.weekly,
+        keep_monthly=keep.monthly,
+        keep_yearly=keep.yearly,
+        keep_point_in_time_days=keep.point_in_time_days,
+    )
