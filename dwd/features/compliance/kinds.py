@@ -11,7 +11,7 @@ _EVIDENCE = LeftOut(
 )
 
 KINDS = (
-    Kind(name="frameworks", title="Compliance frameworks", stored_with="settings", replication=Replication.WITH_BUCKET),
+    Kind(name="frameworks", title="Compliance frameworks", stored_with="settings", replication=Replication.ALL_REGIONS),
     Kind(
         name="data_classes",
         title="Retention and legal holds of data classes",

@@ -46,6 +46,8 @@ class Call:
 
     method: str
     fields: Mapping[str, Any] = field(repr=False)
+    settings: tuple[str, ...] = ()
+    """The cluster settings that it changes. Some are only for admins, whoever may call the method."""
 
 
 @frozen(kw_only=False)
@@ -87,12 +89,19 @@ class Handler(ABC, Generic[E]):
     async def plan_removal(self, name: str, current: E, /) -> list[Call]:
         """Returns the calls that remove an entry, or none if it is never pruned. Raises DwError."""
 
-    def normalize(self, _name: str, wanted: E, current: E | None, /) -> E:
+    def normalize(self, name: str, wanted: E, current: E | None, /) -> E:
         """Returns the entry as `read` would return it once applied, so that `==` compares them. Raises DwError."""
         if isinstance(wanted, Entry) and isinstance(current, Entry):
             kept = {key: old for key, old in current if isinstance(old, SecretStr) and getattr(wanted, key) is None}
-            return wanted.model_copy(update=kept) if kept else wanted
+            return self.keep_disabled(name, wanted.model_copy(update=kept) if kept else wanted, current)
         return wanted
+
+    def keep_disabled(self, name: str, wanted: E, current: E | None) -> E:
+        """What an operator disabled, perhaps after a leak, is enabled only by a file that says so."""
+        if getattr(current, "enabled", True) or not isinstance(wanted, Entry) or "enabled" in wanted.model_fields_set:
+            return wanted
+        self.warnings.append(f"{name} stays disabled, unless the file says `enabled: true`")
+        return wanted.model_copy(update={"enabled": False})
 
     def list_references(self, _name: str, _entry: E, /) -> Iterable[Reference]:
         return ()

@@ -112,7 +112,8 @@ class RoleHandler(EntityHandler[RoleEntry]):
             seconds_max=int(attributes.get(entities.SECONDS_MAX, SECONDS_DEFAULT)),
         )
 
-    def normalize(self, _name: str, wanted: RoleEntry, _current: RoleEntry | None) -> RoleEntry:
+    def normalize(self, name: str, wanted: RoleEntry, current: RoleEntry | None) -> RoleEntry:
+        wanted = self.keep_disabled(name, wanted, current)
         return wanted.model_copy(update={"seconds_max": wanted.seconds_max or SECONDS_DEFAULT})
 
     def list_references(self, _name: str, entry: RoleEntry) -> Iterable[Reference]:

@@ -35,6 +35,7 @@ class NamedKeyHandler(Handler[NamedKeyEntry]):
 
     def normalize(self, name: str, wanted: NamedKeyEntry, current: NamedKeyEntry | None) -> NamedKeyEntry:
         """A stored secret is kept only for the same server."""
+        wanted = self.keep_disabled(name, wanted, current)
         if (given := wanted.vault) is None:
             return wanted
         spelled = {

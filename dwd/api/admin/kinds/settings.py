@@ -84,7 +84,10 @@ class SettingHandler(Handler[str]):
         edits = [SettingEdit(key=key, value=value) for key, value in self.planned_settings.items()]
         self.warnings += plan_edits(self.context, edits, await read_snapshot(self.context)).proposal.dangers()
         batches = (changes[start : start + EDITS_MAX] for start in range(0, len(changes), EDITS_MAX))
-        joined = [Call(_CHANGE, {"wishes": batch, "reason": "applied from a file"}) for batch in batches]
+        joined = [
+            Call(_CHANGE, {"wishes": batch, "reason": "applied from a file"}, tuple(change["name"] for change in batch))
+            for batch in batches
+        ]
         return joined + [call for call in calls if call.method != _CHANGE]
 
     def _plan(self, name: str, value: str | None) -> list[Call]:
