@@ -19,7 +19,7 @@ SECONDS = 3
 def setting(section: str, key: str) -> str:
     """Reads a setting as the daemon does: the variable first, then the file."""
     config = QUICKSTART_CONFIG if QUICKSTART_CONFIG.exists() else CONFIG
-    in_file = tomllib.loads(config.read_text("utf-8-sig")).get(section, {}).get(key, "")
+    in_file: str = tomllib.loads(config.read_text("utf-8-sig")).get(section, {}).get(key, "")
     return os.environ.get(f"DWD_{section}_{key}".upper(), in_file)
 
 

@@ -105,9 +105,8 @@ def initialise(
     certificate = authority.sign_node(wanted.request, node, clock=clock, names=(host,), lasting=lasting)
     ring, sealing, key = new_keyring(), new_key_pair(), first_key or new_access_key()
     sealed_ring = encrypt_keyring(ring, sealing.public)
-    operator = authority.issue_operator(
-        FOUNDER, clock=clock, lasting=timedelta(minutes=settings.identity.operator_certificate_minutes)
-    )
+    operator_lifetime = timedelta(minutes=settings.identity.operator_certificate_minutes)
+    operator = authority.issue_operator(FOUNDER, clock=clock, lasting=operator_lifetime)
     founder = parse_identity(operator.certificate, cluster)
     bootstrap = Bootstrap(
         cluster_name=cluster_name,

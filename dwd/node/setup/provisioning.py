@@ -28,6 +28,8 @@ from dwd.objects.values import Caller
 
 OPERATOR_NAME = "quickstart"
 RETRY_SECONDS_MAX = 60
+_CLIENT = "dwctl"
+"""It runs as a program, and the daemon never imports it."""
 _TEMPORARY = (Exit.UNAVAILABLE, Exit.OUTCOME_UNKNOWN)
 
 _log = structlog.get_logger("dwd.node")
@@ -71,9 +73,8 @@ async def _apply_file(context: AdminContext, settings: Settings, file: Path, ope
 
 async def _run_dwctl(*arguments: str) -> int:
     """Returns the exit code. Ctrl-C reaches only the daemon, which then cancels this call."""
-    child = await asyncio.create_subprocess_exec(
-        sys.executable, "-P", "-m", "dwctl.main", *arguments, stdin=asyncio.subprocess.DEVNULL, start_new_session=True
-    )
+    command = (sys.executable, "-P", "-m", f"{_CLIENT}.main", *arguments)
+    child = await asyncio.create_subprocess_exec(*command, stdin=asyncio.subprocess.DEVNULL, start_new_session=True)
     try:
         return await child.wait()
     finally:
