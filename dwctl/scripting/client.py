@@ -72,7 +72,7 @@ class Client(AdminMethods):
         At the timeout it raises WaitTimeout, or the last error if no node responds. A timeout of 0 checks once.
         """
         checks = {text: parse_condition(text) for text in (condition, *conditions)}
-        wait_until(self._connections.open, checks, time.monotonic() + _parse_timeout(timeout), lambda _: None)
+        wait_until(self._connections.connect, checks, time.monotonic() + _parse_timeout(timeout), lambda _: None)
 
     def _call(self, file: str, service: str, method: str, fields: dict[str, Any], *, changing: bool) -> Any:
         seconds = max(self._seconds, plan_seconds(fields["kind"])) if method in _PLANNING else self._seconds
@@ -92,7 +92,7 @@ class Plan:
 
     def start(self) -> Job:
         """Starts exactly this plan. Raises Conflict if it has changed, or another operator started the job first."""
-        with self._connections.open() as admin:
+        with self._connections.connect() as admin:
             return Job(self._connections, submit_job(admin, self._request, agreed_to(self.info)).job)
 
     def run(self, *, timeout: Duration = math.inf) -> JobInfo:
@@ -115,7 +115,7 @@ class Job:
         """
         deadline = time.monotonic() + _parse_timeout(timeout)
         try:
-            with self._connections.open() as admin:
+            with self._connections.connect() as admin:
                 yield from states(admin, self.id, lambda _: None, deadline=deadline)
         except Unavailable as error:  # that class would tell the caller that nothing has changed
             message = f"cannot get the status of {self.id} from any node: {error.message}"

@@ -35,8 +35,8 @@ class Connections:
         self._idle: _Connection | None = None
 
     @contextmanager
-    def open(self) -> Iterator[AdminClient]:
-        """Opens a new connection, and renews the operator's certificate if that is due. Raises as `connect` does."""
+    def connect(self) -> Iterator[AdminClient]:
+        """Opens a new connection, and renews the operator's certificate if that is due. Raises DwError."""
         cluster = read_cluster(self._context_file)
         with connect(cluster, warned=self._warned) as admin:
             renew_when_due(admin, cluster)
@@ -66,7 +66,7 @@ class Connections:
                 return connection
             connection.cleanup.close()
         cleanup = ExitStack()
-        admin = cleanup.enter_context(self.open())
+        admin = cleanup.enter_context(self.connect())
         return _Connection(admin=admin, cleanup=cleanup, expires=time.monotonic() + REUSE_SECONDS)
 
     def _swap_idle(self, connection: _Connection | None) -> _Connection | None:
