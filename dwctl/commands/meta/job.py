@@ -72,7 +72,8 @@ def start(
     flags: ForcibleJobFlags,
     kind: Annotated[str, typer.Argument(help="The kind of job.")],
     arguments: Annotated[
-        list[str] | None, typer.Argument(metavar="[NAME=VALUE]...", help="The job's arguments.")
+        list[str] | None,
+        typer.Argument(metavar="[NAME=VALUE]...", help="The job's arguments; see `dwctl help jobs.md`."),
     ] = None,
 ) -> None:
     """Start a job of any kind. Most kinds have a dedicated command with more detailed help."""
