@@ -149,10 +149,6 @@ def test_bucket_and_application_are_set_up_without_dwctl(browser: Browser, node:
                 ("Save Object Lock", {"mode": "governance", "days": "3"}),
                 ("Save quota", {"bytes": "1GiB"}),
                 ("Save encryption", {"encryption": "on"}),
-                (
-                    "Save tagging",
-                    {"document": "<Tagging><TagSet><Tag><Key>a</Key><Value>b</Value></Tag></TagSet></Tagging>"},
-                ),
                 ("Save policy", {"document": policy(("Deny", "PutObject", "reports/no"), Principal="*")}),
             ],
             "policies": [("Create policy", {"name": "reports", "document": policy(("Allow", "*", "reports/*"))})],

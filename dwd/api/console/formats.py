@@ -25,6 +25,7 @@ from dwd.base.units import (
     percent_down,
     time_left,
 )
+from dwd.meta.core.control.iam.entities import STS_USER
 
 UNKNOWN = "\N{EN DASH}"
 _TONES = {
@@ -149,6 +150,7 @@ FILTERS: dict[str, Callable[..., Any]] = {
     "moment": moment,
     "number": _or_unknown("{:,.0f}".format),
     "optional": optional,
+    "owner": lambda name: "(system)" if name == STS_USER else name,
     "percent": percent,
     "prose": prose,
     "step_title": step_title,

@@ -155,3 +155,4 @@ class Page:
     transfers: tuple[TransferRoute, ...] = ()
     files: tuple[str, ...] = ()
     """Its own scripts and style sheets in static/."""
+    has_large_forms: bool = False

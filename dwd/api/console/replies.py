@@ -15,6 +15,9 @@ from dwd.base.former_paths import offer_moved_names
 from dwd.base.units import KIB
 
 FORM_BYTES_MAX = 64 * KIB
+LARGE_FORM_BYTES_MAX = 384 * KIB
+"""A full selection of the longest keys and version IDs fits."""
+FIELDS_MAX = 4_096
 HTML, JSON = "text/html; charset=utf-8", "application/json"
 
 
@@ -33,19 +36,22 @@ def failed(incoming: MountRequest, error: DwError, body: str, media_type: str = 
     return Reply(status=problem["status"], headers=headers, body=body.encode(errors="replace"))
 
 
-async def read_form(incoming: MountRequest) -> Arguments:
+async def read_form(incoming: MountRequest, bytes_max: int = FORM_BYTES_MAX) -> Arguments:
     """Raises InvalidArgument."""
     data = bytearray()
     try:
-        while len(data) <= FORM_BYTES_MAX and (piece := await incoming.body.read()):
+        while len(data) <= bytes_max and (piece := await incoming.body.read()):
             data += piece
     except InvalidArgument as error:
         if error.code != "s3.request_timeout":
             raise
         raise InvalidArgument("rest.request_timeout", "timed out reading the form") from None
-    if len(data) > FORM_BYTES_MAX:
-        raise InvalidArgument("rest.body_too_large", f"a form can be at most {FORM_BYTES_MAX} bytes")
-    return Arguments(reversed(parse_query(data.decode(errors="replace"))))
+    if len(data) > bytes_max:
+        raise InvalidArgument("rest.body_too_large", f"a form can be at most {bytes_max} bytes")
+    if data.count(b"&") >= FIELDS_MAX:
+        raise InvalidArgument("rest.body_too_large", f"a form can have at most {FIELDS_MAX} fields")
+    fields = reversed(data.decode(errors="replace").split("&"))
+    return Arguments(pair for field in fields for pair in parse_query(field))
 
 
 offer_moved_names(__name__)

@@ -26,7 +26,7 @@ from dwd.api.console.live import Live
 from dwd.api.console.options import LIVE, ROOT, SIGN_IN, SIGN_OUT, STATIC
 from dwd.api.console.page import Arguments, Page, Part, Transfer, TransferRoute, View
 from dwd.api.console.rendering import Renderer
-from dwd.api.console.replies import failed, html_reply, json_reply, read_form
+from dwd.api.console.replies import FORM_BYTES_MAX, LARGE_FORM_BYTES_MAX, failed, html_reply, json_reply, read_form
 from dwd.api.console.rpc.api import Api
 from dwd.api.console.sessions import SIGN_IN_AGAIN, SIGNED_OUT, Session, Sessions
 from dwd.api.console.sign_in_routes import SignInRoutes
@@ -179,7 +179,7 @@ class Site:
         return Reply(headers={"Content-Type": "text/event-stream", "X-Accel-Buffering": "no"}, stream=events)
 
     async def _act(self, page: Page, view: View, incoming: MountRequest) -> Reply:
-        form = await read_form(incoming)
+        form = await read_form(incoming, LARGE_FORM_BYTES_MAX if page.has_large_forms else FORM_BYTES_MAX)
         if (action := page.actions.get(form["action"])) is None:
             raise InvalidArgument("console.no_action", "this page does not support that action", hint="reload the page")
         try:

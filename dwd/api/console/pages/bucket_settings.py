@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 from dwd.api.console.formats import url
+from dwd.api.console.forms.fields import hash_document, reject, require_unchanged
 from dwd.api.console.page import Arguments, Done, Page, Values, View
+from dwd.api.console.pages.bucket_rules import FORMS, remove_entry, summarize_document
 from dwd.api.console.pages.buckets import find_bucket
 from dwd.base.quantities import parse_bytes
 from dwd.objects.s3protocol.xml_write import document, element
@@ -11,9 +13,14 @@ from dwd.objects.s3protocol.xml_write import document, element
 
 async def _settings(view: View) -> Values:
     name = view.arguments["bucket"]
+    heading = await find_bucket(view)
+    configuration = await view.call("BucketConfiguration/GetBucketConfiguration", bucket=name)
     return {
-        "bucket": (await find_bucket(view))["bucket"],
-        "found": await view.look("BucketConfiguration/GetBucketConfiguration", bucket=name),
+        "bucket": heading["bucket"],
+        "public": heading["public"],
+        "found": configuration,
+        "seen_policy": hash_document(configuration.policy),
+        "documents": [await summarize_document(kind, getattr(configuration, kind)) for kind in FORMS],
         "quota": await view.look("Lifecycle/ShowQuota", holder="bucket", name=name),
     }
 
@@ -56,14 +63,26 @@ async def _quota(view: View, form: Arguments) -> Done:
 
 
 async def _document(view: View, form: Arguments) -> Done:
+    """Takes the XML that the forms of release 1.2 post."""
     await _set(view, form["name"], form["document"])
     return _saved(view, f"the {form['name']} configuration")
 
 
 async def _policy(view: View, form: Arguments) -> Done:
+    if form["seen"]:
+        configuration = await view.call("BucketConfiguration/GetBucketConfiguration", bucket=view.arguments["bucket"])
+        require_unchanged(configuration.policy, form["seen"])
     wanted = {"document": form["document"], "allow_public": form["public"] == "allow"}
     await view.call("BucketConfiguration/SetBucketPolicy", bucket=view.arguments["bucket"], **wanted)
     return _saved(view, "the bucket policy")
+
+
+async def _delete_bucket(view: View, form: Arguments) -> Done:
+    name = view.arguments["bucket"]
+    if form["name"].strip() != name:
+        raise reject("the name does not match", f"type {name} to delete this bucket")
+    await view.call("Admin/DeleteBucket", name=name)
+    return Done(message=f"Deleted bucket {name}.", go_to=url("buckets"))
 
 
 PAGES = (
@@ -79,6 +98,8 @@ PAGES = (
             "quota": _quota,
             "document": _document,
             "policy": _policy,
+            "remove": remove_entry,
+            "delete": _delete_bucket,
         },
         files=("pages.css",),
     ),

@@ -8,14 +8,19 @@ from __future__ import annotations
 from collections.abc import AsyncIterator
 
 from dwd.api.console.formats import url, with_query
+from dwd.api.console.forms.fields import reject
 from dwd.api.console.page import Arguments, Done, Page, Part, Section, Transfer, TransferRoute, Values, View
 from dwd.api.console.pages.lists import ROWS, if_there
+from dwd.api.console.pages.selection import SELECTED_MAX, delete_selected, encode_selection
 from dwd.api.console.rpc.api import Fields
 from dwd.api.s3.exchange import Reply
-from dwd.base.errors import Conflict, DeadlineExceeded, NotFound, Unavailable
+from dwd.base.errors import Conflict, DeadlineExceeded, DwError, NotFound, Unavailable
 from dwd.base.numbers import parse_number
+from dwd.objects.access.acl import PUBLIC
+from dwd.objects.access.ownership import Ownership
+from dwd.runtime.concurrency import map_concurrent
 
-KEYS_PER_PAGE = 100
+KEYS_PER_PAGE = SELECTED_MAX
 
 
 async def _buckets(view: View) -> Values:
@@ -26,7 +31,21 @@ async def _buckets(view: View) -> Values:
         found, counted = await view.look("Admin/ListBuckets", **wanted, without_usage=True), False
     rows = found.buckets[:ROWS]
     later = with_query(view.path, after=rows[-1].name) if len(found.buckets) > ROWS else ""
-    return {"rows": rows, "counted": counted, "later": later}
+    names = [bucket.name for bucket in rows]
+    public = dict(zip(names, await map_concurrent(names, lambda name: _is_public(view, name)), strict=True))
+    return {"rows": rows, "counted": counted, "later": later, "public": public}
+
+
+async def _is_public(view: View, bucket: str) -> bool | None:
+    """Tells whether the policy or ACL lets in everybody despite the public access block. None means unknown."""
+    try:
+        access = await view.look("BucketAccess/ShowAccess", bucket=bucket)
+    except DwError:
+        return None
+    if "RestrictPublicBuckets" not in access.blocked:
+        return bool(access.public)
+    uses_acl = access.ownership != Ownership.ENFORCED.value and "IgnorePublicAcls" not in access.blocked
+    return uses_acl and any(grant.grantee == group.value for grant in access.granted for group in PUBLIC)
 
 
 async def _create(view: View, form: Arguments) -> Done:
@@ -46,7 +65,7 @@ async def find_bucket(view: View) -> Values:
     found = await view.look("Admin/ListBuckets", after=_just_before(name), limit=1, without_usage=True)
     if not found.buckets or found.buckets[0].name != name:
         raise NotFound("objects.no_such_bucket", f"bucket {name[:63]!r} not found", hint="see `dwctl bucket list`")
-    return {"bucket": found.buckets[0], "folder": _folder(prefix)}
+    return {"bucket": found.buckets[0], "folder": _folder(prefix), "public": await _is_public(view, name)}
 
 
 async def _keys(view: View) -> Values:
@@ -60,7 +79,10 @@ async def _keys(view: View) -> Values:
         page = await view.look("Admin/ListObjects", **wanted, after=given["after"])
         objects, last, last_version = page.objects, page.next_after if page.truncated else "", ""
     first = {"prefix": given["prefix"], "show": given["show"]}
+    configuration = await view.look("BucketConfiguration/GetBucketConfiguration", bucket=given["bucket"])
     return {
+        "versioning": configuration.versioning,
+        "encode_selection": encode_selection,
         "folder": _folder(given["prefix"]),
         "prefixes": page.prefixes,
         "objects": objects,
@@ -71,6 +93,26 @@ async def _keys(view: View) -> Values:
 
 def _folder(prefix: str) -> str:
     return prefix[: prefix.rfind("/") + 1]
+
+
+async def _create_folder(view: View, form: Arguments) -> Done:
+    """Stores an empty object whose key ends with a slash, as S3's console does."""
+    name = form["name"].removesuffix("/")
+    if any(part.strip() in {"", ".", ".."} for part in name.split("/")):
+        raise reject("a folder's name cannot be blank, '.' or '..'", "enter a name such as reports")
+    key = f"{_folder(view.arguments['prefix'])}{name}/"
+
+    async def requests() -> AsyncIterator[Fields]:
+        place = {"bucket": view.arguments["bucket"], "key": key}
+        yield {"head": {**place, "size": 0, "content_type": "application/x-directory", "only_if_absent": True}}
+
+    try:
+        await view.send("Admin/PutObject", requests())
+    except Conflict as error:
+        if error.code != "objects.precondition_failed":
+            raise
+        raise Conflict("objects.precondition_failed", "this folder already exists", hint="use another name") from None
+    return Done(message=f"Created folder {name!r}.", go_to=with_query(view.path, prefix=key))
 
 
 async def _upload(transfer: Transfer) -> Reply:
@@ -114,9 +156,11 @@ PAGES = (
         query=("prefix", "show", "after", "after_version"),
         load=find_bucket,
         parts=(Part(name="keys", load=_keys, seconds=None, personal=True),),
+        actions={"delete": delete_selected, "create-folder": _create_folder},
         transfers=(
             TransferRoute(method="PUT", path="/ui/buckets/{bucket}/upload", query=("key", "replace"), handle=_upload),
         ),
-        files=("pages.css", "upload.js"),
+        files=("pages.css", "upload.js", "selection.js"),
+        has_large_forms=True,
     ),
 )

@@ -7,7 +7,7 @@ from dwd.api.console.page import Arguments, Done, Page, Part, Section, Values, V
 from dwd.api.console.pages.lists import ROWS
 from dwd.base.errors import InvalidArgument, SafetyRefused
 
-PLANNED = ("policy", "repo", "depth", "scenario", "shard", "at")
+PLANNED = ("policy", "repo", "depth", "scenario", "shard", "at", "bucket", "prefix", "versions")
 """The arguments of the jobs that other pages offer."""
 EVENTS = 10
 _OUTCOMES = {"pause": "is paused", "resume": "has resumed", "cancel": "is being cancelled"}

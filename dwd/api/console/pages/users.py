@@ -2,29 +2,37 @@
 
 from __future__ import annotations
 
+from typing import Any
+
 from dwd.api.console.formats import url
 from dwd.api.console.page import Arguments, Done, Page, Part, Section, Values, View
 from dwd.api.console.pages.lists import paginate
 from dwd.api.console.pages.policies import ATTACHING
 from dwd.base.errors import NotFound
 from dwd.base.instants import parse_time
+from dwd.meta.core.control.iam.entities import STS_USER
+
+
+async def _list_users(view: View) -> list[Any]:
+    """Omits the internal user whose keys seal sessions."""
+    return [user for user in (await view.look("Admin/ListUsers")).users if user.name != STS_USER]
 
 
 async def _users(view: View) -> Values:
-    found, word = await view.look("Admin/ListUsers"), view.arguments["find"].lower()
-    return {"shown": paginate(view, [one for one in found.users if word in one.name], "find")}
+    users, word = await _list_users(view), view.arguments["find"].lower()
+    return {"shown": paginate(view, [one for one in users if word in one.name], "find")}
 
 
 async def _user(view: View) -> Values:
-    name, found = view.arguments["user"], await view.look("Admin/ListUsers")
-    if (user := next((one for one in found.users if one.name == name), None)) is None:
+    name, users = view.arguments["user"], await _list_users(view)
+    if (user := next((one for one in users if one.name == name), None)) is None:
         raise NotFound("user.not_found", f"user {name[:63]!r} not found", hint="see `dwctl user list`")
     return {"user": user, "now_ms": view.clock.unix_ms()}
 
 
 async def _keys(view: View) -> Values:
-    found, word = await view.look("Admin/ListUsers"), view.arguments["find"].lower()
-    keys = [key for user in found.users for key in user.keys if word in f"{key.id} {key.user}".lower()]
+    users, word = await _list_users(view), view.arguments["find"].lower()
+    keys = [key for user in users for key in user.keys if word in f"{key.id} {key.user}".lower()]
     return {"shown": paginate(view, keys, "find"), "now_ms": view.clock.unix_ms()}
 
 

@@ -15,6 +15,7 @@ from google.protobuf.descriptor import FieldDescriptor
 from dwd.api.console.frame import Frame
 from dwd.api.console.page import Arguments, Page, View
 from dwd.api.console.pages import (
+    bucket_rules,
     bucket_settings,
     buckets,
     conflicts,
@@ -52,11 +53,11 @@ from tests.cli.samples import SampleNode
 from tests.fakes.manual_clock import ManualClock
 
 MODULES = backups, buckets, conflicts, consensus, events, healing, jobs, objects, placement, regions, runbooks
-MODULES += bucket_settings, policies, roles, users
+MODULES += bucket_rules, bucket_settings, policies, roles, users
 PAGES = {page.path: page for module in (*MODULES, compliance, pages, settings, shards) for page in module.PAGES}
 del PAGES["/ui/backups/drills/{drill}"]  # it reads a file, which no sample makes up
 MARKUP = "\"'><script>**`<script>`**"
-NUMBERS = {"group": "3", "shard": "3", "record": "1042"}
+VARIABLES = {"kind": "lifecycle", "group": "3", "shard": "3", "record": "1042"}
 GIVEN = {
     "HealStatusReply.pace": "auto",
     "ListObjectVersionsReply.versioning": "enabled",
@@ -107,7 +108,7 @@ async def shown(renderer: Renderer, page: Page, api: Samples, role: Role = Role.
         peer=Peer(kind=PeerKind.OPERATOR, name="ann", node_id=None, expires_unix_ms=0),
         role=role,
         path=page.path,
-        arguments=Arguments({name: NUMBERS.get(name, MARKUP) for name in names} | query),
+        arguments=Arguments({name: VARIABLES.get(name, MARKUP) for name in names} | query),
     )
     parts = {part.name: await Frame(renderer, ()).part(page, part, view) for part in page.parts}
     values = await page.load(view) if page.load else {}
@@ -137,6 +138,17 @@ async def test_page_of_the_menu_says_why_when_nothing_answers(renderer: Renderer
         raise Unavailable("meta.no_leader", "control has no leader")
 
     assert 'data-failure="meta.no_leader"' in await shown(renderer, PAGES[path], Samples(silent))
+
+
+@pytest.mark.parametrize("path", ["/ui/users", "/ui/keys", "/ui/buckets"])
+async def test_internal_user_is_hidden(renderer: Renderer, path: str) -> None:
+    names = ("_sts", "carol")
+    answers = {
+        "Admin/ListUsers": admin_pb2.ListUsersReply(users=[{"name": name, "keys": [{"user": name}]} for name in names]),
+        "Admin/ListBuckets": admin_pb2.ListBucketsReply(buckets=[{"name": "b", "owner": name} for name in names]),
+    }
+    text = await shown(renderer, PAGES[path], Samples(SampleNode, answers))
+    assert [name for name in names if name in text] == ["carol"]
 
 
 async def test_group_without_a_leader_comes_first_among_thousands(renderer: Renderer) -> None:

@@ -1,0 +1,1 @@
+"""Forms for the rules and tags of a bucket."""

@@ -1,0 +1,106 @@
+"""Declares a form that edits one entry of a bucket's document, and reads what the browser sends back."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from hashlib import sha256
+from typing import Generic, TypeVar
+
+from dwd.base.errors import Conflict, InvalidArgument
+from dwd.base.frozen import frozen
+from dwd.base.numbers import parse_number
+from dwd.base.work import Work
+
+SPARE_ROWS = 10
+"""How many rows can be added to a list before the form is saved."""
+
+Entry = TypeVar("Entry")
+Row = tuple[str, ...]
+Rows = Mapping[str, Sequence[Row]]
+"""The texts of a form, by the name of their fieldset."""
+
+
+@frozen
+class Field:
+    label: str
+    placeholder: str = ""
+    options: tuple[str, ...] = ()
+    is_checkbox: bool = False
+
+
+@frozen
+class Fieldset:
+    """One row of fields. With `add_label`, it is a list of such rows."""
+
+    name: str
+    title: str
+    fields: tuple[Field, ...]
+    add_label: str = ""
+
+    def pad(self, stored: Rows) -> list[Row]:
+        """Returns the stored rows, followed by the blank ones."""
+        rows = list(stored.get(self.name, ()))
+        return rows + [("",) * len(self.fields)] * (SPARE_ROWS if self.add_label else 1 - len(rows))
+
+
+@frozen
+class DocumentForm(Generic[Entry]):
+    """Converts between S3's XML, its entries, and the texts of a form."""
+
+    title: str
+    noun: str
+    columns: tuple[str, ...]
+    fieldsets: tuple[Fieldset, ...]
+    read: Callable[[bytes], Work[Sequence[Entry]]]
+    write: Callable[[Sequence[Entry]], Work[bytes]]
+    summarize: Callable[[Entry], Row]
+    fill: Callable[[Entry], Rows]
+    build: Callable[[Rows, Entry | None], Entry]
+    """Also takes the entry that is replaced. Raises InvalidArgument."""
+    question: str = ""
+
+    def parse(self, posted: Mapping[str, str], original: Entry | None) -> Entry:
+        """Raises InvalidArgument."""
+        stored = {} if original is None else self.fill(original)
+        rows = {fieldset.name: list(_read_rows(fieldset, stored, posted)) for fieldset in self.fieldsets}
+        return self.build(rows, original)
+
+
+def _read_rows(fieldset: Fieldset, stored: Rows, posted: Mapping[str, str]) -> Iterator[Row]:
+    """A field that is not sent keeps its stored text. The page disables those with line breaks, which inputs strip."""
+    for number, before in enumerate(fieldset.pad(stored)):
+        row = tuple(
+            posted.get(f"{fieldset.name}.{number}.{column}", "" if field.is_checkbox else before[column])
+            for column, field in enumerate(fieldset.fields)
+        )
+        if any(character < " " and character not in "\t\r\n" for character in "".join(row)):
+            raise reject(f"{fieldset.title} contains a control character", "remove it")
+        if any(row) or not fieldset.add_label:
+            yield row
+
+
+def reject(message: str, hint: str) -> InvalidArgument:
+    return InvalidArgument("console.value", message, hint=hint)
+
+
+def parse_count(text: str, label: str, *, least: int = 0) -> int | None:
+    """Returns None for a blank field. Raises InvalidArgument."""
+    count = parse_number(text.strip())
+    if text.strip() and (count is None or count < least):
+        raise reject(f"{label} cannot be {text[:40]!r}", f"enter a whole number of at least {least}")
+    return count
+
+
+def format_count(count: int | None) -> str:
+    return "" if count is None else str(count)
+
+
+def hash_document(document: str) -> str:
+    return sha256(document.encode()).hexdigest()
+
+
+def require_unchanged(document: str, seen_sha256: str) -> None:
+    """Raises Conflict."""
+    if hash_document(document) != seen_sha256:
+        hint = "open the bucket's settings again and repeat your change"
+        raise Conflict("meta.document_changed", "these settings have changed since you opened them", hint=hint)

@@ -1,0 +1,59 @@
+"""Deletes the objects or versions that are selected in a listing."""
+
+from __future__ import annotations
+
+from base64 import urlsafe_b64decode, urlsafe_b64encode
+
+from dwd.api.console.formats import with_query
+from dwd.api.console.forms.fields import reject
+from dwd.api.console.page import Arguments, Done, View
+from dwd.base.errors import Conflict, DwError
+from dwd.base.units import counted
+from dwd.runtime.concurrency import map_concurrent
+
+SELECTED_MAX = 100
+FAILURES_SHOWN = 3
+_CHANGED = frozenset({"objects.precondition_failed", "meta.object_changed"})
+
+
+def encode_selection(key: str, version: str, etag: str) -> str:
+    """Returns the value of a checkbox. It is encoded because HTML and forms change some characters of keys."""
+    return ".".join(urlsafe_b64encode(text.encode()).decode() for text in (key, version, etag))
+
+
+def _decode_selection(value: str) -> dict[str, str]:
+    try:
+        key, version, etag = (urlsafe_b64decode(part).decode() for part in value.split("."))
+    except ValueError:
+        raise reject("the selection is invalid", "reload the page") from None
+    return {"key": key, "version": version, "seen_etag": etag}
+
+
+async def delete_selected(view: View, form: Arguments) -> Done:
+    """An object that is refused does not stop the others. Raises Conflict, which names the first few."""
+    query = dict(view.arguments)
+    bucket = query.pop("bucket")
+    selected = [_decode_selection(value) for name, value in form.items() if name.startswith("selected.")]
+    if not 0 < len(selected) <= SELECTED_MAX:
+        raise reject(f"{len(selected)} objects are selected", f"select 1 to {SELECTED_MAX}")
+    configuration = await view.call("BucketConfiguration/GetBucketConfiguration", bucket=bucket)
+    if configuration.versioning != form["versioning"]:  # the confirmation said whether the data can be restored
+        raise Conflict("meta.document_changed", "the bucket's versioning has changed", hint="reload the page")
+
+    async def delete(target: dict[str, str]) -> str:
+        try:
+            await view.call("Browsing/DeleteListedObject", bucket=bucket, **target)
+        except DwError as error:
+            if error.code == "access.role":
+                raise
+            reason = "it has changed since it was listed" if error.code in _CHANGED else error.message
+            return f"{target['key'][-80:]!r}: {reason}"
+        return ""
+
+    failures = sorted(filter(None, await map_concurrent(selected, delete)))
+    amount = counted(len(selected), "version" if selected[0]["version"] else "object")
+    if failures:
+        others = f"; and {len(failures) - FAILURES_SHOWN} more" if failures[FAILURES_SHOWN:] else ""
+        message = f"deleted {len(selected) - len(failures)} of {amount}. Failed: {'; '.join(failures[:FAILURES_SHOWN])}"
+        raise Conflict("console.not_deleted", message + others, hint="check the listing before you retry")
+    return Done(message=f"Deleted {amount}.", go_to=with_query(view.path, **query))
