@@ -9,6 +9,7 @@ from dwd.meta.core.control.queries import GetTopology
 from dwd.regions.failover.context import FailoverContext
 from dwd.regions.failover.core import transitions
 from dwd.regions.failover.core.health_matrix import Matrix
+from dwd.regions.failover.waivers import is_waived
 from dwd.regions.replication.anti_entropy import SyncCheck
 from dwd.regions.replication.object_replicator import SENT_UNCOUNTED
 from dwd.runtime.worker import Progress
@@ -58,7 +59,7 @@ class AutoFailover:
     async def _come_back(self, federation: Federation) -> None:
         """Opens this region once backlogs are empty and the trees agree. Backlogs miss what old disks have lost.
 
-        Dead letters do not block this. They stay listed here until an operator has dealt with them.
+        It stays closed while another region refuses its changes, unless an operator waives that.
         """
         parts, own = self._parts, federation.own
         if own.epoch != self._epoch:
@@ -73,8 +74,18 @@ class AutoFailover:
         for peer in peers:
             proof = self._proofs.setdefault(peer.number, SyncCheck(since_unix_ms=parts.clock.unix_ms()))
             settled = settled and await parts.anti_entropy.prove(own, peer, proof)
-        if settled:
+        if settled and not await self._has_refused_changes(federation, peers):
             await parts.change(lambda charter: transitions.readmit(charter, own, parts.clock.unix_ms()))
+
+    async def _has_refused_changes(self, federation: Federation, peers: list[Region]) -> bool:
+        """Also counts a dead letter that has just been queued again. Buckets whose names clash send nothing."""
+        parts, own = self._parts, federation.own
+        for peer in peers:
+            mark = self._marks[own.number, peer.number]
+            standing = await parts.gate.standing(federation.charter, own, peer, mark=mark, without_accounts=True)
+            if standing.arrears.parked or (standing.arrears.operations and not standing.clashing):
+                return not await is_waived(parts, own)
+        return False
 
     async def _take_over(self, matrix: Matrix, lost: Region) -> None:
         own, now = matrix.federation.own, self._parts.clock.unix_ms()

@@ -1,0 +1,36 @@
+"""An operator's decision that a fenced region may reopen although other regions refuse some of its changes.
+
+Some refusals end only when the object is deleted, which a closed region does not allow. A waiver covers one fence.
+"""
+
+from __future__ import annotations
+
+from dwd.base.errors import InvalidArgument
+from dwd.base.frozen import frozen
+from dwd.base.regions import Region
+from dwd.meta.records import Records
+from dwd.regions.failover.context import FailoverContext
+
+_NAME = "refused-changes"
+
+
+@frozen
+class Waiver:
+    epoch: int
+
+
+async def waive_refused_changes(context: FailoverContext, region: Region) -> None:
+    """Raises InvalidArgument unless this is that region."""
+    if (await context.paxos.federation(deadline=context.soon())).own.number != region.number:
+        message = f"only region {region.name} can decide to reopen with rejected changes"
+        raise InvalidArgument("failover.other_region", message, hint="select it with --context")
+    await _open_records(context).put(_NAME, Waiver(epoch=region.epoch))
+
+
+async def is_waived(context: FailoverContext, own: Region) -> bool:
+    record = await _open_records(context).find(_NAME)
+    return record is not None and record.value.epoch == own.epoch
+
+
+def _open_records(context: FailoverContext) -> Records[Waiver]:
+    return Records("region-waiver", Waiver, meta=context.meta, clock=context.clock)
