@@ -47,6 +47,7 @@ READING = frozenset(
         "dev env",
         "doctor",
         "events",
+        "failover readiness",
         "geo lag",
         "geo verify",
         "job watch",

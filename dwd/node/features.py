@@ -9,6 +9,7 @@ from dwd.features.diagnosis.feature import FEATURE as DIAGNOSIS
 from dwd.features.drills.feature import FEATURE as DRILLS
 from dwd.features.intrusion.feature import FEATURE as INTRUSION
 from dwd.features.metrics.feature import FEATURE as METRICS
+from dwd.features.readiness.feature import FEATURE as READINESS
 from dwd.features.runbooks.feature import FEATURE as RUNBOOKS
 from dwd.features.slo.feature import FEATURE as SLO
 from dwd.features.sql.feature import FEATURE as SQL
@@ -30,6 +31,7 @@ FEATURES = (
     DIAGNOSIS,
     COMPLIANCE,
     SQL,
+    READINESS,
 )
 
 register(BUILT_IN, *FEATURES)

@@ -33,6 +33,7 @@ from dwd.regions.conflicts.worker import OPEN, Resolver
 from dwd.regions.failover.auto_failover import AutoFailover
 from dwd.regions.failover.context import FailoverContext
 from dwd.regions.failover.isolation import Isolation, when_cut_off
+from dwd.regions.failover.readiness import ReadinessMonitor
 from dwd.regions.failover.region_prober import RegionProber
 from dwd.regions.failover.write_gate import WriteGate
 from dwd.regions.membership.config_gossip import ConfigGossip
@@ -119,6 +120,10 @@ class NodeRegions:
         switch, self._reconciler, self._votes = serve_strong(
             objects, links=links, paxos=paxos, gate=gate, sender=sender, watermarks=watermarks, rng=rng
         )
+        failover = FailoverContext(
+            meta=meta, paxos=paxos, gate=gate, prober=prober, anti_entropy=anti_entropy, clock=clock
+        )
+        self._readiness = ReadinessMonitor(meta=meta, links=links, read_matrix=failover.matrix, clock=clock)
         self.context = RegionContext(
             links=links,
             objects=objects,
@@ -130,9 +135,7 @@ class NodeRegions:
             webhooks=webhooks(meta.view, ring),
             enrolment=Enrolment(cluster=cluster, meta=meta, paxos=paxos, clock=clock),
             accounts=accounts,
-            failover=FailoverContext(
-                meta=meta, paxos=paxos, gate=gate, prober=prober, anti_entropy=anti_entropy, clock=clock
-            ),
+            failover=replace(failover, readiness=self._readiness),
             sender=sender,
             strong=switch,
             leaving=DropCopiesKind(meta=meta, links=current, clock=clock),
@@ -202,6 +205,7 @@ class NodeRegions:
             stack.callback(view.watch(links.charter_changed, frozenset({Part.REGIONS})))
             stack.enter_context(regions.context.lag.exported())
             stack.enter_context(regions.context.failover.prober.exported())
+            stack.callback(regions._readiness.export_gauge())
             regions.context = replace(regions.context, knock=links.knock, address=lambda: regions._address)
             regions.listen = partial(regions._listen, links, listen)
             yield regions
@@ -271,6 +275,7 @@ class NodeRegions:
             context.lag,
             self._reconciler,
             self._rollback,
+            self._readiness,
         ):
             self._workers.add(worker, pace=PACE_FULL)
         self._workers.add(context.anti_entropy)

@@ -571,3 +571,14 @@ def test_cut_link_and_what_it_leaves_behind_raise_alerts(alerts: AlertWatch, reg
     alerts.do("geo", "conflict", "resolve", "both", "k", "--keep", "current", "--yes")
     alerts.do("geo", "dead-letters", "retry")
     alerts.resolve("RegionDown", "ReplicationLagging", "RpoGuardRefusing", "ConflictsWaiting", "ReplicationRefused")
+
+
+@on(0)
+@proves("FailoverNotReady")
+def test_setting_that_differs_between_regions_raises_an_alert(alerts: AlertWatch, regions: Federation) -> None:
+    regions.dwctl("us", "settings", "set", "objects.minio_compatible", "on").good()
+    alerts.do("failover", "readiness")
+    alerts.fires("FailoverNotReady", region="eu")
+    alerts.do("settings", "set", "objects.minio_compatible", "on")
+    alerts.do("failover", "readiness")
+    alerts.resolve("FailoverNotReady")

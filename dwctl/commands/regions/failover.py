@@ -13,6 +13,7 @@ from dwctl.jobs import ForcibleJobFlags, given, run_job
 from dwctl.output import Output
 from dwctl.session import Client, RegionArgument, as_document
 from dwctl.tables import Column, table, when
+from dwd.base.exits import Exit
 from dwd.base.units import format_duration
 
 if TYPE_CHECKING:
@@ -66,6 +67,26 @@ def back(
     run_job(client, sink, "region.failback", arguments, flags)
 
 
+@app.command(epilog="Example: dwctl failover readiness; dwctl failover readiness eu --to us --check")
+def readiness(
+    client: Client,
+    sink: Output,
+    name: Annotated[str, typer.Argument(help="The region that would be lost; default: each.")] = "",
+    to: Annotated[str, typer.Option(help="The region that would take over; default: each.")] = "",
+    check: Annotated[bool, typer.Option("--check", help="Exit 1 if there is a warning.")] = False,
+) -> None:
+    """Show what a region would lack after a failover, and how to fix it."""
+    report = client.ask(client.failovers.ShowReadiness, client.failover_pb.ShowReadinessRequest(source=name, target=to))
+    lines = ["ready for failover" if report.ready else "not ready for failover"]
+    for finding in report.findings:
+        lines += f"{finding.severity}: {finding.problem}", f"  in {finding.run_in}: {finding.command}"
+    if report.not_compared:
+        lines.append(f"neither replicated nor compared: {'; '.join(report.not_compared)}")
+    sink.value(as_document(report), "\n".join(lines))
+    if check and not report.ready:
+        raise typer.Exit(Exit.FAILED)
+
+
 @app.command(epilog="Example: dwctl failover history --json")
 def history(client: Client, sink: Output) -> None:
     """List recent failovers of all kinds.
@@ -103,7 +124,11 @@ def auto(
     else:
         found = client.change(client.failovers.SetAutoFailover, pb.AutoFailover(after_seconds=after_seconds))
     state = f"on, after {format_duration(found.after_seconds)} without a response" if found.after_seconds else "off"
+    if found.held_seconds:
+        state += f", but held back for {format_duration(found.held_seconds)} by the limit of one an hour"
     sink.value(as_document(found), f"automatic failover is {state}")
+    if after_seconds and not sink.as_json:
+        sink.note("next: dwctl failover readiness")
 
 
 def drain(
@@ -119,10 +144,21 @@ def drain(
     run_job(client, sink, "region.drain", arguments, flags)
 
 
-def undrain(client: Client, sink: Output, name: RegionArgument) -> None:
+def undrain(
+    client: Client,
+    sink: Output,
+    name: RegionArgument,
+    force: Annotated[
+        bool, typer.Option("--force", help="Let a fenced region reopen although some of its changes are rejected.")
+    ] = False,
+) -> None:
     """Let a draining region accept writes again. This also cancels a failover that has blocked its writes."""
-    found = client.change(client.failovers.UndrainRegion, client.failover_pb.UndrainRegionRequest(name=name))
+    found = client.change(
+        client.failovers.UndrainRegion, client.failover_pb.UndrainRegionRequest(name=name, force=force)
+    )
     following = f"\nnext, to move its clients back: dwctl failover back {name}" if found.clients_go_to else ""
+    if found.state == "fenced":
+        following = ", and reopens once it has exchanged all other changes"
     sink.value(as_document(found), f"region {name} is {found.state}{following}")
 
 

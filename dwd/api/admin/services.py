@@ -177,6 +177,7 @@ BUILT_IN_SERVICES = (
         access={
             "ListFailovers": READ,
             "SetAutoFailover": OPERATE,
+            "ShowReadiness": READ,
             "ShowRegionHealth": STATUS,
             "UndrainRegion": OPERATE,
         },

@@ -1139,9 +1139,9 @@ class AdminMethods(ABC):
         'Calls Admin/SetAccessKey.'
         return self._call('admin', 'Admin', 'SetAccessKey', {'id': id, 'enabled': enabled}, changing=True)
 
-    def set_auto_failover(self, *, after_seconds: int | None = None) -> failover_pb2.AutoFailover:
-        'Enables or disables automatic failover. Errors: InvalidArgument, NotFound, Conflict (fewer than three regions).\n\nafter_seconds: How long a region must be unreachable for a majority of the regions, in seconds. 0 disables automatic failover.'
-        return self._call('failover', 'Failovers', 'SetAutoFailover', {'after_seconds': after_seconds}, changing=True)
+    def set_auto_failover(self, *, after_seconds: int | None = None, held_seconds: float | None = None) -> failover_pb2.AutoFailover:
+        'Enables or disables automatic failover. Errors: InvalidArgument, NotFound, Conflict (fewer than three regions).\n\nafter_seconds: How long a region must be unreachable for a majority of the regions, in seconds. 0 disables automatic failover.\n\nheld_seconds: Only in responses. Set while the limit of one automatic failover an hour applies: the seconds until it ends.'
+        return self._call('failover', 'Failovers', 'SetAutoFailover', {'after_seconds': after_seconds, 'held_seconds': held_seconds}, changing=True)
 
     def set_backup_policy(self, *, name: str | None = None, settings: backups_pb2.BackupSettings | dict[str, Any] | None = None) -> backups_pb2.BackupPolicyInfo:
         'Creates a backup policy, or updates the specified settings. Errors: InvalidArgument, NotFound (repository or bucket), Conflict (the repository is read-only).'
@@ -1299,6 +1299,10 @@ class AdminMethods(ABC):
         'Returns the quota of a bucket, or of all buckets of a user. Errors: NotFound.\n\nholder: Either "bucket" or "user".\n\nall_regions: If true, selects the federation-wide quota, which applies in addition to this region\'s quota.'
         return self._call('lifecycle', 'Lifecycle', 'ShowQuota', {'holder': holder, 'name': name, 'all_regions': all_regions}, changing=False)
 
+    def show_readiness(self, *, source: str | None = None, target: str | None = None) -> failover_pb2.ShowReadinessReply:
+        'Compares the data regions, and lists what each would lack after a failover. Errors: NotFound (no federation, or no such region), InvalidArgument.\n\nsource: The region that would be lost. Empty means each data region.\n\ntarget: The region that would take over. Empty means each data region.'
+        return self._call('failover', 'Failovers', 'ShowReadiness', {'source': source, 'target': target}, changing=False)
+
     def show_region_health(self) -> failover_pb2.ShowRegionHealthReply:
         'Returns the health of each region as seen by the others, without waiting for any region. Errors: NotFound (no federation).'
         return self._call('failover', 'Failovers', 'ShowRegionHealth', {}, changing=False)
@@ -1395,9 +1399,9 @@ class AdminMethods(ABC):
         'Enables or disables an alert rule, or changes its parameters. Errors: NotFound, InvalidArgument.\n\nreset: If true, resets the rule to its defaults before applying the other fields.'
         return self._call('alerts', 'Alerts', 'TuneAlertRule', {'name': name, 'disabled': disabled, 'severity': severity, 'for_seconds': for_seconds, 'resolve_seconds': resolve_seconds, 'threshold': threshold, 'reset': reset}, changing=True)
 
-    def undrain_region(self, *, name: str | None = None) -> failover_pb2.RegionHealth:
-        'Lets a draining region accept writes again, and cancels the operation that closed it. Errors: NotFound, Conflict.'
-        return self._call('failover', 'Failovers', 'UndrainRegion', {'name': name}, changing=True)
+    def undrain_region(self, *, name: str | None = None, force: bool | None = None) -> failover_pb2.RegionHealth:
+        'Lets a draining region accept writes again, and cancels the operation that closed it. Errors: NotFound, Conflict.\n\nforce: Lets a fenced region reopen although others reject some of its changes. Only that region accepts this.'
+        return self._call('failover', 'Failovers', 'UndrainRegion', {'name': name, 'force': force}, changing=True)
 
     def unlock(self, *, target: str | None = None) -> monitor_pb2.LockoutsReply:
         'Removes and returns the lockouts that match the target. Errors: InvalidArgument, NotFound.'

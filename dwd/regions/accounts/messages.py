@@ -76,3 +76,17 @@ class AskKeyStates(Ask[KeyStates]):
     """Asks a region for the states of its named keys."""
 
     audience: ClassVar[Audience] = Audience.STALE
+
+
+def describe_difference(key: KeyState, other: KeyState | None) -> tuple[str, str] | None:
+    """Returns what another region's key lacks of this one, and the command that corrects it there."""
+    if key.in_vault and not (other and other.in_vault):
+        problem = "is not protected by Vault" if other else "is missing"
+        return problem, f"dwctl keyring vault {key.name} ADDRESS --key MOUNT/NAME --secret-file FILE"
+    if other is None:
+        return "is missing", f"dwctl keyring create {key.name}"
+    if other.enabled == key.enabled:
+        return None
+    if key.enabled:
+        return "is still disabled", f"dwctl keyring enable {key.name}"
+    return "is still enabled", f"dwctl keyring disable {key.name}"

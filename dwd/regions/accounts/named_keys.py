@@ -10,7 +10,14 @@ from dwd.meta.core.control.queries import ListNamedKeys
 from dwd.meta.core.control.replication import named_keys
 from dwd.meta.core.control.rows import Standing
 from dwd.net.keys.vault import is_in_vault
-from dwd.regions.accounts.messages import AskKeyStates, KeyState, KeyStates, OfferAccounts, OfferedAccount
+from dwd.regions.accounts.messages import (
+    AskKeyStates,
+    KeyState,
+    KeyStates,
+    OfferAccounts,
+    OfferedAccount,
+    describe_difference,
+)
 from dwd.regions.membership.ports import UNKNOWN_METHOD, Links
 from dwd.runtime.concurrency import map_concurrent
 
@@ -25,20 +32,6 @@ async def read_key_states(meta: MetaClient, *, deadline: float) -> KeyStates:
         for row in rows
     )
     return KeyStates(keys=states, shared=meta.version(CONTROL_GROUP) >= named_keys.VERSION)
-
-
-def describe_difference(key: KeyState, other: KeyState | None) -> tuple[str, str] | None:
-    """Returns what another region's key lacks of this one, and the command that corrects it there."""
-    if key.in_vault and not (other and other.in_vault):
-        problem = "is not protected by Vault" if other else "is missing"
-        return problem, f"dwctl keyring vault {key.name} ADDRESS --key MOUNT/NAME --secret-file FILE"
-    if other is None:
-        return "is missing", f"dwctl keyring create {key.name}"
-    if other.enabled == key.enabled:
-        return None
-    if key.enabled:
-        return "is still disabled", f"dwctl keyring enable {key.name}"
-    return "is still enabled", f"dwctl keyring disable {key.name}"
 
 
 async def deliver_key(meta: MetaClient, links: Links, name: str, *, deadline: float) -> list[str]:

@@ -18,6 +18,7 @@ from dwd.regions.failover import isolation
 from dwd.regions.failover.core import transitions
 from dwd.regions.failover.core.health_matrix import Matrix
 from dwd.regions.failover.core.reports import is_majority
+from dwd.regions.failover.readiness import ReadinessMonitor
 from dwd.regions.failover.region_prober import RegionProber
 from dwd.regions.failover.write_gate import WriteGate
 from dwd.regions.membership.config_paxos import STEP_SECONDS, ConfigPaxos
@@ -46,6 +47,7 @@ class FailoverContext:
     prober: RegionProber
     anti_entropy: AntiEntropy
     clock: Clock
+    readiness: ReadinessMonitor | None = None
 
     def soon(self) -> float:
         """Returns the deadline of one change."""
@@ -59,6 +61,10 @@ class FailoverContext:
         """Returns what this region knows of the health of all."""
         deadline = self.soon()
         return Matrix(await self.paxos.federation(deadline=deadline), await self.prober.outlook(deadline=deadline))
+
+    async def describe_readiness(self, source: Region, target: Region, *, is_lost: bool = False) -> list[str]:
+        """Returns the findings as lines of a plan. They may change at any time, so they belong to its estimates."""
+        return await self.readiness.describe(source, target, is_lost=is_lost) if self.readiness else []
 
     async def change(
         self, amend: Callable[[FederationConfig], FederationConfig], *, without: int = 0

@@ -20,10 +20,7 @@ from dwd.regions.failover.messages import RegionStanding
 
 REGION, TO, REASON = "region", "to", "reason"
 REASON_CHARACTERS_MAX = 200
-STAYS_BEHIND = (
-    "not transferred to the target region: bucket notifications, API tokens, operators, cluster-wide "
-    "compliance frameworks, settings, backup policies"
-)
+STAYS_BEHIND = "configuration that is not replicated stays behind; `dwctl failover readiness` compares it"
 
 
 @frozen

@@ -56,3 +56,17 @@ class AskStanding(Ask[RegionStanding]):
     """It refuses with geo.old_disks while it catches up, or if one of `towards` proves that it has to."""
     bucket: str = ""
     """Only the changes of this bucket count. Release 1.1 counts those of all buckets."""
+
+
+@frozen
+class EncodedInventory:
+    """A region's `Inventory` as JSON."""
+
+    document: bytes
+
+
+@frozen
+class AskInventory(Ask[EncodedInventory]):
+    """Asks a data region what it has configured for itself."""
+
+    audience: ClassVar[Audience] = Audience.STALE

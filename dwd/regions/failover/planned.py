@@ -77,7 +77,10 @@ class PlannedKind:
                 f"then {self._afterwards(charter, record)}",
                 job_spec.STAYS_BEHIND,
             ),
-            estimates=(f"left to replicate: {job_spec.lacking(found)}",),
+            estimates=(
+                f"left to replicate: {job_spec.lacking(found)}",
+                *await self._parts.describe_readiness(source, target),
+            ),
             warnings=tuple(warnings),
             details=order.encoded(),
         )

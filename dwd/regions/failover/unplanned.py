@@ -62,6 +62,7 @@ class FenceKind:
                 if silent_ms
                 else f"{source.name} is not known to be down: a planned failover would not risk any data",
                 _at_risk(matrix.risk(source, target)),
+                *await self._parts.describe_readiness(source, target, is_lost=True),
             ),
             warnings=(*opened, *alone, *job_spec.unserved(charter, source, target, unheld)),
             details=replace(order, without=source.number if alone else 0).encoded(),

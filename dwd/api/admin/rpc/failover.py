@@ -5,9 +5,10 @@ from __future__ import annotations
 from heapq import merge
 
 from dwd.api.admin.rpc.base import Context, Servicer
+from dwd.base.errors import InvariantViolation
 from dwd.base.failovers import Failover
 from dwd.base.ids import JobId, job_name
-from dwd.base.regions import FederationConfig, Region
+from dwd.base.regions import FederationConfig, Region, RegionState
 from dwd.cluster.failover.history import Entry
 from dwd.meta.core.control.replication.commands import GetCharter
 from dwd.meta.core.control.replication.federation_config import federation_of
@@ -15,6 +16,7 @@ from dwd.pb.admin.v1 import failover_pb2 as pb
 from dwd.pb.admin.v1 import failover_pb2_grpc
 from dwd.regions.failover.core import transitions
 from dwd.regions.failover.core.health_matrix import Matrix
+from dwd.regions.failover.waivers import waive_refused_changes
 
 
 class FailoversServicer(Servicer, failover_pb2_grpc.FailoversServicer):
@@ -27,6 +29,23 @@ class FailoversServicer(Servicer, failover_pb2_grpc.FailoversServicer):
             regions=[_health(matrix, region) for region in matrix.federation.charter.members()],
         )
 
+    async def ShowReadiness(self, request: pb.ShowReadinessRequest, context: Context) -> pb.ShowReadinessReply:
+        if (monitor := self._context.regions.failover.readiness) is None:
+            raise InvariantViolation("the node has no readiness monitor")
+        report = await monitor.check(request.source, request.target)
+        reply = pb.ShowReadinessReply(ready=report.is_ready, not_compared=report.not_compared)
+        for finding in report.findings:
+            reply.findings.add(
+                check=finding.check,
+                severity="warning" if finding.is_warning else "advice",
+                source=finding.source,
+                target=finding.target,
+                problem=finding.problem,
+                command=finding.command,
+                run_in=finding.run_in,
+            )
+        return reply
+
     async def ListFailovers(self, request: pb.ListFailoversRequest, context: Context) -> pb.ListFailoversReply:
         inside = [_local_info(entry) for entry in reversed(await self._context.survival.failovers.entries())]
         if federation_of(await self._context.meta.read(GetCharter(), deadline=self._context.deadline())) is None:
@@ -35,17 +54,25 @@ class FailoversServicer(Servicer, failover_pb2_grpc.FailoversServicer):
         between = [_info(config, record) for record in reversed(config.failovers)]
         return pb.ListFailoversReply(
             failovers=merge(between, inside, key=lambda one: -one.began_unix_ms),
-            automatic=pb.AutoFailover(after_seconds=config.auto_failover_seconds),
+            automatic=self._describe_automatic(config),
         )
 
     async def SetAutoFailover(self, request: pb.AutoFailover, context: Context) -> pb.AutoFailover:
-        await self._context.regions.failover.change(lambda config: transitions.automate(config, request.after_seconds))
-        return request
+        parts = self._context.regions.failover
+        config = await parts.change(lambda config: transitions.automate(config, request.after_seconds))
+        return self._describe_automatic(config)
 
     async def UndrainRegion(self, request: pb.UndrainRegionRequest, context: Context) -> pb.RegionHealth:
         parts = self._context.regions.failover
+        if request.force and (region := (await parts.charter()).named(request.name)).state is RegionState.FENCED:
+            await waive_refused_changes(parts, region)
+            return _health(await parts.matrix(), region)
         config = await parts.change(lambda config: transitions.reopen(config, request.name))
         return _health(await parts.matrix(), config.named(request.name))
+
+    def _describe_automatic(self, config: FederationConfig) -> pb.AutoFailover:
+        hold_ms = transitions.compute_hold_ms(config, self._context.clock.unix_ms())
+        return pb.AutoFailover(after_seconds=config.auto_failover_seconds, held_seconds=hold_ms / 1000 or None)
 
 
 def _health(matrix: Matrix, region: Region) -> pb.RegionHealth:

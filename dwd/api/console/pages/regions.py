@@ -13,6 +13,10 @@ async def _health(view: View) -> Values:
     return {"found": await if_there(view.look("Failovers/ShowRegionHealth"))}
 
 
+async def _load_readiness(view: View) -> Values:
+    return {"report": await if_there(view.look("Failovers/ShowReadiness"))}
+
+
 async def _links(view: View) -> Values:
     return {"found": await if_there(view.look("Geo/GeoStatus"))}
 
@@ -32,6 +36,7 @@ PAGES = (
         load=_health,
         parts=(
             Part(name="health", load=_health),
+            Part(name="readiness", load=_load_readiness, seconds=60),
             trend("dwd.geo.lag.age", by="region", combine="max", unit="s"),
             Part(name="links", load=_links, seconds=15),
             Part(name="failovers", load=_failovers, seconds=30),

@@ -21,7 +21,7 @@ RULES = (
         diagnosis="Check the connectivity between the regions.",
         command="dwctl region health",
         mitigation="Fix the network link. If the region is down, fail it over with `dwctl failover region`.",
-        runbook="docs/how-to/regions.md#add-a-region",
+        runbook="docs/how-to/failover.md#fail-over-a-region",
         inhibits=(Inhibition(rule="ReplicationLagging", equal=("region",)),),
     ),
     Rule(
@@ -75,6 +75,22 @@ RULES = (
         command="dwctl geo dead-letters list --region {region}",
         mitigation="Fix the cause in the other region, then run `dwctl geo dead-letters retry`.",
         runbook="docs/how-to/regions.md#add-a-region",
+    ),
+    Rule(
+        name="FailoverNotReady",
+        condition=Threshold(
+            level("dwd.failover.readiness.warnings", "region", of_leader=True), says="Warnings: {value}"
+        ),
+        severity=Severity.WARNING,
+        for_seconds=15 * MINUTE,
+        clear_seconds=MINUTE,
+        summary="Region {region} is not ready for a failover",
+        meaning="It lacks keys, configuration, changes or space that it needs to replace another region.",
+        impact="After a failover, clients may miss objects or events, and backups or alerts may stop.",
+        diagnosis="List the findings.",
+        command="dwctl failover readiness --to {region}",
+        mitigation="Run the command that is shown with each warning.",
+        runbook="docs/how-to/failover.md#fail-over-a-region",
     ),
     Rule(
         name="ConflictsWaiting",

@@ -164,6 +164,103 @@ class ShowRegionHealthReply(_message.Message):
 Global___ShowRegionHealthReply: _TypeAlias = ShowRegionHealthReply  # noqa: Y015
 
 @_typing.final
+class ShowReadinessRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    SOURCE_FIELD_NUMBER: _builtins.int
+    TARGET_FIELD_NUMBER: _builtins.int
+    source: _builtins.str
+    """The region that would be lost. Empty means each data region."""
+    target: _builtins.str
+    """The region that would take over. Empty means each data region."""
+    def __init__(
+        self,
+        *,
+        source: _builtins.str = ...,
+        target: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["source", b"source", "target", b"target"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ShowReadinessRequest: _TypeAlias = ShowReadinessRequest  # noqa: Y015
+
+@_typing.final
+class ReadinessFinding(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    CHECK_FIELD_NUMBER: _builtins.int
+    SEVERITY_FIELD_NUMBER: _builtins.int
+    SOURCE_FIELD_NUMBER: _builtins.int
+    TARGET_FIELD_NUMBER: _builtins.int
+    PROBLEM_FIELD_NUMBER: _builtins.int
+    COMMAND_FIELD_NUMBER: _builtins.int
+    RUN_IN_FIELD_NUMBER: _builtins.int
+    check: _builtins.str
+    """What was compared, such as "named_keys", "alert_channels" or "capacity"."""
+    severity: _builtins.str
+    """Either "warning", or "advice" for a difference that may be intended."""
+    source: _builtins.str
+    target: _builtins.str
+    problem: _builtins.str
+    command: _builtins.str
+    """The command that fixes it. Words in capitals are placeholders."""
+    run_in: _builtins.str
+    """The region in which to run the command."""
+    def __init__(
+        self,
+        *,
+        check: _builtins.str = ...,
+        severity: _builtins.str = ...,
+        source: _builtins.str = ...,
+        target: _builtins.str = ...,
+        problem: _builtins.str = ...,
+        command: _builtins.str = ...,
+        run_in: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["check", b"check", "command", b"command", "problem", b"problem", "run_in", b"run_in", "severity", b"severity", "source", b"source", "target", b"target"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ReadinessFinding: _TypeAlias = ReadinessFinding  # noqa: Y015
+
+@_typing.final
+class ShowReadinessReply(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    READY_FIELD_NUMBER: _builtins.int
+    FINDINGS_FIELD_NUMBER: _builtins.int
+    NOT_COMPARED_FIELD_NUMBER: _builtins.int
+    ready: _builtins.bool
+    """True if no finding is a warning."""
+    @_builtins.property
+    def findings(self) -> _containers.RepeatedCompositeFieldContainer[Global___ReadinessFinding]:
+        """Warnings come first."""
+
+    @_builtins.property
+    def not_compared(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The kinds of configuration that are neither replicated nor compared."""
+
+    def __init__(
+        self,
+        *,
+        ready: _builtins.bool = ...,
+        findings: _abc.Iterable[Global___ReadinessFinding] | None = ...,
+        not_compared: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["findings", b"findings", "not_compared", b"not_compared", "ready", b"ready"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ShowReadinessReply: _TypeAlias = ShowReadinessReply  # noqa: Y015
+
+@_typing.final
 class ListFailoversRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -289,18 +386,24 @@ class AutoFailover(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     AFTER_SECONDS_FIELD_NUMBER: _builtins.int
+    HELD_SECONDS_FIELD_NUMBER: _builtins.int
     after_seconds: _builtins.int
     """How long a region must be unreachable for a majority of the regions, in seconds. 0 disables automatic failover."""
+    held_seconds: _builtins.float
+    """Only in responses. Set while the limit of one automatic failover an hour applies: the seconds until it ends."""
     def __init__(
         self,
         *,
         after_seconds: _builtins.int = ...,
+        held_seconds: _builtins.float | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_held_seconds", b"_held_seconds", "held_seconds", b"held_seconds"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["after_seconds", b"after_seconds"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_held_seconds", b"_held_seconds", "after_seconds", b"after_seconds", "held_seconds", b"held_seconds"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__held_seconds: _TypeAlias = _typing.Literal["held_seconds"]  # noqa: Y015
+    _WhichOneofArgType__held_seconds: _TypeAlias = _typing.Literal["_held_seconds", b"_held_seconds"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__held_seconds) -> _WhichOneofReturnType__held_seconds | None: ...
 
 Global___AutoFailover: _TypeAlias = AutoFailover  # noqa: Y015
 
@@ -309,15 +412,19 @@ class UndrainRegionRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     NAME_FIELD_NUMBER: _builtins.int
+    FORCE_FIELD_NUMBER: _builtins.int
     name: _builtins.str
+    force: _builtins.bool
+    """Lets a fenced region reopen although others reject some of its changes. Only that region accepts this."""
     def __init__(
         self,
         *,
         name: _builtins.str = ...,
+        force: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["name", b"name"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["force", b"force", "name", b"name"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

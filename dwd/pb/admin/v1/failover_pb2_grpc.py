@@ -40,6 +40,11 @@ class FailoversStub:
                 request_serializer=dwd_dot_admin_dot_v1_dot_failover__pb2.ShowRegionHealthRequest.SerializeToString,
                 response_deserializer=dwd_dot_admin_dot_v1_dot_failover__pb2.ShowRegionHealthReply.FromString,
                 _registered_method=True)
+        self.ShowReadiness = channel.unary_unary(
+                '/dwd.admin.v1.Failovers/ShowReadiness',
+                request_serializer=dwd_dot_admin_dot_v1_dot_failover__pb2.ShowReadinessRequest.SerializeToString,
+                response_deserializer=dwd_dot_admin_dot_v1_dot_failover__pb2.ShowReadinessReply.FromString,
+                _registered_method=True)
         self.ListFailovers = channel.unary_unary(
                 '/dwd.admin.v1.Failovers/ListFailovers',
                 request_serializer=dwd_dot_admin_dot_v1_dot_failover__pb2.ListFailoversRequest.SerializeToString,
@@ -64,6 +69,14 @@ class FailoversServicer:
     def ShowRegionHealth(self, request, context):
         """Returns the health of each region as seen by the others, without waiting for any region. Errors: NotFound (no
         federation).
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ShowReadiness(self, request, context):
+        """Compares the data regions, and lists what each would lack after a failover. Errors: NotFound (no federation, or no
+        such region), InvalidArgument.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -97,6 +110,11 @@ def add_FailoversServicer_to_server(servicer, server):
                     servicer.ShowRegionHealth,
                     request_deserializer=dwd_dot_admin_dot_v1_dot_failover__pb2.ShowRegionHealthRequest.FromString,
                     response_serializer=dwd_dot_admin_dot_v1_dot_failover__pb2.ShowRegionHealthReply.SerializeToString,
+            ),
+            'ShowReadiness': grpc.unary_unary_rpc_method_handler(
+                    servicer.ShowReadiness,
+                    request_deserializer=dwd_dot_admin_dot_v1_dot_failover__pb2.ShowReadinessRequest.FromString,
+                    response_serializer=dwd_dot_admin_dot_v1_dot_failover__pb2.ShowReadinessReply.SerializeToString,
             ),
             'ListFailovers': grpc.unary_unary_rpc_method_handler(
                     servicer.ListFailovers,
@@ -142,6 +160,33 @@ class Failovers:
             '/dwd.admin.v1.Failovers/ShowRegionHealth',
             dwd_dot_admin_dot_v1_dot_failover__pb2.ShowRegionHealthRequest.SerializeToString,
             dwd_dot_admin_dot_v1_dot_failover__pb2.ShowRegionHealthReply.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ShowReadiness(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/dwd.admin.v1.Failovers/ShowReadiness',
+            dwd_dot_admin_dot_v1_dot_failover__pb2.ShowReadinessRequest.SerializeToString,
+            dwd_dot_admin_dot_v1_dot_failover__pb2.ShowReadinessReply.FromString,
             options,
             channel_credentials,
             insecure,

@@ -37,6 +37,10 @@ class FailoversStub:
     """Returns the health of each region as seen by the others, without waiting for any region. Errors: NotFound (no
     federation).
     """
+    ShowReadiness: _grpc.UnaryUnaryMultiCallable[_failover_pb2.ShowReadinessRequest, _failover_pb2.ShowReadinessReply]
+    """Compares the data regions, and lists what each would lack after a failover. Errors: NotFound (no federation, or no
+    such region), InvalidArgument.
+    """
     ListFailovers: _grpc.UnaryUnaryMultiCallable[_failover_pb2.ListFailoversRequest, _failover_pb2.ListFailoversReply]
     """Lists the most recent failovers between regions and within this region, newest first."""
     SetAutoFailover: _grpc.UnaryUnaryMultiCallable[_failover_pb2.AutoFailover, _failover_pb2.AutoFailover]
@@ -52,6 +56,10 @@ class FailoversAsyncStub(FailoversStub):
     ShowRegionHealth: _aio.UnaryUnaryMultiCallable[_failover_pb2.ShowRegionHealthRequest, _failover_pb2.ShowRegionHealthReply]  # type: ignore[assignment]
     """Returns the health of each region as seen by the others, without waiting for any region. Errors: NotFound (no
     federation).
+    """
+    ShowReadiness: _aio.UnaryUnaryMultiCallable[_failover_pb2.ShowReadinessRequest, _failover_pb2.ShowReadinessReply]  # type: ignore[assignment]
+    """Compares the data regions, and lists what each would lack after a failover. Errors: NotFound (no federation, or no
+    such region), InvalidArgument.
     """
     ListFailovers: _aio.UnaryUnaryMultiCallable[_failover_pb2.ListFailoversRequest, _failover_pb2.ListFailoversReply]  # type: ignore[assignment]
     """Lists the most recent failovers between regions and within this region, newest first."""
@@ -71,6 +79,16 @@ class FailoversServicer(metaclass=_abc_1.ABCMeta):
     ) -> _typing.Union[_failover_pb2.ShowRegionHealthReply, _abc.Awaitable[_failover_pb2.ShowRegionHealthReply]]:
         """Returns the health of each region as seen by the others, without waiting for any region. Errors: NotFound (no
         federation).
+        """
+
+    @_abc_1.abstractmethod
+    def ShowReadiness(
+        self,
+        request: _failover_pb2.ShowReadinessRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_failover_pb2.ShowReadinessReply, _abc.Awaitable[_failover_pb2.ShowReadinessReply]]:
+        """Compares the data regions, and lists what each would lack after a failover. Errors: NotFound (no federation, or no
+        such region), InvalidArgument.
         """
 
     @_abc_1.abstractmethod

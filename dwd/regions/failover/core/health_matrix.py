@@ -9,7 +9,8 @@ from dwd.base.failovers import Partition, Risk
 from dwd.base.ids import RegionId
 from dwd.base.regions import Federation, Region, RegionState
 from dwd.base.units import format_duration
-from dwd.regions.failover.core.reports import FRESH_MS, Observation, Outlook, RegionReport
+from dwd.regions.failover.core.reports import FRESH_MS, Arrears, Observation, Outlook, RegionReport
+from dwd.regions.failover.core.transitions import describe_hold
 
 LAG_MS_MAX = 60_000
 """A region that lacks an older change is degraded."""
@@ -58,6 +59,7 @@ class Matrix:
         if not seen and len(self.names) > 1:
             return Health.UNKNOWN, ["no other region has reported its health"]
         evidence = [line for number, one in seen.items() for line in _complaints(self.names[number], one)]
+        evidence += self._explain_waiting(region)
         if seen and not any(one.hears for one in seen.values()):
             return Health.UNHEALTHY, evidence
         return Health.DEGRADED if evidence else Health.HEALTHY, evidence
@@ -86,13 +88,17 @@ class Matrix:
         seen = self.observations(region).items()
         return min((one.silent_ms + self.age_ms(self.reports[by]) if one.trouble else 0 for by, one in seen), default=0)
 
-    def risk(self, source: Region, target: Region) -> Risk | None:
+    def find_backlog(self, source: Region, target: Region) -> Arrears | None:
         """Returns what `target` lacked of `source` by the last report of that, if there is any."""
         report = self._outlook.by(source.number)
         seen = None if report is None else report.of(target.number)
-        if seen is None or seen.arrears is None:
+        return None if seen is None else seen.arrears
+
+    def risk(self, source: Region, target: Region) -> Risk | None:
+        """Returns that backlog as the data that a failover puts at risk."""
+        if (backlog := self.find_backlog(source, target)) is None:
             return None
-        return Risk(operations=seen.arrears.operations, bytes=seen.arrears.bytes, rpo_ms=seen.arrears.age_ms)
+        return Risk(operations=backlog.operations, bytes=backlog.bytes, rpo_ms=backlog.age_ms)
 
     def lease_ms(self, region: Region) -> int:
         """Returns for how long the region takes writes without a majority, by its last report; 0: for ever."""
@@ -120,6 +126,21 @@ class Matrix:
         if self.stand_in(region) == own:
             return self.is_lost(region, seconds)
         return self.stand_in(region, by_votes=False) == own and self.is_lost(region, 2 * seconds)
+
+    def _explain_waiting(self, region: Region) -> list[str]:
+        """Returns what keeps a fenced region closed, or a lost one from being failed over."""
+        report = self.reports.get(region.number)
+        if region.state is RegionState.FENCED and report is not None:
+            return [
+                f"stays closed while {self.names[seen.region]} rejects its changes; "
+                f"run `dwctl geo dead-letters list` in {region.name}"
+                for seen in report.observations
+                if seen.arrears and seen.arrears.parked and seen.region in self.names
+            ]
+        hold = describe_hold(self.federation.charter, self._outlook.now_unix_ms)
+        if hold and region.takes_writes and region.name in self.out_of_reach():
+            return [f"{hold}; run `dwctl failover region {region.name} --unplanned`"]
+        return []
 
 
 def _complaints(reporter: str, seen: Observation) -> list[str]:

@@ -16,6 +16,7 @@ from dataclasses import replace
 from dwd.base.errors import Conflict, InvalidArgument, SafetyRefused
 from dwd.base.failovers import Failover, FailoverKind, Outcome, Risk
 from dwd.base.regions import FederationConfig, Region, RegionState
+from dwd.base.units import format_duration
 from dwd.regions.failover.core.reports import Arrears
 
 RECORDS_MAX = 50
@@ -103,8 +104,20 @@ def automate(charter: FederationConfig, seconds: int) -> FederationConfig:
 
 def may_fence_unasked(charter: FederationConfig, now_unix_ms: int) -> bool:
     """Returns whether automatic failover is on, and has not happened in the last hour."""
-    earlier = (one.began_unix_ms for one in charter.failovers if one.manner is FailoverKind.AUTOMATIC)
-    return charter.auto_failover_seconds > 0 and all(now_unix_ms - at >= AUTOMATIC_EVERY_MS for at in earlier)
+    return charter.auto_failover_seconds > 0 and not compute_hold_ms(charter, now_unix_ms)
+
+
+def compute_hold_ms(charter: FederationConfig, now_unix_ms: int) -> int:
+    """Returns for how much longer the hourly limit holds back an automatic failover."""
+    starts = [record.began_unix_ms for record in charter.failovers if record.manner is FailoverKind.AUTOMATIC]
+    return max(0, max(starts) + AUTOMATIC_EVERY_MS - now_unix_ms) if starts and charter.auto_failover_seconds else 0
+
+
+def describe_hold(charter: FederationConfig, now_unix_ms: int) -> str:
+    """Returns that time in words, or nothing if the limit does not apply."""
+    if not (hold_ms := compute_hold_ms(charter, now_unix_ms)):
+        return ""
+    return f"automatic failover is held back for {format_duration(hold_ms / 1000)} by the limit of one an hour"
 
 
 def measured(charter: FederationConfig, name: str, now_unix_ms: int) -> FederationConfig:

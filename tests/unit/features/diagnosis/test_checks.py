@@ -30,6 +30,7 @@ from dwd.features.diagnosis.points import DOCTOR_CHECKS
 from dwd.features.sql.core.frames import Protection
 from dwd.features.upgrade.doctor import Upgrade
 from dwd.meta.copy_status import CopyStatus
+from dwd.regions.failover.core.inventory import Finding
 from tests.fakes.doctor import CHECKS, examine
 from tests.fakes.manual_clock import ManualClock
 
@@ -64,7 +65,9 @@ SOUND = Facts(
 
 def sound(**changes: Any) -> Facts:
     added = {
-        source: changes.pop(source) for source in ("alerts", "backups", "upgrade", "metadata_copy") if source in changes
+        source: changes.pop(source)
+        for source in ("alerts", "backups", "upgrade", "metadata_copy", "readiness")
+        if source in changes
     }
     return replace(SOUND, of_features={**SOUND.of_features, **added}, **changes)
 
@@ -128,6 +131,15 @@ SOON = {"begins_unix_ms": NOW - 80 * DAY_MS, "ends_unix_ms": NOW + 10 * DAY_MS}
 NONE = (Bucket(name="logs", profile="none", survives_devices=0),)
 GOAL = MissedGoal(bucket="photos", goal="zone", only_at_risk=False, reason="z1 holds most")
 
+MISSING_KEY = Finding(
+    check="named_keys",
+    is_warning=True,
+    source="eu",
+    target="us",
+    problem="no key",
+    command="dwctl keyring create k",
+    run_in="us",
+)
 FIRING = [
     ("node-down", "advice", "the node is in maintenance", second("nodes", up=False, in_maintenance=True)),
     ("failed-over", "advice", "n2", second("nodes", failed_over=True)),
@@ -236,6 +248,7 @@ FIRING = [
     ("sql-sandbox", "advice", "lack no-new-privileges", sandbox(Protection.NO_NEW_PRIVILEGES)),
     ("audit-gap", "critical", "has spooled 3 events", second("nodes", audit_waiting=3)),
     ("audit-gap", "warning", "n2: 1 audit event lost", second("nodes", audit_lost=1)),
+    ("failover-not-ready", "warning", "region us: no key", sound(readiness=(MISSING_KEY,))),
     ("no-alert-channel", "warning", "no alert channel", sound(alerts=Alerting())),
     ("no-alert-channel", "advice", "no alert channel", sound(alerts=Alerting(), objects=0)),
     ("no-alert-channel", "warning", "of NodeDown", sound(alerts=Alerting(channels=1, unheard=("NodeDown",)))),
@@ -243,6 +256,7 @@ FIRING = [
 ]
 QUIET = [
     ("audit-gap", DOWN),
+    ("failover-not-ready", sound(readiness=())),
     ("no-alert-channel", sound(alerts=Alerting(channels=1))),
     ("undelivered-alerts", sound(alerts=Alerting(channels=1))),
     ("failed-over", second("nodes", failed_over=True, in_maintenance=True)),

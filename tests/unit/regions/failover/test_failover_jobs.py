@@ -8,10 +8,11 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 
-from dwd.base.errors import Conflict, OutcomeUnknown, SafetyRefused, Unavailable
+from dwd.base.errors import Conflict, InvalidArgument, OutcomeUnknown, SafetyRefused, Unavailable
 from dwd.base.failovers import FailoverKind, Outcome, Partition
 from dwd.base.regions import FederationConfig, Region, RegionState
 from dwd.base.replication import REPLICATION, Replication, encode_replication
@@ -23,12 +24,12 @@ from dwd.meta.core.shard.replication.rows import Slot
 from dwd.objects import region_gate
 from dwd.objects.bodies import GivenBody
 from dwd.objects.values import ObjectHeaders
-from dwd.regions.failover import isolation, planned, region_prober, removal
+from dwd.regions.failover import auto_failover, isolation, planned, region_prober, removal, waivers
 from dwd.regions.failover.auto_failover import AutoFailover
 from dwd.regions.failover.kinds import failover_kinds
 from dwd.regions.failover.messages import Probe
 from dwd.regions.failover.write_gate import WriteGate
-from dwd.regions.replication import lag_watch, sender
+from dwd.regions.replication import dead_letters, lag_watch, sender
 from dwd.regions.replication.messages import Offer
 from dwd.regions.settings import WHEN_CUT_OFF
 from tests.fakes.meta_group import SHARD
@@ -466,3 +467,34 @@ async def test_a_dead_letter_does_not_make_later_writes_count_against_a_return(t
     hold_objects(two, "us")
     await us.put("later", b"x")
     assert [(await standing(mark=one)).is_settled for one in (mark, 0)] == [True, False]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("waived", [False, True])
+async def test_a_region_stays_closed_while_its_changes_are_refused(
+    three: World, monkeypatch: pytest.MonkeyPatch, waived: bool
+) -> None:
+    eu, us, _ = three.sites
+    refusals = AsyncMock(wraps=waivers.is_waived)
+    monkeypatch.setattr(auto_failover, "is_waived", refusals)
+    await us.meta.control(SetQuota(holder=Holder.BUCKET, name=BUCKET, quota=Quota(bytes=50)), deadline=soon())
+    await eu.put("large", bytes(100))
+    await until(lambda: eu.rows("SELECT 1 FROM debts WHERE parked"))
+    await Run(us, "fence", region="eu").whole()
+    await until(lambda: refusals.await_count > 2 or any(record.returned_unix_ms for record in charter(eu).failovers))
+    assert own(eu).state is RegionState.FENCED
+
+    async def is_explained() -> bool:
+        return "stays closed while us rejects" in str((await us.parts.failover.matrix()).health(own(eu)))
+
+    await three.eventually(is_explained)
+    if waived:
+        with pytest.raises(InvalidArgument, match="only region eu"):
+            await waivers.waive_refused_changes(us.parts.failover, own(eu))
+        await waivers.waive_refused_changes(eu.parts.failover, own(eu))
+        assert not await waivers.is_waived(eu.parts.failover, replace(own(eu), epoch=own(eu).epoch + 1))
+    else:
+        await us.meta.control(SetQuota(holder=Holder.BUCKET, name=BUCKET, quota=Quota(bytes=500)), deadline=soon())
+        await dead_letters.retry(eu.meta, BUCKET, us.region.number, force=False, deadline=soon())
+    await opens(eu)
+    assert await us.get("large") == (None if waived else bytes(100))

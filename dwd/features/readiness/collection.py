@@ -1,0 +1,103 @@
+"""Takes this region's inventory. Every declared kind that has a handler and is not replicated is part of it."""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+import json
+from dataclasses import replace
+from typing import Any
+
+from pydantic import BaseModel
+
+from dwd.api.admin.kinds.declaration import Kind, Replication, load_kinds
+from dwd.api.admin.rpc.status import cluster_status
+from dwd.api.plugins.registry import CATALOGUE
+from dwd.base import notifications
+from dwd.base.settings.keys import Level, split_key
+from dwd.features.alerting.wiring import alert_service
+from dwd.features.backup.catalogue.entries import POLICY_KIND
+from dwd.features.context import FeatureContext
+from dwd.meta.core.control.backup_rules import Saved
+from dwd.meta.core.control.queries import Topology
+from dwd.regions.accounts.named_keys import read_key_states
+from dwd.regions.failover.core.inventory import BACKED_UP, DEFAULTS, NOTIFICATIONS, SETTINGS, Inventory
+from dwd.runtime import lazy
+
+_COMPARED_SEPARATELY = frozenset({SETTINGS, "bucket_settings", NOTIFICATIONS})
+
+
+async def collect_inventory(context: FeatureContext) -> Inventory:
+    """Raises as `MetaClient` and the handlers do."""
+    await context.meta.refresh_view(deadline=context.deadline())
+    regional = [
+        kind
+        for kind in await load_kinds()
+        if kind.replication is Replication.NONE and kind.name not in _COMPARED_SEPARATELY
+    ]
+    sections = {kind.name: await _digest_entries(context, kind) for kind in regional if kind.handler}
+    sections |= _read_settings(context.meta.view.topology())
+    sections[NOTIFICATIONS] = await _digest_notifications(context)
+    sections[BACKED_UP] = dict.fromkeys(await _list_backup_scopes(context), "")
+    status = await cluster_status(context)
+    return Inventory(
+        keys=await read_key_states(context.meta, deadline=context.deadline()),
+        sections=sections,
+        unrouted_rules=(await alert_service(context).snapshot(nearby=True)).unheard_rules(),
+        not_compared=tuple(kind.title for kind in regional if not kind.handler and _is_configuration(kind)),
+        total_bytes=status.usable_capacity.total_bytes if status.HasField("usable_capacity") else None,
+        free_bytes=status.usable_capacity.free_bytes,
+    )
+
+
+def _is_configuration(kind: Kind) -> bool:
+    """What backups leave out is history or hardware, which regions need not agree on. Operators are an exception."""
+    is_saved = any(isinstance(rule, Saved) for rule in (*kind.tables.values(), *kind.records.values()))
+    return bool(kind.title) and (is_saved or kind.name == "operators")
+
+
+async def _digest_entries(context: FeatureContext, kind: Kind) -> dict[str, str]:
+    entries = await (await lazy.load(kind.handler))(context).read()
+    return {name: digest_entry(entry) for name, entry in entries.items()}
+
+
+def digest_entry(entry: Any) -> str:
+    """Secrets are masked first. They may differ between regions, and a digest would let a weak one be guessed."""
+    document = entry.model_dump(mode="json", exclude_defaults=True) if isinstance(entry, BaseModel) else entry
+    return _digest(json.dumps(document, sort_keys=True).encode())
+
+
+def _read_settings(topology: Topology) -> dict[str, dict[str, str]]:
+    portable = {name: setting for name, setting in CATALOGUE.items() if setting.portable}
+    chosen = {}
+    for row in topology.settings:
+        name, scope = split_key(row.name)
+        if name in portable and row.value and scope.level in {Level.CLUSTER, Level.BUCKET}:
+            chosen[row.name] = portable[name].shown(row.value)
+    defaults = {
+        name: setting.kind.show(next(layer.value for layer in setting.layers(topology) if not layer.key))
+        for name, setting in portable.items()
+    }
+    return {SETTINGS: chosen, DEFAULTS: defaults}
+
+
+async def _digest_notifications(context: FeatureContext) -> dict[str, str]:
+    view, digests = context.meta.view, {}
+    for bucket in view.buckets_with(notifications.KIND):
+        if rules := notifications.decode_rules(view.documents(bucket).get(notifications.KIND, b"")):
+            digests[bucket] = _digest(repr(sorted(repr(replace(rule, rule_id="")) for rule in rules)).encode())
+        await asyncio.sleep(0)
+    return digests
+
+
+async def _list_backup_scopes(context: FeatureContext) -> list[str]:
+    """Loads the code of backups only in a region that has a policy."""
+    if not context.meta.view.has_records(POLICY_KIND):
+        return []
+    list_scopes = await lazy.load("dwd.features.readiness.backups:list_automatic_scopes")
+    scopes: list[str] = await list_scopes(context)
+    return scopes
+
+
+def _digest(document: bytes) -> str:
+    return hashlib.sha256(document).hexdigest()[:12]

@@ -1,0 +1,11 @@
+"""Connects the features to `dwctl failover readiness`."""
+
+from dwd.api.plugins.feature import Feature
+from dwd.features.diagnosis.points import DOCTOR_CHECKS
+
+FEATURE = Feature(
+    name="readiness",
+    needs=("alerting", "backup"),
+    start="dwd.features.readiness.startup:start",
+    extensions=(DOCTOR_CHECKS.add("dwd.features.readiness.doctor:CHECKS"),),
+)

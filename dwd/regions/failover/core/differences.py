@@ -1,0 +1,145 @@
+"""Compares the configuration of two regions.
+
+Where either region could be changed, both directions give the same command, so that following them ends the finding.
+"""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Callable, Iterator, Mapping
+
+from dwd.base.settings.frameworks import scope_of
+from dwd.base.settings.keys import split_key
+from dwd.base.units import first_few
+from dwd.regions.accounts.messages import describe_difference
+from dwd.regions.failover.core.inventory import (
+    BACKED_UP,
+    CHANNELS,
+    DEFAULTS,
+    NOTIFICATIONS,
+    SETTINGS,
+    Direction,
+    Finding,
+    Inventory,
+)
+
+ADD_CHANNEL = "dwctl alert channels add NAME pagerduty --secret-file FILE"
+_BEHAVIOR_SETTINGS = ("objects.", "compliance.", "classes.", "lifecycle.", "audit.objects", "regions.", "sql.enabled")
+"""Clients notice when these differ. Other settings may suit each region's hardware."""
+IsShared = Callable[[str], bool]
+"""Returns whether both regions store the bucket."""
+
+
+def compare(direction: Direction, source: Inventory, target: Inventory, is_shared: IsShared) -> Iterator[Finding]:
+    """Yields what the target lacks. A section that either region did not report is skipped."""
+    yield from _compare_keys(direction, source, target)
+    for section in sorted(source.sections.keys() & target.sections.keys() - {DEFAULTS}):
+        wanted, present = source.sections[section], target.sections[section]
+        if section == SETTINGS:
+            yield from _compare_settings(direction, source, target, is_shared)
+        elif section == NOTIFICATIONS:
+            yield from _compare_notifications(direction, wanted, present, is_shared)
+        elif section == BACKED_UP:
+            yield from _compare_backups(direction, wanted, present, is_shared)
+        elif section == CHANNELS and wanted and not present:
+            yield report_no_channel(direction)
+        else:
+            yield from _compare_entries(direction, section, wanted, present)
+    unrouted = sorted(set(target.unrouted_rules) - set(source.unrouted_rules))
+    if unrouted and target.sections.get(CHANNELS):
+        problem = f"no channel in {direction.target.name} receives the critical alerts of {first_few(unrouted, 3)}"
+        yield direction.report(CHANNELS, problem, ADD_CHANNEL)
+
+
+def report_no_channel(direction: Direction) -> Finding:
+    problem = f"{direction.target.name} has no alert channel, so it pages nobody if {direction.source.name} is lost"
+    return direction.report(CHANNELS, problem, ADD_CHANNEL)
+
+
+def _compare_keys(direction: Direction, source: Inventory, target: Inventory) -> Iterator[Finding]:
+    counterparts = {key.name: key for key in target.keys.keys}
+    for key in source.keys.keys:
+        other = counterparts.get(key.name)
+        if other and key.enabled and not other.enabled:  # enabling a key is never suggested
+            region, difference = direction.source, describe_difference(other, key)
+        else:
+            region, difference = direction.target, describe_difference(key, other)
+        if difference:
+            problem, command = difference
+            problem = f"named key {key.name} {problem} in {region.name}"
+            yield direction.report("named_keys", problem, command, run_in=region.name)
+
+
+def _compare_settings(
+    direction: Direction, source: Inventory, target: Inventory, is_shared: IsShared
+) -> Iterator[Finding]:
+    """Suggests the value that is not the default, and otherwise that of the older region."""
+    for key in sorted({*source.sections[SETTINGS], *target.sections[SETTINGS]}):
+        name, scope = split_key(key)
+        source_value, target_value = _resolve_setting(source, key), _resolve_setting(target, key)
+        if source_value is None or target_value is None or source_value == target_value:
+            continue
+        if scope.bucket and not is_shared(scope.bucket):
+            continue
+        default = source.sections.get(DEFAULTS, {}).get(name)
+        (*_, value, model), (*_, other_value, other) = sorted(
+            (text == default, region.number, text, region.name)
+            for region, text in ((direction.source, source_value), (direction.target, target_value))
+        )
+        subject, option = (f"{name} of {scope.bucket}", f" --bucket {scope.bucket}") if scope.bucket else (name, "")
+        problem = f"{subject} is {value} in {model}, but {other_value} in {other}"
+        if switch := scope_of(key):
+            check, command = "frameworks", f"dwctl compliance enable {switch.framework}{option}"
+        else:
+            check, command = SETTINGS, f"dwctl settings set {name} {shlex.quote(value)}{option}"
+        yield direction.report(check, problem, command, warn=name.startswith(_BEHAVIOR_SETTINGS), run_in=other)
+
+
+def _resolve_setting(inventory: Inventory, key: str) -> str | None:
+    """Returns the value in force, or None if the region's release lacks the setting."""
+    name, chosen = split_key(key)[0], inventory.sections[SETTINGS]
+    return chosen.get(key, chosen.get(name, inventory.sections.get(DEFAULTS, {}).get(name)))
+
+
+def _compare_notifications(
+    direction: Direction, wanted: Mapping[str, str], present: Mapping[str, str], is_shared: IsShared
+) -> Iterator[Finding]:
+    for bucket, digest in sorted(wanted.items()):
+        if present.get(bucket) != digest and is_shared(bucket):
+            problem = (
+                f"bucket {bucket} has notification rules in {direction.source.name}, "
+                f"but {'others' if bucket in present else 'none'} in {direction.target.name}"
+            )
+            command = (
+                f"aws s3api put-bucket-notification-configuration --bucket {bucket} "
+                "--notification-configuration file://FILE"
+            )
+            yield direction.report(NOTIFICATIONS, problem, command, warn=bucket not in present)
+
+
+def _compare_backups(
+    direction: Direction, wanted: Mapping[str, str], present: Mapping[str, str], is_shared: IsShared
+) -> Iterator[Finding]:
+    """The entries are named BUCKET/PREFIX, and the empty name stands for the whole cluster."""
+    covered = tuple(present)
+    uncovered = [
+        scope.removesuffix("/") or "the cluster"
+        for scope in sorted(wanted)
+        if not scope.startswith(covered) and (not scope or is_shared(scope.partition("/")[0]))
+    ]
+    if uncovered:
+        problem = f"{direction.source.name} backs up {first_few(uncovered)}, but {direction.target.name} does not"
+        yield direction.report(BACKED_UP, problem, "dwctl backup policy set NAME --repo REPOSITORY --schedule daily")
+
+
+def _compare_entries(
+    direction: Direction, section: str, wanted: Mapping[str, str], present: Mapping[str, str]
+) -> Iterator[Finding]:
+    source, target = direction.source.name, direction.target.name
+    command = f"dwctl apply -f FILE # with the {section} from `dwctl export` in {source}"
+    if missing := sorted(wanted.keys() - present.keys()):
+        problem = f"{target} lacks {section} of {source}: {first_few(missing)}"
+        yield direction.report(section, problem, command, warn=False)
+    if changed := sorted(name for name in wanted.keys() & present.keys() if wanted[name] != present[name]):
+        problem = f"{section} in {target} differ from those in {source}: {first_few(changed)}"
+        yield direction.report(section, problem, command, warn=False)

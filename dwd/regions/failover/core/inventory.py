@@ -1,0 +1,77 @@
+"""What a region has configured for itself, and the findings of comparing two regions. Neither holds a secret."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import field, replace
+
+from dwd.base.frozen import frozen
+from dwd.base.json_form import to_json
+from dwd.base.regions import Region
+from dwd.base.units import KIB
+from dwd.regions.accounts.messages import KeyStates
+
+SETTINGS, DEFAULTS, NOTIFICATIONS, BACKED_UP = "settings", "defaults", "notifications", "backups"
+CHANNELS = "alert_channels"
+SECTIONS_BYTES_MAX = 320 * KIB
+"""With the named keys, an inventory then fits one record."""
+
+
+@frozen
+class Inventory:
+    """Regions of different releases exchange and store it, so it may only gain fields with defaults."""
+
+    keys: KeyStates = field(default_factory=KeyStates)
+    sections: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
+    """For each kind of configuration, the digest of each entry by name. Settings have their values instead."""
+    unrouted_rules: tuple[str, ...] = ()
+    """The critical alert rules that no channel receives."""
+    not_compared: tuple[str, ...] = ()
+    total_bytes: int | None = None
+    """The usable capacity, if it is known."""
+    free_bytes: int = 0
+
+
+@frozen
+class Finding:
+    """A reason why `target` could not fully replace `source`. Unless it is a warning, it may be intended."""
+
+    check: str
+    is_warning: bool
+    source: str
+    target: str
+    problem: str
+    command: str
+    run_in: str
+
+
+@frozen(kw_only=False)
+class Direction:
+    """A possible failover."""
+
+    source: Region
+    target: Region
+
+    def report(self, check: str, problem: str, command: str, *, warn: bool = True, run_in: str = "") -> Finding:
+        """Returns a finding. By default, its command is to be run in the target."""
+        return Finding(
+            check=check,
+            is_warning=warn,
+            source=self.source.name,
+            target=self.target.name,
+            problem=problem,
+            command=command,
+            run_in=run_in or self.target.name,
+        )
+
+
+def limit_size(inventory: Inventory) -> Inventory:
+    """Drops the largest sections until the rest fits, and lists them as not compared."""
+    sizes = {name: len(to_json(entries)) for name, entries in inventory.sections.items()}
+    dropped = []
+    while sum(sizes.values()) > SECTIONS_BYTES_MAX:
+        largest = max(sizes, key=sizes.__getitem__)
+        del sizes[largest]
+        dropped.append(f"{largest} (too many entries)")
+    sections = {name: inventory.sections[name] for name in sizes}
+    return replace(inventory, sections=sections, not_compared=(*inventory.not_compared, *dropped))

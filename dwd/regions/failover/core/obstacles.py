@@ -1,0 +1,68 @@
+"""Finds what stands in the way of a failover besides configuration: state, replication and capacity."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from dwd.base.regions import FederationConfig, RegionState
+from dwd.base.units import counted, format_bytes, format_duration
+from dwd.regions.failover.core import transitions
+from dwd.regions.failover.core.differences import report_no_channel
+from dwd.regions.failover.core.health_matrix import LAG_MS_MAX
+from dwd.regions.failover.core.inventory import CHANNELS, Direction, Finding, Inventory
+from dwd.regions.failover.core.reports import Arrears
+
+AUTOMATIC = "automatic_failover"
+FREE_SHARE_MIN = 0.1
+_REOPENING_COMMANDS = {
+    RegionState.PAUSED: "dwctl region resume {}",
+    RegionState.DRAINING: "dwctl region undrain {}",
+    RegionState.FENCED: "dwctl wait region/{}=active",
+}
+
+
+def check_replication(direction: Direction, backlog: Arrears) -> Iterator[Finding]:
+    source, target = direction.source.name, direction.target.name
+    if command := _REOPENING_COMMANDS.get(direction.target.state):
+        yield direction.report("state", f"{target} is {direction.target.state.name.lower()}", command.format(target))
+    if direction.target.seeding:
+        yield direction.report("state", f"{target} is still being seeded", "dwctl region seed")
+    if backlog.parked:
+        problem = f"{target} has rejected {counted(backlog.parked, 'change')} of {source}"
+        command = "dwctl geo dead-letters retry # after fixing the causes in `dwctl geo dead-letters list`"
+        yield direction.report("refused_changes", problem, command, run_in=source)
+    elif backlog.age_ms > LAG_MS_MAX:
+        problem = f"{target} is {format_duration(backlog.age_ms / 1000)} behind {source}"
+        yield direction.report("lag", problem, "dwctl geo status # shows the cause", run_in=source)
+
+
+def check_capacity(
+    direction: Direction, source: Inventory | None, target: Inventory, backlog: Arrears
+) -> Iterator[Finding]:
+    """The target already stores the replicated data. It needs room for the backlog, and for further writes."""
+    name, command = direction.target.name, "dwctl node join-token # then add a node with it"
+    if target.total_bytes is None:
+        yield direction.report("capacity", f"too few devices of {name} report their space", "dwctl doctor")
+        return
+    free = f"{name} has {format_bytes(target.free_bytes)} free"
+    if target.free_bytes - backlog.bytes <= target.total_bytes * FREE_SHARE_MIN:
+        problem = f"{free} of {format_bytes(target.total_bytes)}, and {format_bytes(backlog.bytes)} still to receive"
+        yield direction.report("capacity", problem, command)
+    elif source is not None and 2 * target.free_bytes < source.free_bytes:
+        problem = f"{free}, but {direction.source.name} has {format_bytes(source.free_bytes)}"
+        yield direction.report("capacity", problem, command, warn=False)
+
+
+def check_automatic(
+    direction: Direction, config: FederationConfig, target: Inventory | None, now_unix_ms: int
+) -> Iterator[Finding]:
+    if not config.auto_failover_seconds:
+        return
+    if target is not None and target.sections.get(CHANNELS) == {}:
+        yield report_no_channel(direction)
+    if len(config.members()) < transitions.AUTOMATIC_MEMBERS_MIN:
+        problem = "automatic failover is on, but one of two regions is no majority"
+        yield direction.report(AUTOMATIC, problem, "dwctl region invite NAME --witness")
+    if direction.source.takes_writes and (hold := transitions.describe_hold(config, now_unix_ms)):
+        command = f"dwctl failover region {direction.source.name} --unplanned # only if it is lost meanwhile"
+        yield direction.report(AUTOMATIC, hold, command)

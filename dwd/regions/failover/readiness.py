@@ -1,0 +1,263 @@
+"""Checks whether each data region could replace each other one, on request and every few minutes.
+
+Each region stores the last inventory of the others, because the comparison matters most once one of them is lost.
+
+Invariants: a region that could not be asked never counts as ready. No finding, and no failure here, stops a failover.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
+from contextlib import suppress
+from dataclasses import replace
+from functools import partial
+
+from dwd.base.clock import Clock
+from dwd.base.errors import DwError, InvalidArgument, InvariantViolation, PermissionDenied, Unavailable
+from dwd.base.frozen import frozen
+from dwd.base.ids import CONTROL_GROUP
+from dwd.base.json_form import from_json, to_json
+from dwd.base.regions import Federation, Region, RegionState
+from dwd.base.replication import REPLICATION
+from dwd.base.units import first_few
+from dwd.meta.client import MetaClient
+from dwd.meta.records import Records
+from dwd.regions.failover.core import differences, obstacles
+from dwd.regions.failover.core.health_matrix import Matrix
+from dwd.regions.failover.core.inventory import Direction, Finding, Inventory, limit_size
+from dwd.regions.failover.core.reports import Arrears
+from dwd.regions.failover.messages import AskInventory, EncodedInventory
+from dwd.regions.membership.ports import UNKNOWN_METHOD, Links
+from dwd.regions.replication.shard_config import readable_replication
+from dwd.runtime.concurrency import map_concurrent
+from dwd.runtime.observability.metrics import Audience, Reading, gauge
+from dwd.runtime.worker import Progress
+
+CHECK_SECONDS = 300.0
+ASK_SECONDS, HURRIED_ASK_SECONDS = 15.0, 4.0
+FINDINGS_PER_CHECK_MAX = 20
+PLAN_LINES_MAX = 20
+
+_WARNINGS = gauge(
+    "dwd.failover.readiness.warnings",
+    "Reasons why a region is not ready to take over from another",
+    "{finding}",
+    labels=("region",),
+    needed_by=Audience.ON_CALL,
+)
+
+
+@frozen
+class Readiness:
+    findings: tuple[Finding, ...]
+    not_compared: tuple[str, ...] = ()
+
+    @property
+    def is_ready(self) -> bool:
+        return not any(finding.is_warning for finding in self.findings)
+
+
+@frozen(kw_only=False)
+class _Response:
+    """If there is an `error_code`, the inventory is the stored one, or None."""
+
+    inventory: Inventory | None
+    error_code: str = ""
+
+
+class ReadinessMonitor:
+    """Implements `Worker`, on the control leader. Any node answers `AskInventory`."""
+
+    name = "failover.readiness"
+    idle_seconds = CHECK_SECONDS
+
+    def __init__(
+        self, *, meta: MetaClient, links: Links, read_matrix: Callable[[], Awaitable[Matrix]], clock: Clock
+    ) -> None:
+        self._meta, self._links, self._read_matrix, self._clock = meta, links, read_matrix, clock
+        self._stored = Records("region-inventory", Inventory, meta=meta, clock=clock)
+        self._warnings: dict[str, int] = {}
+        self.collect: Callable[[], Awaitable[Inventory]] | None = None
+        """Takes this region's inventory. It is set from above, since features own most kinds of configuration."""
+        links.serve(AskInventory, self._answer)
+
+    def export_gauge(self) -> Callable[[], None]:
+        """Returns a function that ends the export."""
+        return _WARNINGS.watch(self._read_gauge)
+
+    async def work(self) -> Progress:
+        if self.collect and has_counterpart(self._meta.view.federation()) and self._meta.leads(CONTROL_GROUP):
+            await self.check()
+        else:
+            self._warnings = {}
+        return Progress.IDLE
+
+    async def check(self, source: str = "", target: str = "", *, seconds: float = ASK_SECONDS) -> Readiness:
+        """Compares the named regions, or all. Raises NotFound, InvalidArgument, and as `MetaClient` does."""
+        matrix = await self._read_matrix()
+        own, directions = matrix.federation.own, _select_directions(matrix.federation, source, target)
+        if not directions:
+            problem = "there is no second region that stores objects"
+            return Readiness(findings=(Direction(own, own).report("state", problem, "dwctl region invite NAME"),))
+        responses = await self._ask_regions(matrix, directions, seconds)
+        report = self._compare(matrix, directions, responses)
+        if not source and not target:
+            counts = Counter(finding.target for finding in report.findings if finding.is_warning)
+            self._warnings = {region.name: counts[region.name] for region in responses}
+        for region, response in responses.items():
+            if region != own and response.inventory and not response.error_code:
+                with suppress(DwError):  # the findings hold without the copy, and the next check stores it
+                    await self._store(region, response.inventory)
+        return report
+
+    async def describe(self, source: Region, target: Region, *, is_lost: bool) -> list[str]:
+        """Returns the lines for a failover's plan. A lost source is not asked."""
+        matrix, directions = await self._read_matrix(), [Direction(source, target)]
+        responses = await self._ask_regions(matrix, directions, HURRIED_ASK_SECONDS, source.name if is_lost else "")
+        report = self._compare(matrix, directions, responses)
+        lines = [
+            f"{'not ready' if finding.is_warning else 'note'}: {finding.problem}; "
+            f"in {finding.run_in}: {finding.command}"
+            for finding in report.findings
+            if finding.check != obstacles.AUTOMATIC
+        ]
+        if len(lines) > PLAN_LINES_MAX:
+            lines[PLAN_LINES_MAX:] = ["`dwctl failover readiness` lists more findings"]
+        if report.not_compared:
+            lines.append(f"neither replicated nor compared: {'; '.join(report.not_compared)}")
+        return lines
+
+    async def _ask_regions(
+        self, matrix: Matrix, directions: list[Direction], seconds: float, lost: str = ""
+    ) -> dict[Region, _Response]:
+        own = matrix.federation.own
+
+        async def ask(region: Region) -> _Response:
+            error_code = "federation.unreachable"
+            if region.number == own.number or region.name not in {lost, *matrix.out_of_reach()}:
+                try:
+                    async with asyncio.timeout(seconds):
+                        return _Response(await self._fetch(region, own, seconds))
+                except InvariantViolation:
+                    raise
+                except DwError as error:
+                    error_code = error.code
+                except TimeoutError:
+                    error_code = "rpc.deadline"
+            with suppress(DwError):
+                if record := await self._stored.find(region.name):
+                    return _Response(record.value, error_code)
+            return _Response(None, error_code)
+
+        regions = list(dict.fromkeys(end for direction in directions for end in (direction.source, direction.target)))
+        return dict(zip(regions, await map_concurrent(regions, ask), strict=True))
+
+    async def _fetch(self, region: Region, own: Region, seconds: float) -> Inventory:
+        if region.number == own.number:
+            answer = await self._answer(own, AskInventory())
+        else:
+            answer = await self._links.ask(region, AskInventory(), deadline=self._clock.monotonic() + seconds)
+        return from_json(Inventory, answer.document)
+
+    async def _answer(self, asker: Region, _request: AskInventory) -> EncodedInventory:
+        if asker.witness:
+            raise PermissionDenied("federation.witness", "a witness cannot read the configuration of other regions")
+        if self.collect is None:
+            raise Unavailable("failover.starting", "this node is still starting")
+        return EncodedInventory(document=to_json(limit_size(await self.collect())))
+
+    async def _store(self, region: Region, inventory: Inventory) -> None:
+        """Writes only if the configuration has changed, so the capacity is left out."""
+        configuration = replace(inventory, total_bytes=None, free_bytes=0)
+        record = await self._stored.find(region.name)
+        if record is None or record.value != configuration:
+            await self._stored.put(region.name, configuration)
+
+    def _compare(self, matrix: Matrix, directions: list[Direction], responses: Mapping[Region, _Response]) -> Readiness:
+        findings = (finding for direction in directions for finding in self._examine(matrix, direction, responses))
+        inventories = (response.inventory for response in responses.values() if response.inventory)
+        not_compared = dict.fromkeys(title for inventory in inventories for title in inventory.not_compared)
+        return Readiness(findings=_condense(findings), not_compared=tuple(not_compared))
+
+    def _examine(
+        self, matrix: Matrix, direction: Direction, responses: Mapping[Region, _Response]
+    ) -> Iterator[Finding]:
+        for region in (direction.source, direction.target):
+            if responses[region].error_code:
+                yield _report_silence(direction, region, responses[region], matrix.federation.own)
+        source, target = responses[direction.source].inventory, responses[direction.target].inventory
+        backlog = matrix.find_backlog(direction.source, direction.target) or Arrears()
+        yield from obstacles.check_replication(direction, backlog)
+        yield from obstacles.check_automatic(direction, matrix.federation.charter, target, self._clock.unix_ms())
+        if target and not responses[direction.target].error_code:
+            yield from obstacles.check_capacity(direction, source, target, backlog)
+        if source and target:
+            yield from differences.compare(direction, source, target, partial(self._is_shared, direction))
+        if unheld := list(self._list_unheld(direction)):
+            problem = f"{direction.target.name} does not store all objects of {first_few(unheld)}"
+            yield direction.report("buckets", problem, f"dwctl geo bucket {unheld[0]} --regions REGIONS", warn=False)
+
+    def _is_shared(self, direction: Direction, bucket: str) -> bool:
+        view = self._meta.view
+        settings = readable_replication(view, bucket) if view.bucket(bucket) else None
+        return settings is not None and settings.holds(direction.source) and settings.holds(direction.target)
+
+    def _list_unheld(self, direction: Direction) -> Iterator[str]:
+        for bucket in self._meta.view.buckets_with(REPLICATION):
+            settings = readable_replication(self._meta.view, bucket)
+            if settings and settings.holds(direction.source) and not settings.holds_all(direction.target):
+                yield bucket
+
+    def _read_gauge(self) -> Reading:
+        counts = self._warnings if self._meta.leads(CONTROL_GROUP) else {}
+        return [(count, {"region": name}) for name, count in counts.items()]
+
+
+def has_counterpart(federation: Federation | None) -> bool:
+    """Returns whether this cluster is a data region, and there is another one."""
+    if federation is None or federation.own.witness or federation.own.state is RegionState.REMOVED:
+        return False
+    return bool(federation.peers())
+
+
+def _select_directions(federation: Federation, source: str, target: str) -> list[Direction]:
+    for name in filter(None, (source, target)):
+        if federation.charter.named(name).witness or source == target:
+            message = "a failover needs two different regions that store objects"
+            raise InvalidArgument("failover.regions", message, hint="see `dwctl region list`")
+    regions = [region for region in federation.charter.members() if not region.witness]
+    return [
+        Direction(lost, survivor)
+        for lost in regions
+        for survivor in regions
+        if lost != survivor and source in {"", lost.name} and target in {"", survivor.name}
+    ]
+
+
+def _report_silence(direction: Direction, region: Region, response: _Response, own: Region) -> Finding:
+    if own.witness:
+        return direction.report("comparison", "a witness cannot compare the regions", "dwctl failover readiness")
+    if response.error_code == UNKNOWN_METHOD:
+        problem = f"{region.name} runs an older release, which cannot be compared and does not replicate named keys"
+        return direction.report("comparison", problem, "dwctl upgrade plan RELEASE", run_in=region.name)
+    outcome = "only its last known configuration was" if response.inventory else "its configuration was not"
+    problem = f"{region.name} has not reported ({response.error_code}), so {outcome} compared"
+    return direction.report("comparison", problem, "dwctl region health", run_in=own.name)
+
+
+def _condense(findings: Iterable[Finding]) -> tuple[Finding, ...]:
+    """Puts warnings first, drops repetitions, and keeps a few findings of each check for each region."""
+    unique: dict[tuple[str, str], Finding] = {}
+    for finding in findings:
+        if (identity := (finding.problem, finding.command)) not in unique or finding.run_in == finding.target:
+            unique[identity] = finding
+    groups: dict[tuple[str, str, bool], list[Finding]] = {}
+    for finding in sorted(unique.values(), key=lambda finding: not finding.is_warning):
+        groups.setdefault((finding.check, finding.target, finding.is_warning), []).append(finding)
+    for group in groups.values():
+        if (omitted := len(group) - FINDINGS_PER_CHECK_MAX) > 0:
+            del group[FINDINGS_PER_CHECK_MAX:]
+            group[-1] = replace(group[-1], problem=f"{group[-1].problem} (and {omitted:,} more like this)")
+    return tuple(finding for group in groups.values() for finding in group)

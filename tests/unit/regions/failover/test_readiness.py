@@ -1,0 +1,137 @@
+"""The comparison of regions finds what a survivor would lack, and says how to fix it."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+from unittest.mock import AsyncMock
+
+import pytest
+from pydantic import SecretStr
+
+from dwd.api.admin.kinds.handler import Entry, Secret
+from dwd.base.errors import InvalidArgument, NotFound
+from dwd.base.failovers import Failover, FailoverKind
+from dwd.base.ids import ClusterId, RegionId
+from dwd.base.regions import FederationConfig, Region, RegionState
+from dwd.features.readiness.collection import digest_entry
+from dwd.regions.accounts.messages import KeyState, KeyStates
+from dwd.regions.failover.core import differences, obstacles
+from dwd.regions.failover.core.inventory import Direction, Inventory, limit_size
+from dwd.regions.failover.core.reports import Arrears
+from dwd.regions.failover.unplanned import FenceKind
+from tests.fakes.regions import federation
+
+EU, US, AP = (
+    Region(number=RegionId(number), name=name, cluster=ClusterId(name), endpoints=(), authorities="")
+    for number, name in enumerate(("eu", "us", "ap"), start=1)
+)
+TO_US = Direction(EU, US)
+MINIO = "objects.minio_compatible"
+
+
+def build(*keys: KeyState, **sections: dict[str, str]) -> Inventory:
+    empty: dict[str, Any] = {name: {} for name in ("settings", "notifications", "backups", "alert_channels", "slos")}
+    defaults = {MINIO: "off", "compliance.hipaa": "off", "scrub.period": "7"}
+    return Inventory(
+        keys=KeyStates(keys=keys), sections=empty | {"defaults": defaults} | sections, total_bytes=1_000, free_bytes=500
+    )
+
+
+def compare(source: Inventory, target: Inventory, direction: Direction = TO_US) -> list[str]:
+    findings = differences.compare(direction, source, target, lambda bucket: bucket != "local")
+    return [f"{'warning' if each.is_warning else 'advice'} {each.run_in}: {each.command}" for each in findings]
+
+
+@pytest.mark.parametrize(
+    ("source", "target", "expected"),
+    [
+        (build(KeyState(name="k")), build(), "warning us: dwctl keyring create k"),
+        (build(KeyState(name="k", in_vault=True)), build(KeyState(name="k")), "warning us: dwctl keyring vault k"),
+        (build(KeyState(name="k")), build(KeyState(name="k", enabled=False)), "warning eu: dwctl keyring disable k"),
+        (build(alert_channels={"a": "1"}), build(), "warning us: dwctl alert channels add"),
+        (build(), replace(build(alert_channels={"a": "1"}), unrouted_rules=("RegionDown",)), "warning us: dwctl alert"),
+        (build(notifications={"b": "1", "local": "1"}), build(), "warning us: aws s3api"),
+        (build(backups={"b/": ""}), build(backups={"b/logs": ""}), "warning us: dwctl backup policy set"),
+        (build(settings={"compliance.hipaa": "on"}), build(), "warning us: dwctl compliance enable hipaa"),
+        (build(), build(settings={f"{MINIO}@bucket/b": "on"}), f"warning eu: dwctl settings set {MINIO} on --bucket b"),
+        (build(settings={"scrub.period": "3"}), build(), "advice us: dwctl settings set scrub.period 3"),
+        (build(slos={"a": "1"}), build(slos={"a": "2"}), "advice us: dwctl apply"),
+    ],
+)
+def test_each_difference_has_one_fix(source: Inventory, target: Inventory, expected: str) -> None:
+    (finding,) = compare(source, target)
+    assert finding.startswith(expected)
+    assert not compare(source, source)
+
+
+def test_equivalent_configuration_is_no_finding() -> None:
+    source = build(backups={"b/": ""}, settings={MINIO: "off", f"{MINIO}@bucket/local": "on", "later.setting": "1"})
+    assert not compare(source, build(backups={"": ""}))
+
+
+def test_both_directions_suggest_the_same_setting() -> None:
+    eu, us = build(settings={"scrub.period": "3"}), build(settings={"scrub.period": "4"})
+    assert compare(eu, us) == compare(us, eu, Direction(US, EU)) != []
+
+
+def test_backlog_and_state_count_against_the_target() -> None:
+    assert not list(obstacles.check_capacity(TO_US, build(), build(), Arrears(bytes=300)))
+    assert next(obstacles.check_capacity(TO_US, build(), build(), Arrears(bytes=450))).is_warning
+    findings = obstacles.check_replication(Direction(EU, replace(US, state=RegionState.PAUSED)), Arrears(parked=1))
+    assert [(finding.check, finding.run_in) for finding in findings] == [("state", "us"), ("refused_changes", "eu")]
+
+
+def test_the_hourly_limit_is_reported_until_it_ends() -> None:
+    record = Failover(
+        name="a", manner=FailoverKind.AUTOMATIC, source=EU.number, target=US.number, by="", reason="", began_unix_ms=0
+    )
+    config = FederationConfig(
+        identity=EU.cluster, revision=1, regions=(EU, US, AP), failovers=(record,), auto_failover_seconds=30
+    )
+    assert "one an hour" in next(obstacles.check_automatic(TO_US, config, None, 3_599_000)).problem
+    assert not list(obstacles.check_automatic(TO_US, config, None, 3_600_000))
+
+
+def test_a_section_that_is_too_large_is_named() -> None:
+    limited = limit_size(build(notifications={f"{number:063}": "1" for number in range(6_000)}))
+    assert limited.not_compared == ("notifications (too many entries)",)
+    assert limited.sections.keys() == build().sections.keys() - {"notifications"}
+
+
+def test_digests_do_not_depend_on_secrets() -> None:
+    class Channel(Entry):
+        vendor: str
+        secret: Secret = None
+
+    digests = [
+        digest_entry(Channel(vendor=vendor, secret=SecretStr(secret)))
+        for vendor, secret in (("a", "x"), ("a", "y"), ("b", "x"))
+    ]
+    assert digests[0] == digests[1] != digests[2]
+
+
+async def test_the_plan_for_a_lost_region_uses_its_last_inventory(tmp_path: Path) -> None:
+    async with federation(tmp_path, "eu", "us", "ap", witness="ap") as world:
+        eu, us, ap = (site.parts.failover.readiness for site in world.sites)
+        survivor = world.sites[1]
+        eu.collect = us.collect = AsyncMock(return_value=build())
+        assert (await us.check()).is_ready
+        assert [finding.problem for finding in (await ap.check()).findings] == ["a witness cannot compare the regions"]
+        for names, error in ((("eu", "eu"), InvalidArgument), (("ap", ""), InvalidArgument), (("mars", ""), NotFound)):
+            with pytest.raises(error):
+                await us.check(*names)
+
+        eu.collect = AsyncMock(return_value=build(alert_channels={"pager": "1"}))
+        await us.work()
+        assert us._read_gauge() == [(0, {"region": "eu"}), (1, {"region": "us"})]
+        stored = survivor.meta.view.records("region-inventory/")
+        eu.collect.return_value = replace(eu.collect.return_value, free_bytes=400)
+        await us.work()
+        assert survivor.meta.view.records("region-inventory/") == stored
+
+        world.wires.cut("eu", "us", "ap")
+        assert not (await us.check("us", "eu")).is_ready
+        plan = await FenceKind(survivor.parts.failover).plan({"region": "eu"}, force=False)
+        assert "not ready: us has no alert channel" in "\n".join(plan.estimates)
