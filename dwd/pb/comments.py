@@ -223,6 +223,7 @@ COMMENTS = {
     'dwd.admin.v1.Bucket.compression': 'The zstd compression level. 0 disables compression.',
     'dwd.admin.v1.Bucket.encryption': 'Either "off" or "on".',
     'dwd.admin.v1.Bucket.packed_bytes': 'The bytes of object data stored in blocks. Each block is counted once.',
+    'dwd.admin.v1.Bucket.region_warning': 'Only in the response to CreateBucket. One line for each region that may be unable to use the named key.',
     'dwd.admin.v1.Bucket.stored_as': 'The storage scheme that the profile currently resolves to. Empty if unknown.',
     'dwd.admin.v1.Bucket.stored_bytes': 'The size of `packed_bytes` after compression and encryption.',
     'dwd.admin.v1.Bucket.survival_goal': 'The survival goal: "device", "node", "rack" or "zone". Empty if there is none.',

@@ -92,7 +92,10 @@ class AdminServicer(status.StatusServicer, admin_pb2_grpc.AdminServicer):
             encryption=keys.parse_encryption(request.encryption, request.named_key),
             deadline=self._context.deadline(),
         )
-        return _bucket(made, self._context)
+        reply = _bucket(made, self._context)
+        if warning := await keys.replicate_named_key(self._context, request.named_key):
+            reply.region_warning = warning
+        return reply
 
     async def DeleteBucket(self, request: pb.DeleteBucketRequest, context: Context) -> pb.DeleteBucketReply:
         await self._context.objects.delete_bucket(OPERATOR, request.name, deadline=self._context.deadline())

@@ -1411,6 +1411,7 @@ class Bucket(_message.Message):
     PACKED_BYTES_FIELD_NUMBER: _builtins.int
     STORED_BYTES_FIELD_NUMBER: _builtins.int
     SURVIVAL_GOAL_FIELD_NUMBER: _builtins.int
+    REGION_WARNING_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     owner: _builtins.str
     profile: _builtins.str
@@ -1434,6 +1435,8 @@ class Bucket(_message.Message):
     """The size of `packed_bytes` after compression and encryption."""
     survival_goal: _builtins.str
     """The survival goal: "device", "node", "rack" or "zone". Empty if there is none."""
+    region_warning: _builtins.str
+    """Only in the response to CreateBucket. One line for each region that may be unable to use the named key."""
     def __init__(
         self,
         *,
@@ -1453,12 +1456,15 @@ class Bucket(_message.Message):
         packed_bytes: _builtins.int = ...,
         stored_bytes: _builtins.int = ...,
         survival_goal: _builtins.str = ...,
+        region_warning: _builtins.str | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_region_warning", b"_region_warning", "region_warning", b"region_warning"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["allow_fallback", b"allow_fallback", "bytes", b"bytes", "compression", b"compression", "created_unix_ms", b"created_unix_ms", "criticality", b"criticality", "encryption", b"encryption", "name", b"name", "named_key", b"named_key", "objects", b"objects", "owner", b"owner", "packed_bytes", b"packed_bytes", "profile", b"profile", "stored_as", b"stored_as", "stored_bytes", b"stored_bytes", "survival_goal", b"survival_goal", "tier", b"tier"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_region_warning", b"_region_warning", "allow_fallback", b"allow_fallback", "bytes", b"bytes", "compression", b"compression", "created_unix_ms", b"created_unix_ms", "criticality", b"criticality", "encryption", b"encryption", "name", b"name", "named_key", b"named_key", "objects", b"objects", "owner", b"owner", "packed_bytes", b"packed_bytes", "profile", b"profile", "region_warning", b"region_warning", "stored_as", b"stored_as", "stored_bytes", b"stored_bytes", "survival_goal", b"survival_goal", "tier", b"tier"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__region_warning: _TypeAlias = _typing.Literal["region_warning"]  # noqa: Y015
+    _WhichOneofArgType__region_warning: _TypeAlias = _typing.Literal["_region_warning", b"_region_warning"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__region_warning) -> _WhichOneofReturnType__region_warning | None: ...
 
 Global___Bucket: _TypeAlias = Bucket  # noqa: Y015
 
