@@ -24,7 +24,8 @@ from dwd.regions.accounts.named_keys import read_key_states
 from dwd.regions.failover.core.inventory import BACKED_UP, DEFAULTS, NOTIFICATIONS, SETTINGS, Inventory
 from dwd.runtime import lazy
 
-_COMPARED_SEPARATELY = frozenset({SETTINGS, "bucket_settings", NOTIFICATIONS})
+_COMPARED_SEPARATELY = frozenset({SETTINGS, "bucket_settings", NOTIFICATIONS, "backup_repositories", "backup_policies"})
+"""Each region has its own repositories, and reading one contacts it. So only what is backed up is compared."""
 
 
 async def collect_inventory(context: FeatureContext) -> Inventory:
