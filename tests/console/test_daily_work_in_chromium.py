@@ -71,6 +71,7 @@ def list_keys(s3: Any, bucket: str) -> list[str]:
 
 def test_only_selected_and_unchanged_objects_are_deleted(tab: Page, s3: Any, node: Node) -> None:
     s3.create_bucket(Bucket="photos")
+    node.dwctl("bucket", "set", "photos", "--audit=writes").good()
     for key in (MARKUP_KEY, "a\nb", "a\r\nb", " 100%+é\u202e ", "kept", "replaced", "2026/a"):
         s3.put_object(Bucket="photos", Key=key, Body=b"x")
     visit(tab, "/photos")
