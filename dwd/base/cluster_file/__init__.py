@@ -1,0 +1,1 @@
+"""The format of cluster files, which dwctl and the nodes share."""

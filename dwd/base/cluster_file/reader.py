@@ -1,0 +1,142 @@
+"""Reads cluster files into one document, resolves their secrets, and finds the line of each problem."""
+
+from __future__ import annotations
+
+import json
+import os
+from collections.abc import Iterable, Iterator, Sequence
+from pathlib import Path
+from typing import Any
+
+from dwd.base import user_files
+from dwd.base.cluster_file.problems import PROBLEMS_MAX, REFERENCE_HINT, SECRET, KeyPath, suggest
+from dwd.base.cluster_file.yaml_text import invalid_at, parse_documents
+from dwd.base.errors import InvalidArgument
+from dwd.base.limits import MESSAGE_BYTES_MAX
+from dwd.base.units import format_bytes
+
+CONTENT_BYTES_MAX = MESSAGE_BYTES_MAX // 2
+"""The plan repeats the content, and must fit into a message too."""
+_SUFFIXES = (".yaml", ".yml", ".json")
+_SOURCES = ("from_env", "from_file")
+
+
+class ClusterFiles:
+    """The entries of some files, by section and name."""
+
+    def __init__(self) -> None:
+        self.sections: dict[str, dict[str, Any]] = {}
+        self.places: dict[KeyPath, tuple[str, int]] = {}
+
+    def add_file(self, source: user_files.Source) -> None:
+        """Raises InvalidArgument, also for an empty file, which a failed command may have left."""
+        name, text = read_source(source)
+        if not text.strip():
+            raise invalid_at(name, "the file is empty", "restore or remove it; `dwctl export` prints a cluster file")
+        for document, lines in parse_documents(text, name):
+            if not isinstance(document, dict):
+                raise invalid_at(f"{name}:{lines[()]}", "expected sections", "begin with a line such as `buckets:`")
+            for path, line in lines.items():
+                if len(path) == 2 and path[1] in self.sections.get(path[0], ()):
+                    message = f"{'.'.join(path)} is also at {self.locate(path)}"
+                    raise invalid_at(f"{name}:{line}", message, "keep only one")
+                self.places[path] = (name, line)
+            if document.pop("schema_version", 1) != 1:
+                raise self._invalid(("schema_version",), "only version 1 is supported", "upgrade dwctl")
+            for section, entries in document.items():
+                self._add_section(section, entries, Path(source).parent)
+
+    def to_json(self) -> str:
+        """Returns the content of a request, secrets included. Raises InvalidArgument."""
+        content = json.dumps(self.sections, separators=(",", ":"))
+        if len(content) > CONTENT_BYTES_MAX:
+            message = f"the configuration is larger than {format_bytes(CONTENT_BYTES_MAX)}"
+            raise InvalidArgument("config.invalid", message, hint="apply it in parts, without --prune")
+        return content
+
+    def locate(self, path: Sequence[str]) -> str:
+        """Returns FILE:LINE of the innermost part of the path that the files have."""
+        known = tuple(path)
+        while known not in self.places:
+            known = known[:-1]
+        return "{}:{}".format(*self.places[known])
+
+    def raise_problems(self, problems: Sequence[Any]) -> None:
+        """Raises InvalidArgument if there are any. Each has the fields of `Problem`."""
+        lines = [
+            f"  {self.locate(problem.path)}: {'.'.join(problem.path)[:200]}: {problem.message}; {problem.hint}"
+            for problem in problems[:PROBLEMS_MAX]
+        ]
+        if lines:
+            message = "\n".join(["the configuration is invalid, so nothing was changed:", *lines])
+            raise InvalidArgument("config.invalid", message, hint="correct these lines, and retry")
+
+    def _add_section(self, section: str, entries: object, folder: Path) -> None:
+        if not isinstance(entries, dict):
+            raise self._invalid((section,), "expected entries by name", "indent `NAME:` lines below it, or write {}")
+        self.sections.setdefault(section, {}).update(entries)
+        for name, entry in entries.items():
+            for key, value in entry.items() if isinstance(entry, dict) else ():
+                if key != "tags" and isinstance(value, dict) and not value.keys().isdisjoint(_SOURCES):
+                    entry[key] = {SECRET: self._read_secret((section, name, key), value, folder)}
+
+    def _read_secret(self, path: KeyPath, reference: dict[str, Any], folder: Path) -> str | None:
+        keeps_stored = reference.pop("keep_stored", False) is True
+        source, name = reference.popitem()
+        if reference or not isinstance(name, str):
+            raise self._invalid(path, "invalid reference to a secret", REFERENCE_HINT)
+        if source == "from_env":
+            if secret := os.environ.get(name, "").strip():
+                return secret
+            if keeps_stored and name not in os.environ:
+                return None
+            hint = suggest(name, os.environ.keys() - {name}, "export it, or use {from_file: PATH}")
+            raise self._invalid(path, f"the variable {name[:100]} is empty or not set", hint)
+        file = folder / name
+        try:
+            if file.is_file():  # refuses a credentials file; a pipe can be read only once
+                user_files.read_secret(file)
+            return user_files.read_secret(file, whole=True).strip()
+        except OSError as error:
+            if keeps_stored and isinstance(error, FileNotFoundError):
+                return None
+            hint = "check the file; its path is relative to the cluster file"
+            raise self._invalid(path, f"cannot read {file}: {error.strerror}", hint) from None
+
+    def _invalid(self, path: KeyPath, message: str, hint: str) -> InvalidArgument:
+        return invalid_at(self.locate(path), f"{'.'.join(path)[:200]}: {message}", hint)
+
+
+def read_files(sources: Iterable[user_files.Source]) -> ClusterFiles:
+    """Reads files, folders with their subfolders, and "-". Raises InvalidArgument."""
+    files = ClusterFiles()
+    for source in sources:
+        if not source:  # it would name the working directory
+            raise InvalidArgument("config.invalid", "a file name is empty", hint="check for an unset shell variable")
+        is_folder = source != user_files.STANDARD_INPUT and Path(source).is_dir()
+        members: list[user_files.Source] = [*_list_folder(Path(source))] if is_folder else [source]
+        if not members:
+            raise invalid_at(str(source), "the folder has no cluster files", f"use the endings {', '.join(_SUFFIXES)}")
+        for member in members:
+            files.add_file(member)
+    if not files.places:
+        raise InvalidArgument("config.invalid", "the files have only comments", hint="start from `dwctl export`")
+    return files
+
+
+def read_source(source: user_files.Source) -> tuple[str, str]:
+    """Returns the name for messages, and the text. Raises InvalidArgument."""
+    name = "<stdin>" if source == user_files.STANDARD_INPUT else str(source)
+    try:
+        return name, user_files.read_text(source, bytes_max=4 * CONTENT_BYTES_MAX)
+    except OSError as error:
+        raise invalid_at(name, str(error.strerror), "check the path and the file") from None
+
+
+def _list_folder(folder: Path) -> Iterator[Path]:
+    """Skips hidden names, such as .github and the ..data of a mounted ConfigMap."""
+    for path in sorted(path for path in folder.iterdir() if not path.name.startswith(".")):
+        if path.is_dir():
+            yield from _list_folder(path)
+        elif path.suffix.lower() in _SUFFIXES:
+            yield path

@@ -1,0 +1,186 @@
+"""Lifecycle, CORS and website configurations in the form that the AWS CLI uses, and their XML.
+
+The models check only the shape. The parsers of the S3 API check the rest.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from html import escape
+from typing import Any, ClassVar, Literal
+
+from pydantic import BaseModel, ConfigDict, model_validator
+
+LIST_ITEMS = {
+    "AllowedHeaders": "AllowedHeader",
+    "AllowedMethods": "AllowedMethod",
+    "AllowedOrigins": "AllowedOrigin",
+    "CORSRules": "CORSRule",
+    "ExposeHeaders": "ExposeHeader",
+    "NoncurrentVersionTransitions": "NoncurrentVersionTransition",
+    "Rules": "Rule",
+    "Tags": "Tag",
+    "Transitions": "Transition",
+}
+"""The element that XML repeats for each item of a list."""
+
+
+class Shape(BaseModel):
+    model_config = ConfigDict(extra="forbid", frozen=True, coerce_numbers_to_str=True)
+
+
+class S3Document(Shape):
+    root: ClassVar[str]
+
+    def to_xml(self) -> str:
+        fields = self.model_dump(exclude_defaults=True, exclude={"TransitionDefaultMinimumObjectSize"})
+        return format_xml(self.root, fields)
+
+
+class ObjectTag(Shape):
+    Key: str
+    Value: str
+
+
+class Conditions(Shape):
+    Prefix: str | None = None
+    ObjectSizeGreaterThan: int | None = None
+    ObjectSizeLessThan: int | None = None
+
+
+class AllConditions(Conditions):
+    Tags: tuple[ObjectTag, ...] = ()
+
+
+class RuleFilter(Conditions):
+    Tag: ObjectTag | None = None
+    And: AllConditions | None = None
+
+
+class Expiry(Shape):
+    Days: int | None = None
+    Date: str | None = None
+    ExpiredObjectDeleteMarker: bool | None = None
+
+
+class Transition(Shape):
+    Days: int | None = None
+    Date: str | None = None
+    StorageClass: str
+
+
+class NoncurrentExpiry(Shape):
+    NoncurrentDays: int
+    NewerNoncurrentVersions: int | None = None
+
+
+class NoncurrentTransition(NoncurrentExpiry):
+    StorageClass: str
+
+
+class UploadExpiry(Shape):
+    DaysAfterInitiation: int
+
+
+class LifecycleRule(Shape):
+    ID: str | None = None
+    Status: Literal["Enabled", "Disabled"]
+    Prefix: str | None = None
+    Filter: RuleFilter | None = None
+    Expiration: Expiry | None = None
+    Transitions: tuple[Transition, ...] = ()
+    NoncurrentVersionExpiration: NoncurrentExpiry | None = None
+    NoncurrentVersionTransitions: tuple[NoncurrentTransition, ...] = ()
+    AbortIncompleteMultipartUpload: UploadExpiry | None = None
+
+    @model_validator(mode="before")
+    @classmethod
+    def refuse_blank_conditions(cls, rule: Any) -> Any:
+        """A blank `Prefix:`, as an unset template variable leaves it, would expire the whole bucket."""
+        conditions = rule.get("Filter") if isinstance(rule, dict) else None
+        while isinstance(conditions, dict):
+            if None in conditions.values():
+                raise ValueError("a condition of the Filter has no value; `Filter: {}` matches every object")
+            conditions = conditions.get("And")
+        return rule
+
+
+class Lifecycle(S3Document):
+    root = "LifecycleConfiguration"
+    Rules: tuple[LifecycleRule, ...]
+    TransitionDefaultMinimumObjectSize: Literal["", "all_storage_classes_128K", "varies_by_storage_class"] = ""
+
+
+class CorsRule(Shape):
+    ID: str | None = None
+    AllowedOrigins: tuple[str, ...]
+    AllowedMethods: tuple[Literal["GET", "PUT", "POST", "DELETE", "HEAD"], ...]
+    AllowedHeaders: tuple[str, ...] = ()
+    ExposeHeaders: tuple[str, ...] = ()
+    MaxAgeSeconds: int | None = None
+
+
+class Cors(S3Document):
+    root = "CORSConfiguration"
+    CORSRules: tuple[CorsRule, ...]
+
+
+class IndexPage(Shape):
+    Suffix: str
+
+
+class ErrorPage(Shape):
+    Key: str
+
+
+class RedirectHost(Shape):
+    HostName: str | None = None
+    Protocol: Literal["http", "https"] | None = None
+
+
+class RedirectTarget(RedirectHost):
+    HttpRedirectCode: str | None = None
+    ReplaceKeyPrefixWith: str | None = None
+    ReplaceKeyWith: str | None = None
+
+
+class RedirectCondition(Shape):
+    HttpErrorCodeReturnedEquals: str | None = None
+    KeyPrefixEquals: str | None = None
+
+
+class RoutingRule(Shape):
+    Condition: RedirectCondition | None = None
+    Redirect: RedirectTarget
+
+
+class Website(S3Document):
+    root = "WebsiteConfiguration"
+    IndexDocument: IndexPage | None = None
+    ErrorDocument: ErrorPage | None = None
+    RedirectAllRequestsTo: RedirectHost | None = None
+    RoutingRules: tuple[RoutingRule, ...] = ()
+
+
+def format_xml(name: str, value: object) -> str:
+    """Returns the element for a value, or one for each item of a list."""
+    if name == "RoutingRules":
+        content = format_xml("RoutingRule", value)
+    elif isinstance(value, list | tuple):
+        return "".join(format_xml(LIST_ITEMS.get(name, name), item) for item in value)
+    elif isinstance(value, Mapping):
+        content = "".join(format_xml(key, item) for key, item in value.items())
+    else:
+        content = str(value).lower() if isinstance(value, bool) else escape(str(value)).replace("\r", "&#13;")
+    return f"<{name}>{content}</{name}>"
+
+
+def format_versioning(state: str) -> str:
+    return format_xml("VersioningConfiguration", {"Status": state.capitalize()})
+
+
+def format_object_lock(mode: str | None, *, days: int = 0, years: int = 0) -> str:
+    """Without a mode, there is no default retention."""
+    period = {"Years": years} if years else {"Days": days}
+    rule = {"Rule": {"DefaultRetention": {"Mode": mode.upper(), **period}}} if mode else {}
+    return format_xml("ObjectLockConfiguration", {"ObjectLockEnabled": "Enabled", **rule})

@@ -1,0 +1,137 @@
+"""Reads YAML with the line of each key, and writes it.
+
+Unlike in YAML 1.1, `on`, `no`, `010`, `1.10` and dates are text, so no name or tag is changed by reading it.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterator
+from typing import Any
+
+import yaml
+
+from dwd.base.cluster_file.problems import KeyPath
+from dwd.base.errors import InvalidArgument
+
+DEPTH_MAX = 64
+EXPANDED_CHARACTERS_MAX = 16_000_000
+"""Bounds what the aliases of one document stand for."""
+Lines = dict[KeyPath, int]
+_WORDS = {"true": True, "false": False, "null": None, "~": None, "": None}
+_NUMBER = re.compile(r"-?(?:0|[1-9][0-9]{0,19})(?:\.[0-9]{1,20})?")
+_SYNTAX_HINT = "indent with spaces, close each bracket and quote, and put special characters in single quotes"
+
+
+def parse_documents(text: str, source: str) -> Iterator[tuple[Any, Lines]]:
+    """Yields each document that is not empty. Raises InvalidArgument."""
+    events = iter(yaml.parse(text, Loader=getattr(yaml, "CSafeLoader", yaml.SafeLoader)))
+    try:
+        for event in events:
+            if isinstance(event, yaml.DocumentStartEvent):
+                builder = _Builder(events, source)
+                if (document := builder.build(next(events), ())) is not None:
+                    yield document, builder.lines
+    except yaml.MarkedYAMLError as error:
+        line = error.problem_mark.line + 1 if error.problem_mark else 1
+        begun = f" ({error.context} from line {error.context_mark.line + 1})" if error.context_mark else ""
+        raise invalid_at(f"{source}:{line}", f"invalid YAML: {error.problem}{begun}", _SYNTAX_HINT) from None
+    except yaml.reader.ReaderError as error:
+        line = text.encode()[: error.position].count(b"\n") + 1
+        raise invalid_at(f"{source}:{line}", "the line has a control character", "remove it") from None
+
+
+def format_yaml(document: object) -> str:
+    """Returns YAML that `parse_documents` reads back unchanged."""
+
+    class Dumper(yaml.SafeDumper):
+        def represent_scalar(self, tag: str, value: Any, style: str | None = None) -> yaml.ScalarNode:
+            if tag.endswith(":str") and not value.replace("\n", "").isprintable():
+                style = '"'
+            elif tag.endswith(":str") and (value.lower() in _WORDS or value.startswith(("\u201c", "\u2018"))):
+                style = "'"
+            elif "\n" in value:
+                style = "|"
+            return super().represent_scalar(tag, value, style)
+
+    return yaml.dump(document, Dumper=Dumper, sort_keys=False, allow_unicode=True, width=120)
+
+
+def invalid_at(place: str, message: str, hint: str) -> InvalidArgument:
+    return InvalidArgument("config.invalid", f"{place}: {message}", hint=hint)
+
+
+class _Builder:
+    def __init__(self, events: Iterator[Any], source: str) -> None:
+        self._events, self._source = events, source
+        self._anchors: dict[str, Any] = {}
+        self._expanded_characters = 0
+        self.lines: Lines = {}
+
+    def build(self, event: Any, path: KeyPath) -> Any:
+        self.lines.setdefault(path, event.start_mark.line + 1)
+        if isinstance(event, yaml.AliasEvent):
+            return self._expand(event)
+        if len(path) > DEPTH_MAX:
+            raise self._invalid(event, "the value is nested too deeply", f"use at most {DEPTH_MAX} levels")
+        if event.tag not in {None, "tag:yaml.org,2002:str"}:
+            raise self._invalid(event, "YAML tags are not supported", "put a value that begins with ! in quotes")
+        value: Any
+        if isinstance(event, yaml.ScalarEvent):
+            value = event.value if event.style or event.tag else _parse_scalar(self._read_text(event))
+        elif isinstance(event, yaml.MappingStartEvent):
+            value = self._build_mapping(path)
+        else:
+            value = [self.build(item, (*path, str(index))) for index, item in enumerate(self._read_children())]
+        if event.anchor:
+            self._anchors[event.anchor] = value
+        return value
+
+    def _read_children(self) -> Iterator[Any]:
+        while not isinstance(event := next(self._events), yaml.CollectionEndEvent):
+            yield event
+
+    def _read_text(self, event: Any) -> str:
+        text: str = event.value
+        if not event.style and (text.startswith(("\u201c", "\u2018")) or text != text.strip("\xa0\ufeff\u200b")):
+            raise self._invalid(event, "found a typographic quote or an invisible character", "type the line again")
+        return text
+
+    def _build_mapping(self, path: KeyPath) -> dict[str, Any]:
+        mapping: dict[str, Any] = {}
+        inherited: dict[str, Any] = {}
+        for event in self._read_children():
+            if not hasattr(event, "value"):
+                raise self._invalid(event, "a key must be text", "put it in quotes")
+            key = self._read_text(event)
+            if key in mapping:
+                raise self._invalid(event, f"{key[:64]} is also on line {self.lines[*path, key]}", "keep only one")
+            self.lines[*path, key] = event.start_mark.line + 1
+            value = self.build(next(self._events), (*path, key))
+            if key != "<<" or event.style:
+                mapping[key] = value
+                continue
+            for base in value if isinstance(value, list) else [value]:
+                if not isinstance(base, dict):
+                    raise self._invalid(event, "<< can merge only mappings", "refer to the anchor of a mapping")
+                inherited = base | inherited
+        return inherited | mapping
+
+    def _expand(self, alias: Any) -> Any:
+        if alias.anchor not in self._anchors:
+            raise self._invalid(alias, "the alias has no anchor", "put a value that begins with * in quotes")
+        text = json.dumps(self._anchors[alias.anchor])
+        self._expanded_characters += len(text)
+        if self._expanded_characters > EXPANDED_CHARACTERS_MAX:
+            raise self._invalid(alias, "the aliases expand to too much text", "use fewer aliases")
+        return json.loads(text)
+
+    def _invalid(self, event: Any, message: str, hint: str) -> InvalidArgument:
+        return invalid_at(f"{self._source}:{event.start_mark.line + 1}", message, hint)
+
+
+def _parse_scalar(text: str) -> object:
+    if _NUMBER.fullmatch(text) and str(number := json.loads(text)) == text:
+        return number
+    return _WORDS.get(text.lower(), text)

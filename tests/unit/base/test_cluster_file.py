@@ -1,0 +1,66 @@
+"""Reading cluster files: encodings, folders, secrets, and the line of each mistake."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+from pydantic import ValidationError
+
+from dwd.base.cluster_file.problems import SECRET, explain_errors
+from dwd.base.cluster_file.reader import read_files
+from dwd.base.cluster_file.s3_documents import Lifecycle
+from dwd.base.cluster_file.yaml_text import format_yaml, parse_documents
+from dwd.base.errors import InvalidArgument
+
+ALIAS_BOMB = f"a0: &a0 {'x' * 100_000}\n" + "".join(f"a{n + 1}: &a{n + 1} [*a{n}, *a{n}]\n" for n in range(40))
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+def test_folder_from_windows_is_merged_with_its_secrets(tmp_path: Path, encoding: str) -> None:
+    (tmp_path / "team").mkdir()
+    for name, text in {
+        "a.yaml": "users:\n  ann: &base {admin: true}\n  007: {<<: *base}\n---\n---\nusers: {no: {}}\n",
+        "team/b.YML": "keys:\n  K1:\n    secret: {from_file: secret.txt}\n",
+        "team/secret.txt": "sésame\n",
+        ".hidden.yaml": "[",
+    }.items():
+        (tmp_path / name).write_text(text, encoding, newline="\r\n")
+    files = read_files([tmp_path])
+    users = {"ann": {"admin": True}, "007": {"admin": True}, "no": {}}
+    assert files.sections == {"users": users, "keys": {"K1": {"secret": {SECRET: "sésame"}}}}
+    assert files.locate(("keys", "K1", "user")).endswith("b.YML:2")
+
+
+@pytest.mark.parametrize(
+    ("text", "expected"),
+    [
+        ("", "is empty"),
+        ("# nothing", "only comments"),
+        ("users:\n", "c.yaml:1: users: expected entries"),
+        ("users:\n\tann: {}", "c.yaml:2: invalid YAML"),
+        ("users:\n  ann: {}\n  ann: {}", "c.yaml:3: ann is also on line 2"),
+        ("users: {ann: {}}\n---\nusers: {ann: {}}", "c.yaml:3: users.ann is also at"),
+        ("keys:\n  K: {secret: {from_env: NEVER_SET}}", "c.yaml:2: keys.K.secret: the variable NEVER_SET"),
+        ("keys:\n  K: {secret: {from_file: absent}}", "c.yaml:2: keys.K.secret: cannot read"),
+        ("users: &self {ann: *self}", "no anchor"),
+        pytest.param("[" * 500, "too deeply", id="depth"),
+        pytest.param(ALIAS_BOMB, "too much text", id="aliases"),
+    ],
+)
+def test_mistake_is_located(tmp_path: Path, text: str, expected: str) -> None:
+    (tmp_path / "c.yaml").write_text(text)
+    with pytest.raises(InvalidArgument, match=expected):
+        read_files([tmp_path / "c.yaml"])
+
+
+def test_written_values_are_read_back() -> None:
+    document = {"<<": ["on", "tRue", "010", "1.10", "7", 7, 0.5, "", None, "a\nb\n", "a\r\n", "\xa0a", "\u201ca"]}
+    assert next(parse_documents(format_yaml(document), "file"))[0] == document
+
+
+@pytest.mark.parametrize(("condition", "expected"), [({"prefx": "a"}, "mean Prefix?"), ({"Prefix": None}, "no value")])
+def test_bad_filter_never_matches_everything(condition: object, expected: str) -> None:
+    with pytest.raises(ValidationError) as raised:
+        Lifecycle.model_validate({"Rules": [{"Status": "Enabled", "Filter": condition}]})
+    assert expected in str(list(explain_errors(raised.value, Lifecycle.model_json_schema())))
