@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
@@ -30,6 +30,15 @@ EncryptionOption = Annotated[
     str, typer.Option(help="Encrypt stored data: on or off; default: the cluster's setting (see `dwctl keyring`).")
 ]
 NamedKeyOption = Annotated[str, typer.Option(help="Encrypt with this key from `dwctl keyring list`.")]
+LockOption = Annotated[
+    str,
+    typer.Option(
+        "--object-lock",
+        "--lock",
+        help="Enable object lock permanently: on, or a default retention like governance:30d or compliance:7y.",
+    ),
+]
+RulesOption = Annotated[str, typer.Option(metavar="FILE", help="Rules in the AWS CLI's JSON, YAML or XML, or none.")]
 NameArgument = Annotated[str, typer.Argument(help="The bucket's name.")]
 
 
@@ -139,21 +148,50 @@ def set_(
             )
         ),
     ] = "",
+    versioning: Annotated[str, typer.Option(help="Keep old versions: enabled or suspended.")] = "",
+    object_lock: LockOption = "",
+    lifecycle: RulesOption = "",
+    cors: RulesOption = "",
+    policy: Annotated[str, typer.Option(metavar="FILE", help="The bucket policy, in JSON or YAML, or none.")] = "",
+    allow_public: Annotated[bool, typer.Option("--allow-public", help="Let --policy make the bucket public.")] = False,
 ) -> None:
-    """Change a bucket's compression, encryption or audit level.
+    """Change a bucket's versioning, lock, rules, policy, compression, encryption or audit level.
 
     Compression and encryption apply to new objects only.
     """
-    if bool(audit) == bool(compression or encryption or named_key):
+    files = {"lifecycle": lifecycle, "cors": cors, "policy": policy}
+    sets_storage, sets_documents = (
+        any((compression, encryption, named_key)),
+        any((versioning, object_lock, *files.values())),
+    )
+    if bool(audit) == (sets_storage or sets_documents):
         message = "--audit cannot be combined with other changes" if audit else "nothing to set"
         raise InvalidArgument(
-            "bucket.nothing_to_set", message, hint="pass --compression or --encryption, or pass --audit alone"
+            "bucket.nothing_to_set",
+            message,
+            hint="pass options such as --versioning or --encryption, or pass --audit alone",
         )
     if audit:
         change = client.settings_pb.SettingWish(name="audit.objects", value=audit, bucket=name)
         done = client.change(client.settings.ChangeSettings, client.settings_pb.SettingsChangeRequest(wishes=[change]))
         sink.value(as_document(done), "\n".join((f"bucket {name}: audit {audit}", *node_lines(done.pending))))
         return
+    if not sets_documents:
+        sink.value(*_set_at_rest(client, name, compression, encryption, named_key))
+        return
+    from dwctl.commands.objects.bucket_documents import build_documents, check_documents, set_documents
+
+    documents = build_documents(versioning, object_lock, files)
+    check_documents(client, name, documents, allow_public=allow_public)
+    stored, text = _set_at_rest(client, name, compression, encryption, named_key) if sets_storage else ({}, "")
+    set_documents(client, name, documents, allow_public=allow_public)
+    changes = ", ".join(f"{kind} {'set' if document else 'removed'}" for kind, document in documents.items())
+    sink.value({**stored, "name": name, "changed": list(documents)}, f"{text}\nbucket {name}: {changes}".lstrip())
+
+
+def _set_at_rest(
+    client: Client, name: str, compression: str, encryption: str, named_key: str
+) -> tuple[dict[str, Any], str]:
     request = client.keys_pb.SetBucketAtRestRequest(
         name=name,
         compression=parse_compression(compression) if compression else None,
@@ -162,7 +200,7 @@ def set_(
     )
     found = client.change(client.keys.SetBucketAtRest, request)
     key = f" with key {found.named_key}" if found.named_key else ""
-    sink.value(
+    return (
         as_document(found),
         f"bucket {name}: encryption {found.encryption}{key}, compression {compression_name(found.compression)}",
     )

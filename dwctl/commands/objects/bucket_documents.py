@@ -1,0 +1,97 @@
+"""The options of `dwctl bucket set` that change S3 documents: versioning, object lock, lifecycle, CORS and policy."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Mapping
+
+from pydantic import ValidationError
+
+from dwctl.session import Client
+from dwd.base.cluster_file.problems import explain_errors
+from dwd.base.cluster_file.reader import read_source
+from dwd.base.cluster_file.s3_documents import Cors, Lifecycle, format_object_lock, format_versioning
+from dwd.base.cluster_file.yaml_text import invalid_at, parse_documents
+from dwd.base.errors import Conflict, InvalidArgument
+
+_RETENTION = re.compile(r"(governance|compliance):([0-9]{1,5})([dy])")
+_STATES = ("enabled", "suspended")
+
+
+def build_documents(versioning: str, lock: str, files: Mapping[str, str]) -> dict[str, str]:
+    """Returns the documents by kind, in the order in which they are set. Raises InvalidArgument."""
+    documents = {}
+    if versioning and versioning not in _STATES:
+        raise InvalidArgument("dwctl.usage", "invalid --versioning", hint=f"use {' or '.join(_STATES)}")
+    if lock and versioning == "suspended":
+        raise InvalidArgument("dwctl.usage", "object lock requires versioning", hint="omit --versioning")
+    if versioning or lock:
+        documents["versioning"] = format_versioning(versioning or "enabled")
+    if lock:
+        documents["object-lock"] = _parse_lock(lock)
+    return documents | {kind: _read_document(kind, source) for kind, source in files.items() if source}
+
+
+def check_documents(client: Client, bucket: str, documents: Mapping[str, str], *, allow_public: bool) -> None:
+    """Has the node validate every document. Raises InvalidArgument, NotFound and Conflict."""
+    messages, service = client.configuration_pb, client.configuration
+    stored = client.ask(service.GetBucketConfiguration, messages.GetBucketConfigurationRequest(bucket=bucket))
+    if stored.object_lock and documents.get("versioning") == format_versioning("suspended"):
+        raise Conflict("objects.locked_bucket", "object lock requires versioning", hint="omit --versioning")
+    for kind in filter(documents.get, documents):
+        request = messages.BucketDocumentRequest(bucket=bucket, kind=kind, document=documents[kind])
+        verdict = client.ask(service.CheckDocument, request)
+        if verdict.problem:
+            raise InvalidArgument("bucket.document", f"invalid {kind}: {verdict.problem}", hint="correct it, and retry")
+        if verdict.public and not allow_public:
+            raise InvalidArgument("bucket.document", "the policy makes the bucket public", hint="pass --allow-public")
+
+
+def set_documents(client: Client, bucket: str, documents: Mapping[str, str], *, allow_public: bool) -> None:
+    """The policy goes first, because it needs the highest role and can name users who do not exist."""
+    messages, service = client.configuration_pb, client.configuration
+    if "policy" in documents:
+        request = messages.SetBucketPolicyRequest(
+            bucket=bucket, document=documents["policy"], allow_public=allow_public
+        )
+        client.change(service.SetBucketPolicy, request)
+    for kind, document in documents.items():
+        if kind != "policy":
+            request = messages.BucketDocumentRequest(bucket=bucket, kind=kind, document=document)
+            client.change(service.SetBucketConfiguration, request)
+
+
+def _parse_lock(text: str) -> str:
+    if text == "on":
+        return format_object_lock(None)
+    if not (retention := _RETENTION.fullmatch(text)):
+        hint = "use on, governance:30d or compliance:7y; object lock cannot be turned off"
+        raise InvalidArgument("dwctl.usage", "invalid --object-lock", hint=hint)
+    mode, count, unit = retention.groups()
+    return format_object_lock(mode, **{"days" if unit == "d" else "years": int(count)})
+
+
+def _read_document(kind: str, source: str) -> str:
+    if source == "none":
+        return ""
+    name, text = read_source(source)
+    if text.lstrip().startswith("{" if kind == "policy" else "<"):
+        return text
+    documents = list(parse_documents(text, name))
+    if len(documents) != 1:
+        raise invalid_at(name, "expected one document", f"to remove the configuration, pass --{kind} none")
+    value, lines = documents[0]
+    if kind == "policy":
+        return json.dumps(value)
+    model = Lifecycle if kind == "lifecycle" else Cors
+    try:
+        rules = model.model_validate(value)
+    except ValidationError as error:
+        problem = max(explain_errors(error, model.model_json_schema()), key=lambda problem: problem.path in lines)
+        line = lines.get(problem.path) or lines.get(problem.path[:-1], 1)
+        raise invalid_at(f"{name}:{line}", f"{'.'.join(problem.path)}: {problem.message}", problem.hint) from None
+    if isinstance(rules, Lifecycle) and rules.TransitionDefaultMinimumObjectSize:
+        message = "this command cannot set TransitionDefaultMinimumObjectSize"
+        raise invalid_at(name, message, "remove the key, or use `dwctl apply`")
+    return rules.to_xml()
