@@ -114,6 +114,9 @@ VERBS = {
     "why": "dwctl.commands.features.diagnosis.why",
     "wait": "dwctl.commands.cluster.wait",
     "restore": "dwctl.commands.features.backup.restore",
+    "export": "dwctl.commands.features.apply.export",
+    "diff": "dwctl.commands.features.apply.diff",
+    "apply": "dwctl.commands.features.apply.apply",
     "completion": "dwctl.commands.completion",
 }
 """The verbs that have no noun. The module of each has a function of that name, and an EXAMPLE."""
@@ -125,7 +128,7 @@ HEADINGS = {
     "Regions and recovery": ("region", "geo", "failover", "backup", "restore", "drill", "runbook"),
     "Monitoring": ("metrics", "slo", "job", "worker", "config", "debug"),
     "Security and compliance": ("security", "audit", "compliance", "incident", "validate"),
-    "Scripting and development": ("context", "login", "wait", "completion", "dev"),
+    "Scripting and development": ("export", "diff", "apply", "context", "login", "wait", "completion", "dev"),
 }
 """How `dwctl --help` lists the commands."""
 OVERVIEW = {"--help", "-h", "--version"}

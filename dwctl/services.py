@@ -24,6 +24,7 @@ if TYPE_CHECKING:
         bucket_regions_pb2_grpc,
         bulk_pb2_grpc,
         classes_pb2_grpc,
+        cluster_file_pb2_grpc,
         compliance_pb2_grpc,
         conflicts_pb2_grpc,
         consensus_pb2_grpc,
@@ -96,6 +97,8 @@ class Services:
     )
     audit_pb = _messages("audit")
     audit: cached_property[audit_pb2_grpc.AuditStub] = _stub("audit", "AuditStub")
+    cluster_file_pb = _messages("cluster_file")
+    cluster_file: cached_property[cluster_file_pb2_grpc.ClusterFileStub] = _stub("cluster_file", "ClusterFileStub")
     classes_pb = _messages("classes")
     classes: cached_property[classes_pb2_grpc.DataClassesStub] = _stub("classes", "DataClassesStub")
     attestation_pb = _messages("attestation")

@@ -12,6 +12,7 @@ import dwd.node.features  # noqa: F401 - it registers what the features declare
 from dwd.features.metrics import catalogue
 from dwd.node.config.document import document
 from tools import alerts, jobs, metrics, prometheus_rules, rights, settings, sql_tables, versions
+from tools.cluster_schema import build_schema
 from tools.commands import reference
 from tools.pages import found
 
@@ -28,6 +29,7 @@ def documents() -> dict[Path, str]:
         ROOT / "docs" / "jobs.md": jobs.reference(),
         ROOT / "docs" / "metrics.md": metrics.reference(),
         ROOT / "docs" / "rights.md": rights.reference(),
+        ROOT / "docs" / "schemas" / "cluster.json": build_schema(),
         ROOT / "docs" / "settings.md": settings.reference(),
         ROOT / "docs" / "sql-tables.md": sql_tables.reference(),
         ROOT / "docs" / "versions.md": versions.reference(),

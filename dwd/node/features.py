@@ -2,6 +2,7 @@
 
 from dwd.api.plugins.registry import register
 from dwd.features.alerting.feature import FEATURE as ALERTING
+from dwd.features.apply.feature import FEATURE as APPLY
 from dwd.features.audit.feature import FEATURE as AUDIT
 from dwd.features.backup.feature import FEATURE as BACKUP
 from dwd.features.compliance.feature import FEATURE as COMPLIANCE
@@ -31,6 +32,7 @@ FEATURES = (
     DIAGNOSIS,
     COMPLIANCE,
     SQL,
+    APPLY,
     READINESS,
 )
 

@@ -58,6 +58,7 @@ UPGRADE |= {"UpgradePassage.release": "1.1.0", "UpgradePassage.stage": "done", "
 UPGRADE |= {"UpgradePassage.reason": "", "UpgradePassage.seconds": {"leaving": 5.2, "switching": 1.6}}
 MIGRATION: dict[str, Any] = {"MigrationInfo.kind": "online", "MigrationInfo.state": "running"}
 MIGRATION |= {"MigrationInfo.irreversible": "the old index is dropped", "ListMigrationsReply.release": "1.1.0"}
+CHANGES: dict[str, Any] = {"ClusterFilePlan.problems": [], "ClusterFileChange.action": "update"}
 MOVE = {
     "ListRemoteBucketsReply.buckets": ["photos"],
     "CheckDocumentReply.problem": "",
@@ -90,6 +91,9 @@ class Line:
 
 
 INSTEAD = (
+    Line("export", {"ExportClusterFileReply.content": '{"buckets": {"photos": {"owner": "ann"}}}'}),
+    Line("diff --filename cluster.yaml", CHANGES),
+    Line("apply --filename cluster.yaml", CHANGES),
     Line("compliance controls"),
     Line("compliance controls hipaa --checked", CONTROLS),
     Line("compliance controls hipaa 164.312", CONTROLS),
@@ -102,6 +106,8 @@ INSTEAD = (
         {"AlertChannelTest.outcome": "delivered", "AlertChannelTest.reason": "", "AlertChannelTest.hint": ""},
     ),
     Line("backup repo attach old /mnt/backups --identity file"),
+    Line("bucket set photos --compression zstd:3"),
+    Line("bucket set photos --lifecycle none"),
     Line("bucket rules test photos cats/tom.jpg file"),
     Line("cluster tier show", {"SettingValue.name": TIER_SETTING}),
     Line("cluster verify", {"JobInfo.result": json.dumps(COUNTS)}),

@@ -80,6 +80,7 @@ def staged(folder: Path) -> Iterator[None]:
     for name, content in (("a.pem", authority.certificate), ("o.pem", papers.certificate), ("o.key", papers.key)):
         write_whole(folder / name, content.decode(), mode=0o600)
     (folder / "file").write_text("content\n")
+    (folder / "cluster.yaml").write_text("buckets: {photos: {}}\n")
     archive(folder / "iam.zip", IAM)
     archive(folder / "buckets.zip", {"quota": {"size": 1_000}}, folder="photos")
     with pytest.MonkeyPatch.context() as patch:

@@ -20,6 +20,7 @@ GUESSES = frozenset(
     {UNKNOWN_KEY, "s3.signature_does_not_match", "rest.unknown_token", "console.wrong_key", "sql.wrong_password"}
 )
 """Clock skew, an expired link or an expired token does not count as a guess."""
+_SETS_ACL = ("ClusterFile/SetBucketSetting", "acl")
 REGRANTS = frozenset({"PutBucketPolicy", "DeleteBucketPolicy", "PutBucketAcl", "BucketConfiguration/SetBucketPolicy"})
 
 _STOPPED = counter(
@@ -85,7 +86,10 @@ class IntrusionMiddleware:
             elif effect is _WRITE:
                 scrambled = self._overwrites.written(who, bucket, request.key, request.sample)
             else:
-                deleted, regranted = effect is _DELETE, request.action in REGRANTS
+                deleted, regranted = (
+                    effect is _DELETE,
+                    request.action in REGRANTS or (request.action, request.target) == _SETS_ACL,
+                )
         harmful = deleted or regranted or scrambled > 0
         use = self.activity.use(who, who and request.credential, request.address, bucket, request.presigned, harmful)
         use.requests += request.whole is None or request.whole.effect is Effect.QUERY  # its parts stand for requests

@@ -20,6 +20,7 @@ if TYPE_CHECKING:
     from dwd.pb.admin.v1 import bucket_regions_pb2
     from dwd.pb.admin.v1 import bulk_pb2
     from dwd.pb.admin.v1 import classes_pb2
+    from dwd.pb.admin.v1 import cluster_file_pb2
     from dwd.pb.admin.v1 import compliance_pb2
     from dwd.pb.admin.v1 import conflicts_pb2
     from dwd.pb.admin.v1 import consensus_pb2
@@ -114,6 +115,10 @@ class AdminMethods(ABC):
     def answer_runbook_step(self, *, job: str | None = None, step: str | None = None, text: str | None = None, negative: bool | None = None, attempt: int | None = None) -> runbooks_pb2.RunbookStep:
         'Answers a question, or resolves a step whose outcome is unknown. Errors: InvalidArgument, NotFound, Conflict.\n\nstep: The step. Empty selects the only step that is waiting for this call.\n\ntext: A comment, the answer, or the output of the script.\n\nnegative: True if the approval is rejected or the script failed.\n\nattempt: For a script, the attempt number from ClaimRunbookScript. 0 means the current attempt.'
         return self._call('runbooks', 'Runbooks', 'AnswerRunbookStep', {'job': job, 'step': step, 'text': text, 'negative': negative, 'attempt': attempt}, changing=True)
+
+    def apply_cluster_file(self, *, content: str | None = None, prune: bool | None = None, force: bool | None = None, plan_hash: str | None = None) -> cluster_file_pb2.ClusterFilePlan:
+        'Carries out the plan, unless it has problems. Each change is a call of this API in the caller\'s name. Errors: PermissionDenied, SafetyRefused, Conflict, and those of the calls.\n\ncontent: In JSON. A secret is {"$secret": VALUE}, where null keeps the stored one.\n\nprune: If true, removes what the sections of the file omit.\n\nforce: If true, may remove more than half of a section.\n\nplan_hash: The hash of the plan that was shown. Empty accepts the current plan.'
+        return self._call('cluster_file', 'ClusterFile', 'ApplyClusterFile', {'content': content, 'prune': prune, 'force': force, 'plan_hash': plan_hash}, changing=True)
 
     def apply_layout(self, *, hash: str | None = None, force: bool | None = None) -> layout_pb2.LayoutPlan:
         'Applies the staged layout. Errors: SafetyRefused, Conflict (the staged layout is not the one that was shown, or the members have changed), NotFound.\n\nhash: The hash of the plan, in hex. Empty applies the currently staged layout.\n\nforce: If true, applies the layout even if it tolerates fewer failures than the profiles promise.'
@@ -358,6 +363,10 @@ class AdminMethods(ABC):
     def export_audit(self, *, filter: audit_pb2.AuditFilter | dict[str, Any] | None = None, format: str | None = None) -> Iterator[audit_pb2.AuditPiece]:
         'Calls Audit/ExportAudit.\n\nformat: One of jsonl, csv or cef. Empty means jsonl.'
         return self._call('audit', 'Audit', 'ExportAudit', {'filter': filter, 'format': format}, changing=True)
+
+    def export_cluster_file(self, *, sections: Iterable[str] | None = None) -> cluster_file_pb2.ExportClusterFileReply:
+        'Returns the configuration without its secrets. Errors: InvalidArgument, PermissionDenied.\n\nsections: Empty means all.'
+        return self._call('cluster_file', 'ClusterFile', 'ExportClusterFile', {'sections': sections}, changing=False)
 
     def export_evidence(self, *, frameworks: Iterable[str] | None = None, from_unix_ms: int | None = None, to_unix_ms: int | None = None) -> Iterator[attestation_pb2.EvidencePiece]:
         'Streams the evidence for a period as a signed zip file. Errors: InvalidArgument, Busy, Unavailable.\n\nframeworks: The frameworks to report on. Empty means all.\n\nfrom_unix_ms: The start of the period. 0 means 90 days before the end.\n\nto_unix_ms: The end of the period. 0 or a future time means now.'
@@ -923,6 +932,10 @@ class AdminMethods(ABC):
         'Returns the buckets on which a change would enable object lock, which is irreversible. Changes nothing.'
         return self._call('classes', 'DataClasses', 'PlanClassChange', {'classify': classify, 'retain': retain, 'hold': hold}, changing=False)
 
+    def plan_cluster_file(self, *, content: str | None = None, prune: bool | None = None, force: bool | None = None, plan_hash: str | None = None) -> cluster_file_pb2.ClusterFilePlan:
+        'Validates a file and compares it with the cluster. Changes nothing.\n\ncontent: In JSON. A secret is {"$secret": VALUE}, where null keeps the stored one.\n\nprune: If true, removes what the sections of the file omit.\n\nforce: If true, may remove more than half of a section.\n\nplan_hash: The hash of the plan that was shown. Empty accepts the current plan.'
+        return self._call('cluster_file', 'ClusterFile', 'PlanClusterFile', {'content': content, 'prune': prune, 'force': force, 'plan_hash': plan_hash}, changing=False)
+
     def plan_framework(self, *, framework: str | None = None, bucket: str | None = None, reason: str | None = None) -> compliance_pb2.FrameworkPlan:
         'Shows what a framework would refuse if it were enabled, and which requirements are not met. Errors: InvalidArgument, NotFound.\n\nframework: One of "hipaa", "pci", "soc2" or "iso27001".\n\nbucket: The bucket. Empty means the cluster and all its buckets.\n\nreason: The reason, which is recorded in the settings history.'
         return self._call('compliance', 'Compliance', 'PlanFramework', {'framework': framework, 'bucket': bucket, 'reason': reason}, changing=False)
@@ -1170,6 +1183,10 @@ class AdminMethods(ABC):
     def set_bucket_rules(self, *, bucket: str | None = None, rules: validation_pb2.BucketRules | dict[str, Any] | None = None, unset: Iterable[str] | None = None) -> validation_pb2.BucketRules:
         "Sets the validation rules of a bucket. They apply to objects that are stored after the call returns. Errors: InvalidArgument, NotFound.\n\nrules: The rules to set. Fields with a non-default value replace the bucket's current rules.\n\nunset: The rules to remove before `rules` is applied: any of max-size, types, key, plain-keys and schema."
         return self._call('validation', 'Validation', 'SetBucketRules', {'bucket': bucket, 'rules': rules, 'unset': unset}, changing=True)
+
+    def set_bucket_setting(self, *, bucket: str | None = None, name: str | None = None, content: str | None = None) -> cluster_file_pb2.SetBucketSettingReply:
+        'Changes a bucket setting that otherwise only the S3 API offers. Errors: InvalidArgument, NotFound.\n\nname: One of "acl", "block_public_access", "encryption_options", "lifecycle", "logging", "notifications", "ownership", "replication" or "website".\n\ncontent: The bucket\'s entry of a cluster file, in JSON.'
+        return self._call('cluster_file', 'ClusterFile', 'SetBucketSetting', {'bucket': bucket, 'name': name, 'content': content}, changing=True)
 
     def set_canaries(self, *, every_seconds: int | None = None) -> drills_pb2.CanaryInfo:
         'Enables or disables canary objects. Errors: InvalidArgument, Conflict (a user owns the canary bucket).\n\nevery_seconds: The interval between canary objects, in seconds. 0 disables them.'

@@ -98,11 +98,12 @@ KINDS = (
     ),
     Kind(
         name="buckets",
+        handler="dwd.features.apply.buckets.handler:BucketHandler",
         title="Buckets",
         tables={"buckets": Saved("bucket"), "bucket_documents": Saved("bucket configuration")},
         note="Notifications are not replicated. They, lifecycle rules and access logs are restored on connect.",
         replication=Replication.ALL_REGIONS,
-        after=("users", "named_keys", "settings"),
+        after=("users", "roles", "named_keys", "remotes", "settings"),
     ),
     Kind(
         name="bucket_settings",

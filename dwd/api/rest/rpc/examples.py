@@ -7,6 +7,7 @@ from typing import Any
 
 EXAMPLES: Mapping[str, Mapping[str, Any]] = {
     "AddOperator": {"name": "ann", "role": "auditor", "certificate_request": "LS0tLS1CRUdJTiBDRVJUSUZJQ0FURS4uLg=="},
+    "ApplyClusterFile": {"content": '{"buckets": {"photos": {}}}'},
     "ApplyLayout": {"hash": "", "force": False},
     "ApplyObjectives": {"openslo": "", "dry_run": True},
     "AllowRegionUpgrade": {"target": "1.3.0"},
@@ -27,6 +28,7 @@ EXAMPLES: Mapping[str, Mapping[str, Any]] = {
     "CreateUser": {"name": "ann", "admin": False},
     "DetachIamPolicy": {"users": ["ann"]},
     "ExplainAccess": {"user": "ann", "action": "s3:GetObject", "bucket": "photos", "key": "a.txt"},
+    "PlanClusterFile": {"content": '{"buckets": {"photos": {"versioning": "enabled"}}}'},
     "PlanJob": {"kind": "node.drain", "arguments": {"node": "n2"}},
     "PlanLayout": {"remove_nodes": ["n2"]},
     "PlanRecovery": {"places": []},
@@ -39,6 +41,7 @@ EXAMPLES: Mapping[str, Mapping[str, Any]] = {
     "SetBucketAtRest": {"compression": 3, "encryption": "on"},
     "SetBucketConfiguration": {"document": "<Tagging><TagSet/></Tagging>"},
     "SetBucketPolicy": {"document": ""},
+    "SetBucketSetting": {"name": "block_public_access", "content": '{"block_public_access":true}'},
     "SetDefaults": {"compression": 3},
     "SetHealing": {"pace": "auto", "exposure_minutes": 30},
     "SetIamGroup": {"add_users": ["bob"]},

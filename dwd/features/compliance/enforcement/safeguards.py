@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
+from dataclasses import replace
 from typing import Any
 
 from dwd.base.errors import PermissionDenied
@@ -41,6 +42,7 @@ class Safeguards:
             "Backups/RemoveBackupPolicy": self._keep_backups,
             "Browsing/ShareObject": _share_nothing,
             "BucketConfiguration/SetBucketPolicy": self._keep_private,
+            "ClusterFile/SetBucketSetting": self._check_bucket_setting,
             "Conflicts/ResolveConflict": _merge_nowhere_else,
             "Conflicts/SetConflictStrategy": _merge_nowhere_else,
             "DeleteBucketEncryption": _keep_encryption,
@@ -120,6 +122,14 @@ class Safeguards:
             holder = self._access.require_person(request, guard[CheckId.UNIQUE_USER])
             need = Need(holder.person, bucket[:64], effect, prefix, holder.purpose or "")
             request.purpose = self._access.grant_for(need).purpose.value
+
+    def _check_bucket_setting(self, request: Request, switches: Switches) -> None:
+        """Applies the rule of the S3 operation that changes the same setting."""
+        message: Any = request.message
+        if action := OUTLETS.get(message.name.removesuffix("s")):
+            self._tell_nobody(replace(request, action=action), switches)
+        elif message.name == "block_public_access" and message.content != '{"block_public_access":true}':
+            self._keep_private(request, switches)
 
     def _keep_private(self, request: Request, switches: Switches) -> None:
         """The block is what refuses public policies and lists. One that is incomplete may be changed, to mend it."""

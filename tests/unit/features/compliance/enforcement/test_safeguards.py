@@ -21,6 +21,7 @@ from dwd.meta.core.control.job_rows import arguments_of
 from dwd.net.middleware.request import Audit, Effect, Interface, Request
 from dwd.pb.admin.v1 import backups_pb2, conflicts_pb2, drills_pb2, jobs_pb2, keys_pb2
 from dwd.pb.admin.v1.bucket_configuration_pb2 import SetBucketPolicyRequest
+from dwd.pb.admin.v1.cluster_file_pb2 import SetBucketSettingRequest
 from tests.unit.features.compliance.enforcement.conftest import Clinic, by_jane, by_operator
 
 
@@ -43,6 +44,10 @@ async def test_objects_leave_only_for_a_bucket_that_is_guarded_too(clinic: Clini
         by_operator("Browsing/ShareObject", object(), effect=Effect.READ, bucket="phi"),
         by_operator("Conflicts/SetConflictStrategy", conflicts_pb2.SetConflictStrategyRequest(hook="h"), bucket="phi"),
         by_operator("BucketConfiguration/SetBucketPolicy", SetBucketPolicyRequest(allow_public=True), bucket="phi"),
+        *(
+            by_operator("ClusterFile/SetBucketSetting", SetBucketSettingRequest(name=name), bucket="phi")
+            for name in ("block_public_access", "logging", "notifications")
+        ),
         by_jane(Effect.POLICY, action="DeletePublicAccessBlock"),
         by_jane(Effect.POLICY, action="PutPublicAccessBlock"),
         by_jane(Effect.POLICY, action="PutBucketNotificationConfiguration"),

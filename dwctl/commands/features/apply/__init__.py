@@ -1,0 +1,1 @@
+"""dwctl export, diff and apply."""

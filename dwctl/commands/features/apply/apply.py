@@ -1,0 +1,60 @@
+"""dwctl apply: makes the cluster match cluster files."""
+
+from __future__ import annotations
+
+import json
+from typing import Annotated
+
+import typer
+
+from dwctl.commands.features.apply.plan import PLAN_SECONDS, FilesOption, PruneFlag, format_plan
+from dwctl.output import Output, confirm, print_line
+from dwctl.session import Client, YesFlag, as_document
+from dwd.base.errors import DwError, OutcomeUnknown
+from dwd.base.units import counted, first_few
+
+EXAMPLE = "Example: dwctl apply --filename cluster.yaml"
+
+
+def apply(
+    client: Client,
+    sink: Output,
+    filename: FilesOption,
+    prune: PruneFlag = False,
+    force: Annotated[bool, typer.Option("--force", help="Let --prune remove more than half of a section.")] = False,
+    dry_run: Annotated[bool, typer.Option("--dry-run", help="Validate and show the plan only.")] = False,
+    yes: YesFlag = False,
+) -> None:
+    """Make the cluster match configuration files.
+
+    Validates all files before the first change. After an interruption, run it again.
+    """
+    from dwd.base.cluster_file.reader import read_files
+
+    files = read_files(filename)
+    request = client.cluster_file_pb.ClusterFileRequest(content=files.to_json(), prune=prune, force=force)
+    plan = client.ask(client.cluster_file.PlanClusterFile, request, seconds=PLAN_SECONDS)
+    files.raise_problems(plan.problems)
+    if dry_run or not plan.changes:
+        sink.value({**as_document(plan), "applied": False}, format_plan(plan))
+        if dry_run:
+            sink.note("dry run: nothing was changed")
+        return
+    if not sink.as_json:
+        print_line(format_plan(plan))
+    if prune:
+        losing = [change for change in plan.changes if change.action == "remove" or {*change.before} - {*change.after}]
+        if losing:
+            names = first_few(f"{change.section}/{change.name}" for change in losing)
+            confirm(f"Prune {names}?", yes=yes)
+        request.plan_hash = plan.hash
+    try:
+        plan = client.change(client.cluster_file.ApplyClusterFile, request, seconds=None)
+    except DwError as error:
+        if path := error.fields.get("path"):
+            error.message = f"{files.locate(json.loads(str(path)))}: {error.message}"
+        if isinstance(error, OutcomeUnknown):
+            error.hint = "run the same command again to finish"
+        raise
+    files.raise_problems(plan.problems)
+    sink.value({**as_document(plan), "applied": True}, f"applied {counted(len(plan.changes), 'change')}")

@@ -1,0 +1,35 @@
+"""dwctl diff: compares cluster files with the cluster."""
+
+from __future__ import annotations
+
+import typer
+
+from dwctl.commands.features.apply.plan import PLAN_SECONDS, FilesOption, PruneFlag, format_plan
+from dwctl.output import Output
+from dwctl.session import Client, as_document
+from dwd.base.errors import DwError
+from dwd.base.exits import Exit, exit_code
+
+EXAMPLE = "Example: dwctl diff --filename cluster.yaml"
+
+
+def diff(client: Client, sink: Output, filename: FilesOption, prune: PruneFlag = False) -> None:
+    """Compare configuration files with the cluster.
+
+    Exits with 0 if they match, 1 if they differ, and a higher code on an error.
+    """
+    from dwd.base.cluster_file.reader import read_files
+
+    files = read_files(filename)
+    try:
+        request = client.cluster_file_pb.ClusterFileRequest(content=files.to_json(), prune=prune)
+        plan = client.ask(client.cluster_file.PlanClusterFile, request, seconds=PLAN_SECONDS)
+    except DwError as error:
+        if exit_code(error) is not Exit.FAILED:
+            raise
+        sink.error(error)
+        raise typer.Exit(Exit.UNAVAILABLE) from error
+    files.raise_problems(plan.problems)
+    sink.value(as_document(plan), format_plan(plan))
+    if plan.changes:
+        raise typer.Exit(Exit.FAILED)

@@ -1,0 +1,33 @@
+"""dwctl export: prints the cluster's configuration."""
+
+from __future__ import annotations
+
+import json
+from typing import Annotated
+
+import typer
+
+from dwctl.commands.features.apply.plan import PLAN_SECONDS
+from dwctl.output import Output, print_bytes, tell
+from dwctl.session import Client
+
+EXAMPLE = "Example: dwctl export buckets users"
+
+
+def export(
+    client: Client,
+    sink: Output,
+    sections: Annotated[list[str] | None, typer.Argument(help="Sections, such as buckets; default: all.")] = None,
+) -> None:
+    """Print the cluster's configuration as YAML, without secrets."""
+    from dwd.base.cluster_file.yaml_text import format_yaml
+
+    request = client.cluster_file_pb.ExportClusterFileRequest(sections=sections)
+    reply = client.ask(client.cluster_file.ExportClusterFile, request, seconds=PLAN_SECONDS)
+    document = json.loads(reply.content or "{}")
+    for note in reply.notes:
+        tell(f"note: {note}\n")
+    if sink.as_json:
+        sink.value(document, "")
+    else:
+        print_bytes([format_yaml(document).encode()])

@@ -1,0 +1,1 @@
+"""The ClusterFile service."""

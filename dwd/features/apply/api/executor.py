@@ -1,0 +1,100 @@
+"""Makes the calls of a plan in the operator's name, so each is authorized and audited like a single command."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Any
+
+from google.protobuf import message_factory
+
+from dwd.api.admin.admin_only import require_admin_for
+from dwd.api.admin.kinds.handler import Call
+from dwd.api.admin.rpc.invoker import AdminCall, AdminInvoker
+from dwd.api.admin.rpc.middleware.calls import describe
+from dwd.api.plugins.registry import method_descriptor
+from dwd.base.cluster_file.problems import KeyPath
+from dwd.base.errors import Busy, DwError, InvalidArgument
+from dwd.base.fixed_limits import is_fixed_limit
+from dwd.features.apply.buckets.calls import list_job_arguments
+from dwd.features.apply.planner import Plan, take_turns
+from dwd.features.context import FeatureContext
+from dwd.net.middleware.current import served
+from dwd.net.pki.peers import Peer
+
+RETRY_SECONDS = 0.25
+RETRIES_MAX = 120
+
+
+class Executor:
+    """Its errors name the entry, and have the entry's path as JSON in the field `path`."""
+
+    def __init__(self, context: FeatureContext, peer: Peer) -> None:
+        self._context, self._peer, self._origin = context, peer, served()
+        self._invoker = AdminInvoker(context.servicer, context.middleware, self._ensure_fresh)
+
+    async def authorize(self, plan: Plan) -> None:
+        """Raises PermissionDenied if the caller's role or a compliance framework forbids any of the calls."""
+        async for path, call in take_turns(plan.calls):
+            with _name_entry(path, "nothing was changed"):
+                prepared = self._prepare(call)
+                with self._context.middleware.refusing(prepared.request):
+                    await self._invoker.authorize(prepared.request, prepared.role, prepared.message)
+                    describe(prepared.request, prepared.message())
+                    require_admin_for(self._context, self._peer, "change", call.settings)
+                    if not call.method.startswith(("Backups/Remove", "Drills/")):  # the plan may add a replacement
+                        await self._context.middleware.check_again(prepared.request)
+
+    async def run(self, plan: Plan) -> None:
+        """Stops at the first call that fails."""
+        for done, (path, call) in enumerate(plan.calls):
+            with _name_entry(path, f"{done} of {len(plan.calls)} steps are done; applying again makes the rest"):
+                await self._call_when_admitted(call)
+                await self._context.meta.refresh_view(deadline=self._context.deadline())
+                if call.fields.get("kind") == "bucket.profile":
+                    await self._await_profile(call)
+
+    async def _call_when_admitted(self, call: Call) -> None:
+        """A large file can exceed the caller's rate limit."""
+        for retries_left in reversed(range(RETRIES_MAX)):
+            try:
+                await self._invoker.unary(self._prepare(call))
+                break
+            except Busy as error:
+                if not retries_left or is_fixed_limit(error):
+                    raise
+            await asyncio.sleep(RETRY_SECONDS)
+
+    async def _await_profile(self, call: Call) -> None:
+        """The job stores the profile first, and then converts the data in the background."""
+        arguments = call.fields["arguments"]
+        for _ in range(RETRIES_MAX):
+            row = self._context.meta.view.bucket(arguments["bucket"])
+            if row is None or list_job_arguments(row.name, row.policy) == arguments:
+                return
+            await asyncio.sleep(RETRY_SECONDS)
+        raise Busy("config.job_waiting", "its job has not changed the profile yet", hint="see `dwctl job list`")
+
+    def _prepare(self, call: Call) -> AdminCall:
+        request_type: Any = message_factory.GetMessageClass(method_descriptor(call.method).input_type)
+        try:
+            message = request_type(**call.fields)
+        except ValueError:
+            raise InvalidArgument("config.invalid", "a value is out of range", hint="check its numbers") from None
+        return AdminCall(self._origin, self._peer, self._context.role_of(self._peer), call.method, lambda: message)
+
+    async def _ensure_fresh(self) -> None:
+        if not self._context.meta.freshness.is_fresh():
+            await self._context.meta.freshness.ensure()
+
+
+@contextmanager
+def _name_entry(path: KeyPath, progress: str) -> Iterator[None]:
+    try:
+        yield
+    except DwError as error:
+        error.message = f"{'.'.join(path)}: {error.message}\n  {progress}"
+        error.fields["path"] = json.dumps(path)
+        raise

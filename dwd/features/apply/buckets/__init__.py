@@ -1,0 +1,1 @@
+"""Buckets as entries of a cluster file."""

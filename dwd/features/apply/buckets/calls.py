@@ -1,0 +1,156 @@
+"""Lists the calls that turn one bucket entry into another.
+
+Invariant: after any prefix of the calls, no policy or ACL is public that neither entry makes public.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any
+
+from dwd.api.admin.kinds.handler import Call, reveal
+from dwd.api.admin.profiles import parse_policy
+from dwd.base.cluster_file.s3_documents import format_object_lock, format_versioning
+from dwd.base.policy import AUTO, Policy, tier_name
+from dwd.features.apply.buckets.documents import format_json, format_tags
+from dwd.features.apply.buckets.model import BLOCKS, COMPRESSIONS, Bucket, ObjectRules
+
+PLACEMENT = ("profile", "tier", "criticality", "allow_fallback")
+CREATE = "Admin/CreateBucket"
+
+
+def build_policy(entry: Bucket) -> Policy:
+    """Raises InvalidArgument."""
+    return parse_policy(
+        profile=entry.profile or "", tier=entry.tier, criticality=entry.criticality, allow_fallback=entry.allow_fallback
+    )
+
+
+def list_job_arguments(bucket: str, policy: Policy) -> dict[str, str]:
+    """Returns the arguments of the job that gives the bucket this policy."""
+    return {
+        "bucket": bucket,
+        "profile": policy.profile or AUTO,
+        "criticality": policy.criticality.name.lower(),
+        "fallback": "yes" if policy.allow_fallback else "no",
+        "convert": "yes",
+        **({"tier": tier_name(policy.tier)} if policy.tier else {}),
+    }
+
+
+class BucketChange:
+    """Both entries are normalized."""
+
+    def __init__(self, name: str, wanted: Bucket, current: Bucket | None) -> None:
+        self.name, self.wanted, self.current, self.is_new = name, wanted, current or Bucket(), current is None
+
+    def differs(self, *keys: str) -> bool:
+        return any(getattr(self.wanted, key) != getattr(self.current, key) for key in keys)
+
+    def is_blocked_until_set(self, setting: str) -> bool:
+        return self.is_new or self.current.blocks(setting)
+
+    def list_calls(self, *, public_policy: bool, public_acl: bool) -> Iterator[Call]:
+        """The flags say that a changed policy or ACL is public."""
+        wanted = self.wanted
+        at_rest = {
+            "name": self.name,
+            "compression": COMPRESSIONS.index(wanted.compression) if wanted.compression else None,
+            "encryption": {None: "", True: "on", False: "off"}[wanted.encryption],
+            "named_key": wanted.named_key,
+        }
+        if self.is_new:
+            yield Call(CREATE, at_rest | _pick(wanted, "owner", *PLACEMENT))
+        elif self.differs("compression", "encryption", "named_key"):
+            yield Call("Keys/SetBucketAtRest", at_rest)
+        yield from self._change_documents()
+        yield from self._change_limits()
+        yield from self._change_replication()
+        yield from self._change_access(public_policy=public_policy, public_acl=public_acl)
+        if not self.is_new and self.differs(*PLACEMENT):
+            arguments = list_job_arguments(self.name, build_policy(wanted))
+            yield Call("Jobs/StartJob", {"kind": "bucket.profile", "arguments": arguments})
+
+    def _change_documents(self) -> Iterator[Call]:
+        """Lifecycle rules never delete without the versioning that either entry has."""
+        wanted = self.wanted
+        if self.differs("versioning") and wanted.versioning == "enabled":
+            yield self._put_document("versioning", format_versioning(wanted.versioning))
+        if self.differs("object_lock") and (lock := wanted.object_lock):
+            yield self._put_document("object-lock", format_object_lock(lock.mode, days=lock.days, years=lock.years))
+        if self.differs("lifecycle"):
+            size = self.current.lifecycle.TransitionDefaultMinimumObjectSize if self.current.lifecycle else ""
+            if wanted.lifecycle and wanted.lifecycle.TransitionDefaultMinimumObjectSize != size:
+                yield self._set("lifecycle")
+            else:
+                yield self._put_document("lifecycle", wanted.lifecycle.to_xml() if wanted.lifecycle else "")
+        if self.differs("versioning") and wanted.versioning == "suspended":
+            yield self._put_document("versioning", format_versioning(wanted.versioning))
+        if self.differs("cors"):
+            yield self._put_document("cors", wanted.cors.to_xml() if wanted.cors else "")
+        if self.differs("tags"):
+            yield self._put_document("tagging", format_tags(wanted.tags) if wanted.tags else "")
+        yield from map(self._set, filter(self.differs, ("encryption_options", "website", "logging")))
+        if self.differs("notifications", "notification_paths"):
+            yield self._set("notifications", notification_paths=reveal(wanted.notification_paths))
+
+    def _change_limits(self) -> Iterator[Call]:
+        for key in filter(self.differs, ("quota", "quota_all_regions")):
+            holder = {"holder": "bucket", "name": self.name, "all_regions": key != "quota"}
+            yield Call("Lifecycle/SetQuota", holder | dict(getattr(self.wanted, key) or {}))
+        if self.differs("rules"):
+            rules = dict(self.wanted.rules or ObjectRules())
+            rules["schema"] = format_json(rules.pop("json_schema"))
+            unset = [key.replace("_", "-") for key in rules]
+            yield Call("Validation/SetBucketRules", {"bucket": self.name, "rules": rules, "unset": unset})
+
+    def _change_replication(self) -> Iterator[Call]:
+        wanted, current = self.wanted.replication, self.current.replication
+        keys = ("consistency", "rpo_seconds", "rpo_guard", "read_through", "redirect")
+        fields = {key: value for key, value in _pick(wanted, *keys).items() if value != getattr(current, key)}
+        if (wanted.regions, wanted.rules) != (current.regions, current.rules):
+            if wanted.rules:
+                yield self._set("replication")
+            else:
+                fields |= {"regions": wanted.regions, "everywhere": not wanted.regions}
+        if fields:
+            yield Call("BucketRegions/SetBucketRegions", {"bucket": self.name, **fields})
+        conflicts = _pick(wanted, "strategy", "hook", "conflict_keep_days")
+        if conflicts != _pick(current, *conflicts):
+            conflicts["keep_days"] = conflicts.pop("conflict_keep_days")
+            yield Call("Conflicts/SetConflictStrategy", {"bucket": self.name, **conflicts})
+
+    def _change_access(self, *, public_policy: bool, public_acl: bool) -> Iterator[Call]:
+        """While a public policy or ACL is stored, the block admits it but keeps it from taking effect."""
+        wanted, lifted, added = self.wanted, set(), set()
+        for is_public, refuses, disables in (
+            (public_policy, "block_public_policy", "restrict_public_buckets"),
+            (public_acl, "block_public_acls", "ignore_public_acls"),
+        ):
+            if is_public and self.is_blocked_until_set(refuses):
+                lifted.add(refuses)
+            if is_public and wanted.blocks(disables) and not self.is_blocked_until_set(disables):
+                added.add(disables)
+        has_interim = bool(lifted or added) and wanted.block_public_access is not None
+        if has_interim:
+            interim = {*filter(self.is_blocked_until_set, BLOCKS), *added} - lifted
+            yield self._set("block_public_access", block_public_access=sorted(interim))
+        order = ("acl", "ownership") if wanted.acl is None else ("ownership", "acl")
+        yield from map(self._set, filter(self.differs, order))
+        if self.differs("policy"):
+            fields = {"bucket": self.name, "document": format_json(wanted.policy)}
+            yield Call("BucketConfiguration/SetBucketPolicy", fields)
+        if has_interim or self.differs("block_public_access"):
+            yield self._set("block_public_access")
+
+    def _put_document(self, kind: str, document: str) -> Call:
+        fields = {"bucket": self.name, "kind": kind, "document": document}
+        return Call("BucketConfiguration/SetBucketConfiguration", fields)
+
+    def _set(self, key: str, **overrides: object) -> Call:
+        content = {key: None} | self.wanted.model_dump(mode="json", include={key}, exclude_defaults=True) | overrides
+        return Call("ClusterFile/SetBucketSetting", {"bucket": self.name, "name": key, "content": format_json(content)})
+
+
+def _pick(entry: object, *keys: str) -> dict[str, Any]:
+    return {key: getattr(entry, key) for key in keys}

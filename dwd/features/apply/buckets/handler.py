@@ -1,0 +1,208 @@
+"""Reads, compares and plans buckets. Reading uses only this node's copy of the control group, and asks no shard."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import suppress
+from dataclasses import asdict
+from functools import lru_cache
+from typing import Any
+
+from dwd.api.admin.context import AdminContext
+from dwd.api.admin.kinds.fields import blaming
+from dwd.api.admin.kinds.handler import Call, Handler, InvalidField, Reference
+from dwd.api.admin.points import SYSTEM_BUCKETS
+from dwd.api.s3.rpc.bucket_configuration import BYTES_MAX
+from dwd.base.cluster_file.s3_documents import S3Document
+from dwd.base.errors import InvalidArgument, SafetyRefused
+from dwd.base.notifications import KIND as NOTIFICATION
+from dwd.base.policy import AUTO, tier_name
+from dwd.base.replication import REPLICATION, Consistency
+from dwd.base.strong_buckets import not_offered
+from dwd.base.work import finish
+from dwd.features.apply.buckets.calls import BucketChange
+from dwd.features.apply.buckets.checks import check_access, check_regions, check_storage
+from dwd.features.apply.buckets.documents import CODECS, build_acl, decode_notifications, encode_notifications
+from dwd.features.apply.buckets.model import BLOCKS, COMPRESSIONS, Bucket, BucketQuota, BucketReplication
+from dwd.features.apply.planner import take_turns
+from dwd.meta.core.control.commands import Holder
+from dwd.meta.core.control.documents import DOCUMENT_BYTES_MAX
+from dwd.meta.core.control.iam.entities import STS_USER
+from dwd.meta.core.control.rows import BucketRow, Encryption
+from dwd.meta.usage import usage
+from dwd.objects.access.acl import Canned, canned_acl, is_public
+from dwd.objects.access.document import read_policy
+from dwd.objects.access.principals import ROLE
+from dwd.objects.access.public import is_public_policy
+from dwd.objects.access.stored_format import stored_block, stored_ownership
+from dwd.objects.core.content_rules import decode_rules
+from dwd.objects.core.content_validator import build_validator
+from dwd.runtime.turns import in_turns
+
+_KEPT = Bucket.model_fields.keys() - set(Bucket.removed_by_prune)
+_NEVER_EMPTY = ("owner", "profile", "compression", "encryption", "ownership", "block_public_access")
+_CACHED_MAX = 256
+
+
+class BucketHandler(Handler[Bucket]):
+    model = Bucket
+    read_method = "BucketConfiguration/GetBucketConfiguration"
+
+    def __init__(self, context: AdminContext) -> None:
+        super().__init__(context)
+        self._decode = lru_cache(_CACHED_MAX)(_decode_document)  # many buckets have the same rules
+        self._encode_rules = lru_cache(_CACHED_MAX)(_encode_document)
+
+    async def read(self) -> dict[str, Bucket]:
+        system = await SYSTEM_BUCKETS.in_use(self.context)
+        rows = (
+            row
+            for page in self.view.bucket_pages()
+            for row in page
+            if not any(is_system(self.view, row.name) for is_system in system)
+        )
+        return {row.name: self._read_entry(row) async for row in take_turns(rows)}
+
+    def normalize(self, name: str, wanted: Bucket, current: Bucket | None) -> Bucket:
+        if wanted == current:
+            return wanted
+        given = wanted.model_fields_set - {key for key in _NEVER_EMPTY if getattr(wanted, key) in {None, ""}}
+        fields = {key: getattr(current, key) for key in _KEPT - given} if current else {}
+        fields |= _normalize_spellings(wanted, given)
+        for key in CODECS:
+            if (value := getattr(wanted, key)) is not None and value != getattr(current, key, None):
+                encode = self._encode_rules if isinstance(value, S3Document) else _encode_document
+                fields[key] = self._decode(key, encode(key, value))
+        owner = wanted.owner or fields.get("owner")
+        if wanted.acl and owner and build_acl(wanted.acl) == canned_acl(Canned.PRIVATE, owner, owner):
+            fields["acl"] = None
+        wanted = super().normalize(name, wanted.model_copy(update=fields), current)
+        if wanted.notifications is None and wanted.notification_paths is None:
+            return wanted
+        return wanted.model_copy(update=decode_notifications(encode_notifications(wanted)))
+
+    async def plan_put(self, name: str, wanted: Bucket, current: Bucket | None) -> list[Call]:
+        change, public_policy = BucketChange(name, wanted, current), False
+        if current is None and self.view.bucket(name):
+            raise InvalidArgument("config.invalid", "the cluster manages this bucket", hint="remove it from the file")
+        check_storage(self.context, change)
+        check_regions(self.context, change)
+        if wanted.rules and change.differs("rules"):
+            with blaming("rules"):
+                await in_turns(build_validator(decode_rules(CODECS["rules"].encode(wanted.rules))))
+        if wanted.policy is not None and change.differs("policy"):
+            with blaming("policy"):
+                policy = await in_turns(read_policy(CODECS["policy"].encode(wanted.policy), name))
+            public_policy = is_public_policy(policy)
+        public_acl = change.differs("acl") and is_public(build_acl(wanted.acl or ()))
+        check_access(self.context, change, public_policy=public_policy, public_acl=public_acl)
+        return list(change.list_calls(public_policy=public_policy, public_acl=public_acl))
+
+    async def plan_removal(self, name: str, current: Bucket) -> list[Call]:
+        """DeleteBucket checks again that the bucket is empty, so a write after this plan is safe too."""
+        if current.replication.consistency is Consistency.STRONG:
+            raise not_offered(name, "deleting the bucket")
+        federation = self.view.federation()
+        is_elsewhere = federation is not None and not self.view.replication(name).holds_all(federation.own)
+        shares = [share async for share in usage(self.context.meta, [name], deadline=self.context.deadline())]
+        if is_elsewhere or any(share.objects or share.bytes or share.uploads for share in shares):
+            message = f"it is not in the file, but {'other regions store it' if is_elsewhere else 'it holds data'}"
+            raise SafetyRefused("config.bucket_has_data", message, hint="add it to the file, or delete it yourself")
+        return [Call("Admin/DeleteBucket", {"name": name})]
+
+    def list_references(self, name: str, entry: Bucket) -> Iterator[Reference]:
+        if entry.owner and entry.owner != STS_USER:
+            yield Reference("owner", "users", entry.owner)
+        if entry.named_key:
+            yield Reference("named_key", "named_keys", entry.named_key)
+        if entry.logging:
+            yield Reference("logging", "buckets", entry.logging.bucket)
+        if entry.replication.hook:
+            yield Reference("replication", "remotes", entry.replication.hook.partition("/")[0])
+        for rule in entry.notifications or ():
+            yield Reference("notifications", "remotes", rule.remote)
+        for grant in build_acl(entry.acl or ()):
+            if isinstance(grant.grantee, str) and grant.grantee != entry.owner:
+                yield Reference("acl", "users", grant.grantee)
+        if entry.policy:
+            yield from _list_principals(name, entry)
+
+    def _read_entry(self, row: BucketRow) -> Bucket:
+        documents = self.view.documents(row.name)
+        block, ownership = stored_block(documents), stored_ownership(documents)
+        fields: dict[str, Any] = {
+            "owner": row.owner,
+            "profile": row.profile or AUTO,
+            "tier": tier_name(row.tier),
+            "criticality": row.criticality.name.lower(),
+            "allow_fallback": row.allow_fallback,
+            "compression": COMPRESSIONS[row.at_rest.compression],
+            "encryption": row.at_rest.encryption is not Encryption.OFF,
+            "named_key": row.at_rest.named_key,
+            "versioning": row.versioning.name.lower(),
+            "ownership": ownership.value if ownership else "none",
+            "block_public_access": bool(block) and _shorten_block(tuple(key for key in BLOCKS if getattr(block, key))),
+        }
+        for key, codec in CODECS.items():
+            if codec.kind in documents:
+                fields[key] = self._decode(key, documents[codec.kind])
+        if NOTIFICATION in documents:
+            fields |= decode_notifications(documents[NOTIFICATION])
+        for key, read_quota in (("quota", self.view.quota), ("quota_all_regions", self.view.federal_quota)):
+            if (quota := read_quota(Holder.BUCKET, row.name)).bytes or quota.objects:
+                fields[key] = BucketQuota(bytes=quota.bytes, objects=quota.objects)
+        if REPLICATION in documents or self.view.pact(row.name):
+            fields["replication"] = self._read_replication(row.name)
+        return Bucket(**fields)
+
+    def _read_replication(self, name: str) -> BucketReplication:
+        stored = asdict(self.view.replication(name))
+        stored["rules"] = [rule | {"tags": dict(rule["tags"])} for rule in stored["rules"]]
+        if self.view.pact(name):
+            stored["consistency"] = Consistency.STRONG
+        return BucketReplication(**{key: stored[key] for key in BucketReplication.model_fields})
+
+
+def _shorten_block(settings: tuple[str, ...]) -> bool | tuple[str, ...]:
+    return settings == BLOCKS or settings
+
+
+def _encode_document(key: str, value: Any) -> bytes:
+    with blaming(key):
+        is_too_large = isinstance(value, S3Document) and len(value.to_xml().encode()) > BYTES_MAX.get(
+            key, DOCUMENT_BYTES_MAX
+        )
+        if is_too_large or len(document := CODECS[key].encode(value)) > DOCUMENT_BYTES_MAX:
+            raise InvalidArgument("config.invalid", "the value is too large", hint="use fewer or shorter rules")
+    return document
+
+
+def _decode_document(key: str, document: bytes) -> Any:
+    return CODECS[key].decode(document) if document else None
+
+
+def _normalize_spellings(wanted: Bucket, given: set[str]) -> dict[str, Any]:
+    fields: dict[str, Any] = {}
+    if wanted.named_key and "encryption" not in given:
+        fields["encryption"] = True
+    if wanted.object_lock and "versioning" not in given:
+        fields["versioning"] = "enabled"
+    if wanted.tier:
+        fields["tier"] = wanted.tier.lower()
+    if wanted.compression == "zstd":
+        fields["compression"] = COMPRESSIONS[1]
+    elif wanted.compression and wanted.compression not in COMPRESSIONS:
+        raise InvalidField("compression", "invalid value", hint=f"use off, zstd, or zstd:1 to {COMPRESSIONS[-1]}")
+    if isinstance(wanted.block_public_access, tuple):
+        fields["block_public_access"] = _shorten_block(tuple(filter(wanted.blocks, BLOCKS)))
+    for key in ("quota", "quota_all_regions"):
+        if (quota := getattr(wanted, key)) and not (quota.bytes or quota.objects):
+            fields[key] = None
+    return fields
+
+
+def _list_principals(name: str, entry: Bucket) -> Iterator[Reference]:
+    with suppress(InvalidArgument):  # plan_put reports it
+        for statement in finish(read_policy(CODECS["policy"].encode(entry.policy), name)).statements:
+            for user in sorted(statement.principals.users - statement.principals.accounts):
+                yield Reference("policy", "roles" if user.startswith(ROLE) else "users", user.removeprefix(ROLE))

@@ -1,0 +1,151 @@
+"""The entry of a bucket in a cluster file."""
+
+from __future__ import annotations
+
+from typing import Annotated, Any, ClassVar, Literal, get_args
+
+from pydantic import ConfigDict, Field, PlainSerializer
+
+from dwd.api.admin.kinds.fields import Bytes, PolicyDocument
+from dwd.api.admin.kinds.handler import Entry, Names, Secret
+from dwd.api.admin.rpc.conflicts import KEEP_DAYS_MAX
+from dwd.base.cluster_file.s3_documents import Cors, Lifecycle, Website
+from dwd.base.replication import Consistency, RpoGuard, Strategy
+from dwd.meta.core.control.buckets import COMPRESSION_LEVEL_MAX
+from dwd.objects.access.acl import Permission
+
+COMPRESSIONS = ("off", *(f"zstd:{level}" for level in range(1, COMPRESSION_LEVEL_MAX + 1)))
+"""The names by level."""
+Block = Literal["block_public_acls", "ignore_public_acls", "block_public_policy", "restrict_public_buckets"]
+BLOCKS = get_args(Block)
+
+
+def _format_size(size: int) -> int | str:
+    units = (("TiB", 40), ("GiB", 30), ("MiB", 20), ("KiB", 10))
+    return next((f"{size >> bits}{unit}" for unit, bits in units if not size % (1 << bits)), size)
+
+
+Count = Annotated[int, Field(ge=0, lt=2**63)]
+Size = Annotated[Bytes, PlainSerializer(_format_size)]
+
+
+class BucketQuota(Entry):
+    bytes: Size = 0
+    objects: Count = 0
+
+
+class ObjectLock(Entry):
+    """Without a mode, objects can be locked but have no default retention."""
+
+    mode: Literal["governance", "compliance"] | None = None
+    days: Count = 0
+    years: Count = 0
+
+
+class KmsOptions(Entry):
+    key_id: str = ""
+    """The ARN or alias by which S3 clients know the named key."""
+    bucket_key: bool = False
+    blocks_customer_keys: bool | None = None
+
+
+class AclGrant(Entry):
+    grantee: str
+    """A user, or the URI of one of S3's groups."""
+    permission: Permission
+
+
+class AccessLogging(Entry):
+    bucket: Annotated[str, Field(min_length=1)]
+    prefix: str = ""
+    partitioned: bool = False
+
+
+class Notification(Entry):
+    id: Annotated[str, Field(min_length=1, max_length=255)]
+    remote: str
+    events: tuple[str, ...]
+    prefix: str = ""
+    suffix: str = ""
+    type: Literal["Queue", "Topic", "CloudFunction"] = "Queue"
+
+
+class ObjectRules(Entry):
+    """The options of `dwctl bucket rules set`."""
+
+    max_size: Size = 0
+    types: tuple[str, ...] = ()
+    key: str = ""
+    plain_keys: bool = False
+    json_schema: dict[str, Any] | bool | None = None
+
+
+class ReplicationRule(Entry):
+    region: str
+    prefix: str = ""
+    tags: dict[str, str] = Field(default={})
+    enabled: bool = True
+    name: str = ""
+    priority: Count = 0
+
+
+class BucketReplication(Entry):
+    regions: Names = ()
+    """Empty means all regions."""
+    rules: Annotated[tuple[ReplicationRule, ...], Field(max_length=1_000)] = ()
+    consistency: Consistency = Consistency.LOCAL
+    rpo_seconds: Annotated[int, Field(ge=0, lt=2**32)] = 0
+    rpo_guard: RpoGuard = RpoGuard.OFF
+    read_through: bool = False
+    redirect: bool = False
+    strategy: Strategy = Strategy.LAST_WRITER
+    hook: str = ""
+    conflict_keep_days: Annotated[int, Field(ge=1, le=KEEP_DAYS_MAX)] = 7
+
+
+class Bucket(Entry):
+    """An omitted field keeps its value. Null or --prune removes those from `acl` on."""
+
+    model_config = ConfigDict(coerce_numbers_to_str=True)
+    removed_by_prune: ClassVar[tuple[str, ...]] = (
+        *("acl", "policy", "lifecycle", "cors", "website", "tags", "logging", "notifications"),
+        *("encryption_options", "quota", "quota_all_regions", "rules"),
+    )
+
+    owner: str | None = None
+    """The default is the first administrator. It cannot be changed."""
+    profile: str | None = None
+    """Such as auto, replica-3 or rs-4-2. A change starts a job that converts the stored data."""
+    tier: str = ""
+    criticality: Literal["low", "normal", "high", "critical"] = "normal"
+    allow_fallback: bool = False
+    compression: str | None = None
+    """One of off, zstd, or zstd:1 to zstd:19."""
+    encryption: bool | None = None
+    named_key: str = ""
+    versioning: Literal["off", "enabled", "suspended"] = "off"
+    object_lock: ObjectLock | None = None
+    """It enables versioning, and cannot be removed."""
+    ownership: Literal["BucketOwnerEnforced", "BucketOwnerPreferred", "ObjectWriter", "none"] | None = None
+    block_public_access: bool | tuple[Block, ...] | None = None
+    """A list turns on only some of the four settings."""
+    replication: BucketReplication = BucketReplication()
+    acl: tuple[AclGrant, ...] | None = None
+    policy: PolicyDocument | None = None
+    lifecycle: Lifecycle | None = None
+    cors: Cors | None = None
+    website: Website | None = None
+    tags: dict[str, str] | None = None
+    logging: AccessLogging | None = None
+    notifications: tuple[Notification, ...] | None = None
+    notification_paths: Secret = None
+    """The paths of the notifications' webhooks, as lines of ID=/PATH."""
+    encryption_options: KmsOptions | None = None
+    quota: BucketQuota | None = None
+    quota_all_regions: BucketQuota | None = None
+    rules: ObjectRules | None = None
+
+    def blocks(self, setting: str) -> bool:
+        """Takes one of `BLOCKS`."""
+        value = self.block_public_access
+        return setting in value if isinstance(value, tuple) else bool(value)

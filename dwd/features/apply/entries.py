@@ -1,0 +1,83 @@
+"""Converts the entries of a section to and from JSON. Invariant: no secret is ever written."""
+
+from __future__ import annotations
+
+import json
+import re
+from functools import cache
+from hashlib import sha256
+from typing import Any, get_args
+
+from pydantic import SecretStr, TypeAdapter
+
+from dwd.api.admin.kinds.handler import InvalidField
+from dwd.base.cluster_file.problems import REFERENCE_HINT, SECRET
+
+Fields = dict[str, str]
+
+
+class EntryFormat:
+    def __init__(self, model: Any) -> None:
+        self.adapter: TypeAdapter[Any] = TypeAdapter(model)
+        self._fields = getattr(model, "model_fields", {})
+        self.secrets = [
+            key for key, field in self._fields.items() if SecretStr in (field.annotation, *get_args(field.annotation))
+        ]
+
+    def parse(self, value: Any, current: Any) -> Any:
+        """Raises InvalidField and pydantic's ValidationError."""
+        if self._fields and isinstance(value, dict | None):
+            value = {key: self._unwrap_secret(key, item, current) for key, item in (value or {}).items()}
+        return self.adapter.validate_python(value)
+
+    def export(self, section: str, name: str, entry: Any) -> Any:
+        """Returns the entry with a reference in place of each secret."""
+        value = self._dump(entry)
+        for key in self.secrets:
+            if getattr(entry, key):
+                value[key] = {"from_env": _name_variable(section, name, key), "keep_stored": True}
+        return value
+
+    def compare(self, current: Any, wanted: Any) -> tuple[Fields, Fields]:
+        """Returns the fields that differ, before and after. Either entry can be None."""
+        before, after = self._list_fields(current, "(stored secret)"), self._list_fields(wanted, "(new secret)")
+        equal = {key for key in before if before[key] == after.get(key)}
+        equal |= {key for key in self.secrets if getattr(current, key, None) == getattr(wanted, key, None)}
+        old, new = (
+            {key: json.dumps(value, ensure_ascii=False) for key, value in fields.items() if key not in equal}
+            for fields in (before, after)
+        )
+        return old, new
+
+    def _list_fields(self, entry: Any, mask: str) -> dict[str, Any]:
+        if entry is None:
+            return {}
+        value = self._dump(entry)
+        fields = value if isinstance(value, dict) else {"value": value}
+        return fields | {key: mask for key in self.secrets if getattr(entry, key)}
+
+    def _dump(self, entry: Any) -> Any:
+        hidden = set(self.secrets) or None
+        return self.adapter.dump_python(entry, mode="json", by_alias=True, exclude_defaults=True, exclude=hidden)
+
+    def _unwrap_secret(self, key: str, value: Any, current: Any) -> Any:
+        if not (isinstance(value, dict) and SECRET in value):
+            if key in self.secrets:
+                raise InvalidField(key, "a secret must be a reference", hint=REFERENCE_HINT)
+            return value
+        if key in self._fields and key not in self.secrets:
+            raise InvalidField(key, "only a secret can be a reference", hint="write the value itself")
+        if key in self.secrets and value[SECRET] is None and not getattr(current, key, None):
+            hint = "provide the variable or file that is named here"
+            raise InvalidField(key, "the secret is missing, and the cluster has none stored", hint=hint)
+        return value[SECRET]
+
+
+find_format = cache(EntryFormat)
+
+
+def _name_variable(section: str, name: str, key: str) -> str:
+    """Names such as a-b and a.b must not share a variable. DWD_ is avoided, because it configures a daemon."""
+    is_plain = re.fullmatch("[A-Z0-9]+" if section == "keys" else "[a-z0-9-]+", name)
+    suffix = "" if is_plain else f"_{sha256(name.encode()).hexdigest()[:6]}"
+    return re.sub("[^A-Z0-9]", "_", f"{section}_{name}{suffix}_{key}".upper())

@@ -1,0 +1,22 @@
+"""Exports the configuration of a cluster, and makes a cluster match a file."""
+
+from dwd.api.plugins.access import ADMINS, CONTENTS, READ, Access
+from dwd.api.plugins.feature import Feature, Service
+from dwd.net.middleware.request import Effect
+
+FEATURE = Feature(
+    name="apply",
+    services=(
+        Service(
+            name="ClusterFile",
+            proto="cluster_file",
+            build="dwd.features.apply.api.servicer:ClusterFileServicer",
+            access={
+                "ExportClusterFile": READ,
+                "PlanClusterFile": READ,
+                "ApplyClusterFile": Access(roles=CONTENTS),
+                "SetBucketSetting": Access(roles=ADMINS, effect=Effect.POLICY),
+            },
+        ),
+    ),
+)

@@ -1,0 +1,200 @@
+"""Validates a cluster file, and lists the calls that make the cluster match it. Nothing here changes the cluster.
+
+A plan depends only on the file and on the cluster's present state, so a new plan finishes an interrupted one.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import secrets
+from collections.abc import AsyncIterator, Iterable, Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from typing import Any, TypeVar
+
+from pydantic import SecretStr, ValidationError
+
+from dwd.api.admin.kinds.handler import Call, Handler, InvalidField
+from dwd.api.plugins.access import PREFIX
+from dwd.api.plugins.registry import METHODS, require_method
+from dwd.base.cluster_file.problems import PROBLEMS_MAX, SCHEMA_HINT, KeyPath, Problem, explain_errors, suggest
+from dwd.base.errors import AlreadyExists, Busy, Conflict, InvalidArgument, NotFound, SafetyRefused
+from dwd.base.frozen import frozen
+from dwd.features.apply.entries import Fields, find_format
+from dwd.meta.core.control.rows import Role
+
+T = TypeVar("T")
+ENTRIES_PER_TURN = 32
+
+
+@frozen(kw_only=False)
+class Change:
+    action: str
+    section: str
+    name: str
+    before: Fields
+    after: Fields
+
+
+@dataclass
+class Plan:
+    changes: list[Change] = field(default_factory=list)
+    calls: list[tuple[KeyPath, Call]] = field(default_factory=list)
+    problems: list[Problem] = field(default_factory=list)
+    notes: list[str] = field(default_factory=list)
+    mass_removals: list[str] = field(default_factory=list)
+    """Describes each section that would lose more than half of its entries."""
+    unchanged: int = 0
+
+
+class Planner:
+    """Serves one request. Its methods raise PermissionDenied and Unavailable."""
+
+    def __init__(self, handlers: Mapping[str, Handler[Any]], role: Role, *, prune: bool = False) -> None:
+        self._handlers, self._role, self._prune = handlers, role, prune
+        self._current: dict[str, dict[str, Any]] = {}
+        self._wanted: dict[str, dict[str, Any]] = {}
+        self._plan = Plan()
+
+    async def export(self, sections: Iterable[str]) -> dict[str, Any]:
+        """Returns the named sections, or all that have entries. Raises InvalidArgument."""
+        document: dict[str, Any] = {section: {} for section in sections}
+        for section in list(document or self._handlers):
+            if section not in self._handlers:
+                hint = suggest(section, self._handlers)
+                raise InvalidArgument("config.invalid", f"unknown section {section[:64]!r}", hint=hint)
+            handler = self._handlers[section]
+            require_method(self._role, PREFIX + handler.read_method)
+            async for name, entry in take_turns(sorted((await self._read(section)).items())):
+                document.setdefault(section, {})[name] = find_format(handler.model).export(section, name, entry)
+        return document
+
+    async def plan(self, document: Mapping[str, Mapping[str, Any]]) -> Plan:
+        for section in sorted(document.keys() - self._handlers.keys())[:PROBLEMS_MAX]:
+            self._plan.problems.append(Problem((section,), "unknown section", suggest(section, self._handlers)))
+        sections = [section for section in self._handlers if section in document]
+        for section in sections:
+            await self._plan_puts(section, document[section])
+        for section in reversed(sections) if self._prune else ():
+            await self._plan_removals(section, document[section])
+        await self._check_references(document)
+        await self._check_unused()
+        self._plan.notes += self.list_warnings()
+        return self._plan
+
+    def list_warnings(self) -> list[str]:
+        return [warning for handler in self._handlers.values() for warning in dict.fromkeys(handler.warnings)]
+
+    async def _read(self, section: str) -> dict[str, Any]:
+        if section not in self._current:
+            self._current[section] = await self._handlers[section].read()
+        return self._current[section]
+
+    async def _plan_puts(self, section: str, entries: Mapping[str, Any]) -> None:
+        handler, calls = self._handlers[section], {}
+        require_method(self._role, PREFIX + handler.read_method)
+        stored, entry_format = await self._read(section), find_format(handler.model)
+        async for name, value in take_turns(entries.items()):
+            with self._collect_problems(section, name):
+                current = stored.get(name)
+                wanted = entry_format.parse(value, current)
+                if current is not None:
+                    wanted = self._keep_omitted(f"{section}/{name}", wanted, current)
+                    wanted = await self._drop_forbidden_secrets(section, name, wanted, current)
+                wanted = handler.normalize(name, wanted, current)
+                calls[name] = [] if wanted == current else await handler.plan_put(name, wanted, current)
+                if not calls[name]:
+                    self._plan.unchanged += 1
+                    continue
+                self._wanted.setdefault(section, {})[name] = wanted
+                action = "create" if current is None else "update"
+                self._plan.changes.append(Change(action, section, name, *entry_format.compare(current, wanted)))
+        await self._add_calls(section, calls)
+
+    def _keep_omitted(self, label: str, wanted: Any, current: Any) -> Any:
+        """A model lists in `removed_by_prune` the fields that others may manage, such as a bucket's policy."""
+        keys = () if self._prune else getattr(wanted, "removed_by_prune", ())
+        kept = {key: value for key in keys if key not in wanted.model_fields_set and (value := getattr(current, key))}
+        if not kept:
+            return wanted
+        self._plan.notes.append(f"{label} keeps what the file omits, unless you pass --prune: {', '.join(kept)}")
+        return wanted.model_copy(update=kept)
+
+    async def _drop_forbidden_secrets(self, section: str, name: str, wanted: Any, current: Any) -> Any:
+        """A comparison would confirm a guess, so it is made only for a role that could replace the secret."""
+        handler = self._handlers[section]
+        keys = [key for key in find_format(handler.model).secrets if getattr(wanted, key) is not None]
+        if not keys or self._role is Role.ADMIN:
+            return wanted
+        other = current.model_copy(update=dict.fromkeys(keys, SecretStr(secrets.token_hex(16))))
+        given = current.model_copy(update={key: getattr(wanted, key) for key in keys})
+        try:
+            calls = await handler.plan_put(name, given, other)
+        except InvalidArgument:
+            calls = []
+        if calls and all(self._role in METHODS[PREFIX + call.method].roles for call in calls):
+            return wanted
+        self._plan.notes.append(f"{section}/{name}: only an admin can compare or change its secret")
+        return wanted.model_copy(update=dict.fromkeys(keys))
+
+    async def _plan_removals(self, section: str, entries: Mapping[str, Any]) -> None:
+        handler, stored, calls = self._handlers[section], await self._read(section), {}
+        async for name in take_turns(sorted(stored.keys() - entries.keys())):
+            with self._collect_problems(section, name):
+                if removal := await handler.plan_removal(name, stored[name]):
+                    calls[name] = removal
+                    self._plan.changes.append(Change("remove", section, name, {}, {}))
+                else:
+                    self._plan.notes.append(f"{section}/{name} is never pruned")
+        if 2 * len(calls) > len(stored):
+            self._plan.mass_removals.append(f"{len(calls)} of {len(stored)} {section}")
+        await self._add_calls(section, calls)
+
+    async def _add_calls(self, section: str, by_name: Mapping[str, list[Call]]) -> None:
+        paths = {id(call): (section, name) for name, calls in by_name.items() for call in calls}
+        if paths:
+            with self._collect_problems(section):
+                combined = await self._handlers[section].combine([call for calls in by_name.values() for call in calls])
+                self._plan.calls += [(paths.get(id(call), (section,)), call) for call in combined]
+
+    async def _check_references(self, document: Mapping[str, Mapping[str, Any]]) -> None:
+        for section, entries in self._wanted.items():
+            async for name, entry in take_turns(entries.items()):
+                for target in self._handlers[section].list_references(name, entry):
+                    stored, given = await self._read(target.kind), document.get(target.kind, {})
+                    if target.name in stored or target.name in given or len(self._plan.problems) >= PROBLEMS_MAX:
+                        continue
+                    message = f"{target.kind}/{target.name[:64]} is neither in the cluster nor in the file"
+                    hint = suggest(target.name, [*given, *stored][:2_000], f"add it to the section {target.kind}")
+                    self._plan.problems.append(Problem((section, name, target.field_name), message, hint))
+
+    async def _check_unused(self) -> None:
+        removed = {(change.section, change.name) for change in self._plan.changes if change.action == "remove"}
+        for section, handler in self._handlers.items() if removed else ():
+            async for name, entry in take_turns((await self._read(section) | self._wanted.get(section, {})).items()):
+                for target in () if (section, name) in removed else handler.list_references(name, entry):
+                    if (target.kind, target.name) in removed:
+                        message = f"it cannot be pruned, because {section}/{name} uses it"
+                        hint = "add it to the file, or remove both"
+                        self._plan.problems.append(Problem((target.kind, target.name), message, hint))
+
+    @contextmanager
+    def _collect_problems(self, *path: str) -> Iterator[None]:
+        problems = self._plan.problems
+        try:
+            yield
+        except ValidationError as error:
+            if len(problems) < PROBLEMS_MAX:
+                schema = find_format(self._handlers[path[0]].model).adapter.json_schema()
+                problems.extend(explain_errors(error, schema, path))
+        except (InvalidArgument, NotFound, Conflict, AlreadyExists, SafetyRefused, Busy) as error:
+            inner = error.field_name.split(".") if isinstance(error, InvalidField) and error.field_name else ()
+            problems.append(Problem((*path, *inner), error.message, error.hint or SCHEMA_HINT))
+
+
+async def take_turns(items: Iterable[T]) -> AsyncIterator[T]:
+    """Yields the items, and lets other requests run in between."""
+    for count, item in enumerate(items, start=1):
+        yield item
+        if not count % ENTRIES_PER_TURN:
+            await asyncio.sleep(0)

@@ -1,0 +1,137 @@
+"""dwctl export, diff, apply and bucket set on a real node."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+import jsonschema
+import pytest
+
+from dwd.base.cluster_file.yaml_text import parse_documents
+from tests.integration.clients import client_at
+from tests.integration.harness import Cluster
+
+pytestmark = pytest.mark.slow
+SCHEMA = Path(__file__).parents[2] / "docs" / "schemas" / "cluster.json"
+SECRET = "correct-horse-battery-staple"
+FILE = """
+users: {app: {}, bob: {}}
+keys:
+  APPKEY0001: {user: app, secret: {from_env: APP_SECRET}}
+named_keys: {ledger: {}}
+remotes:
+  hooks: {endpoint: "http://127.0.0.1:9", access_key: hook, secret_key: {from_env: APP_SECRET}}
+buckets:
+  site:
+    owner: app
+    compression: zstd
+    criticality: low
+    versioning: suspended
+    ownership: ObjectWriter
+    block_public_access: [ignore_public_acls]
+    acl:
+      - {grantee: bob, permission: READ}
+      - {grantee: "http://acs.amazonaws.com/groups/global/AllUsers", permission: READ}
+    policy:
+      Version: 2012-10-17
+      Statement: [{Effect: Allow, Principal: "*", Action: "s3:GetObject", Resource: "arn:aws:s3:::site/*"}]
+    lifecycle:
+      TransitionDefaultMinimumObjectSize: all_storage_classes_128K
+      Rules:
+        - {Status: Enabled, Filter: {And: {Prefix: a&b, Tags: [{Key: k, Value: v}]}}, Expiration: {Days: 7}}
+        - {Status: Disabled, Filter: {Tag: {Key: k, Value: ""}}, Expiration: {Date: "2040-01-01T00:00:00Z"}}
+        - {Status: Enabled, Filter: {}, Transitions: [{Days: 0, StorageClass: STANDARD_IA}]}
+    cors: {CORSRules: [{AllowedOrigins: ["*"], AllowedMethods: [GET]}]}
+    website:
+      IndexDocument: {Suffix: index.html}
+      RoutingRules: [{Condition: {HttpErrorCodeReturnedEquals: 404}, Redirect: {ReplaceKeyPrefixWith: ""}}]
+    tags: {year: 2024, country: no}
+    logging: {bucket: vault, prefix: logs/}
+    notifications: [{id: new, remote: hooks, events: ["s3:ObjectCreated:*"]}]
+    notification_paths: {from_env: HOOK_PATHS}
+    quota: {bytes: 5GiB}
+    rules: {max_size: 1MiB, json_schema: {type: object}}
+  vault:
+    named_key: ledger
+    encryption_options: {bucket_key: true}
+    object_lock: {mode: governance, years: 1}
+"""
+BAD = """users: {new: {}}
+bucket: {}
+buckets:
+  aaa: {versoning: enabled}
+  bbb: {versioning: enable}
+  ccc: {owner: neww}
+  ddd: {profile: rs-9-9}
+  eee: {policy: {Statement: {Effect: Allow, Principal: "*", Action: "s3:*", Resource: "arn:aws:s3:::eee"}}}
+keys: {APPKEY0001: {user: new, secret: correct-horse-battery-staple}}
+"""
+
+
+def run_file(cluster: Cluster, text: str, *words: str) -> Any:
+    (cluster.root / "c.yaml").write_text(text)
+    ran = cluster.dwctl(*words, "-f", str(cluster.root / "c.yaml"))
+    assert SECRET not in ran.out + ran.err
+    return ran
+
+
+def test_export_recreates_every_bucket_setting(make_cluster: Callable[..., Cluster]) -> None:
+    cluster = make_cluster(1)
+    cluster.env |= {"APP_SECRET": SECRET, "HOOK_PATHS": f"new=/{SECRET}"}
+    assert run_file(cluster, FILE, "diff").code == 1
+    assert run_file(cluster, FILE, "apply").good().json["applied"]
+    assert run_file(cluster, FILE, "apply").good().json["changes"] == []
+    exported = cluster.dwctl("export", json_out=False).good().out
+    document = next(parse_documents(exported, "export"))[0]
+    jsonschema.validate(document, json.loads(SCHEMA.read_text()))
+    run_file(cluster, exported, "diff", "--prune").good()
+
+    bare = "buckets: {site: {criticality: high, ownership: BucketOwnerEnforced, block_public_access: true}, vault: {}}"
+    run_file(cluster, "buckets: {site: {}}", "diff").good()
+    run_file(cluster, bare, "apply", "--prune", "--yes").good()
+    run_file(cluster, bare, "diff", "--prune").good()
+    for flag in ("--yes", "--force"):
+        assert run_file(cluster, "buckets: {}", "apply", "--prune", flag).code == 4
+    run_file(cluster, "buckets: {}", "apply", "--prune", "--yes", "--force").good()
+
+    assert "the secret is missing" in run_file(cluster, exported, "apply").err
+    cluster.env["BUCKETS_SITE_NOTIFICATION_PATHS"] = f"new=/{SECRET}"
+    run_file(cluster, exported, "apply").good()
+    assert cluster.dwctl("export", json_out=False).out == exported
+    s3 = client_at(cluster.document["s3"], cluster.document["s3"]["endpoint"])
+    assert s3.get_bucket_cors(Bucket="site")["CORSRules"] == [{"AllowedOrigins": ["*"], "AllowedMethods": ["GET"]}]
+    audit = cluster.dwctl("audit", "query", "--limit", "500").good().out
+    assert "Admin/DeleteBucket" in audit
+    assert SECRET not in exported + audit + cluster.log("n1")
+
+
+def test_mistakes_change_nothing(make_cluster: Callable[..., Cluster], tmp_path: Path) -> None:
+    cluster = make_cluster(1)
+    s3 = client_at(cluster.document["s3"], cluster.document["s3"]["endpoint"])
+    s3.create_bucket(Bucket="data")
+    (tmp_path / "rules").write_text("Rules: [{Status: Enabled, Filter: {}, Expiration: {Days: 9}}]")
+    cluster.dwctl("bucket", "set", "data", "--lock", "governance:1d", "--lifecycle", str(tmp_path / "rules")).good()
+    assert s3.get_bucket_lifecycle_configuration(Bucket="data")["Rules"][0]["Expiration"] == {"Days": 9}
+    s3.put_object(Bucket="data", Key="old", Body=b"")
+    s3.delete_object(Bucket="data", Key="old")
+    before = cluster.dwctl("export").json
+    assert before["buckets"]["data"]["object_lock"] == {"mode": "governance", "days": 1}
+
+    assert cluster.dwctl("bucket", "set", "data", "--lock", "on", "--policy", str(tmp_path / "rules")).code == 2
+    refused = run_file(cluster, BAD, "apply")
+    assert refused.code == 2
+    for expected in ("buckets?", "versioning?", "enabled?", "new?", *(f"c.yaml:{n}:" for n in (2, 4, 5, 6, 7, 8, 9))):
+        assert expected in refused.err
+    assert "holds data" in run_file(cluster, "buckets: {other: {}}", "apply", "--prune", "--yes", "--force").err
+    run_file(cluster, "buckets: {other: {}}", "apply", "--dry-run").good()
+
+    cluster.dwctl("operator", "add", "olga", "--role", "operator", "--out", str(tmp_path / "olga")).good()
+    as_operator = ("--context", str(tmp_path / "olga" / "cluster.json"))
+    assert run_file(cluster, "buckets: {other: {block_public_access: false}}", "apply", *as_operator).code == 7
+    key = cluster.document["s3"]["access_key"]
+    cluster.env[before["keys"][key]["secret"]["from_env"]] = SECRET
+    assert run_file(cluster, json.dumps(before), "diff", *as_operator).json["changes"] == [], "it confirms guesses"
+    assert cluster.dwctl("export").json == before
