@@ -30,7 +30,7 @@ Dwctl = Callable[..., Ran]
 
 READ = """
     access explain; access show; group list; key list; key show; oidc list; policy list; policy show; role list;
-    role show;
+    role show; failover readiness;
     audit export; audit key; audit prove; audit query; audit show; audit status; audit tail; audit verify;
     compliance certificate list; compliance certificate show; compliance classes; compliance crypto;
     compliance proposal list;
