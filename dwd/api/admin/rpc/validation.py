@@ -33,7 +33,7 @@ from dwd.runtime.turns import in_turns
 
 BUILT_IN_FIELDS = (
     "dwd.api.admin.iam:_NAME",
-    "dwd.api.admin.users:_USER_NAME",
+    "dwd.api.admin.users:USER_NAME",
     "dwd.api.rest.exchange:IDEMPOTENCY_KEY",
     "dwd.api.s3.core.object_headers:_VALUE",
     "dwd.api.s3.core.parameters:_ENCODING_TYPE",
