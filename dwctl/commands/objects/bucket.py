@@ -12,7 +12,7 @@ from dwctl.commands.cluster import bucket_survive
 from dwctl.commands.cluster.settings.changes import node_lines
 from dwctl.commands.objects import bucket_rules, transfer
 from dwctl.jobs import PaceOption, WaitFirstJobFlags, given, run_job
-from dwctl.output import Output, confirm
+from dwctl.output import Output, chosen_output, confirm
 from dwctl.quotas import add_quota, ask_bucket_quota, quota_words
 from dwctl.session import Client, YesFlag, as_document
 from dwctl.tables import Column, table, when
@@ -71,6 +71,7 @@ def create(
         named_key=named_key,
     )
     made = client.change(client.stub.CreateBucket, request)
+    _warn(made.region_warning)
     sink.value(
         as_document(made),
         f"created bucket {made.name} (profile {_profile(made)}, owner {made.owner})\n"
@@ -199,6 +200,7 @@ def _set_at_rest(
         named_key=named_key,
     )
     found = client.change(client.keys.SetBucketAtRest, request)
+    _warn(found.region_warning)
     key = f" with key {found.named_key}" if found.named_key else ""
     return (
         as_document(found),
@@ -262,6 +264,11 @@ def delete(client: Client, sink: Output, name: NameArgument, yes: YesFlag = Fals
     confirm(f"Delete bucket {name} with its policy and rules?", yes=yes, name=name)
     client.change(client.stub.DeleteBucket, client.pb.DeleteBucketRequest(name=name))
     sink.value({"deleted": name}, f"deleted bucket {name}")
+
+
+def _warn(warning: str) -> None:
+    if warning:
+        chosen_output().note(f"warning: {warning}")
 
 
 def _quota(title: str, found: lifecycle_pb2.QuotaInfo | None) -> list[str]:

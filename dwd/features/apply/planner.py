@@ -188,7 +188,8 @@ class Planner:
                 schema = find_format(self._handlers[path[0]].model).adapter.json_schema()
                 problems.extend(explain_errors(error, schema, path))
         except (InvalidArgument, NotFound, Conflict, AlreadyExists, SafetyRefused, Busy) as error:
-            inner = error.field_name.split(".") if isinstance(error, InvalidField) and error.field_name else ()
+            key = error.field_name if isinstance(error, InvalidField) else ""
+            inner = filter(None, key.split(".") if len(path) > 1 else [key])  # the name of a setting has dots
             problems.append(Problem((*path, *inner), error.message, error.hint or SCHEMA_HINT))
 
 

@@ -48,6 +48,7 @@ def apply(
             names = first_few(f"{change.section}/{change.name}" for change in losing)
             confirm(f"Prune {names}?", yes=yes)
         request.plan_hash = plan.hash
+    shown_notes = set(plan.notes)
     try:
         plan = client.change(client.cluster_file.ApplyClusterFile, request, seconds=None)
     except DwError as error:
@@ -57,4 +58,6 @@ def apply(
             error.hint = "run the same command again to finish"
         raise
     files.raise_problems(plan.problems)
+    for note in sorted(set(plan.notes) - shown_notes):
+        sink.note(f"warning: {note}")
     sink.value({**as_document(plan), "applied": True}, f"applied {counted(len(plan.changes), 'change')}")

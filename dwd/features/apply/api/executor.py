@@ -51,21 +51,22 @@ class Executor:
         """Stops at the first call that fails."""
         for done, (path, call) in enumerate(plan.calls):
             with _name_entry(path, f"{done} of {len(plan.calls)} steps are done; applying again makes the rest"):
-                await self._call_when_admitted(call)
+                if warning := getattr(await self._call_when_admitted(call), "region_warning", ""):
+                    plan.notes.append(f"{'/'.join(path)}: {warning}")
                 await self._context.meta.refresh_view(deadline=self._context.deadline())
                 if call.fields.get("kind") == "bucket.profile":
                     await self._await_profile(call)
 
-    async def _call_when_admitted(self, call: Call) -> None:
+    async def _call_when_admitted(self, call: Call) -> object:
         """A large file can exceed the caller's rate limit."""
-        for retries_left in reversed(range(RETRIES_MAX)):
+        for _ in range(RETRIES_MAX):
             try:
-                await self._invoker.unary(self._prepare(call))
-                break
+                return await self._invoker.unary(self._prepare(call))
             except Busy as error:
-                if not retries_left or is_fixed_limit(error):
+                if is_fixed_limit(error):
                     raise
             await asyncio.sleep(RETRY_SECONDS)
+        return await self._invoker.unary(self._prepare(call))
 
     async def _await_profile(self, call: Call) -> None:
         """The job stores the profile first, and then converts the data in the background."""

@@ -59,7 +59,7 @@ class ClusterFileServicer(cluster_file_pb2_grpc.ClusterFileServicer):
         executor = Executor(self._context, peer_of(context))
         await executor.authorize(plan)
         await executor.run(plan)
-        return reply
+        return _describe_plan(plan)
 
     async def SetBucketSetting(self, request: pb.SetBucketSettingRequest, context: Context) -> pb.SetBucketSettingReply:
         try:
