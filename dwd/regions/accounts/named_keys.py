@@ -60,7 +60,7 @@ async def deliver_key(meta: MetaClient, links: Links, name: str, *, deadline: fl
                 )
             return (
                 f"region {region.name} has not confirmed the state of key {name} ({error.code}): "
-                "run `dwctl failover readiness` once it is reachable"
+                "check `dwctl keyring list` there once it is reachable"
             )
         if (difference := describe_difference(key, theirs.find(name))) is None:
             return ""

@@ -39,6 +39,7 @@ CHECK_SECONDS = 300.0
 ASK_SECONDS, HURRIED_ASK_SECONDS = 15.0, 4.0
 FINDINGS_PER_CHECK_MAX = 20
 PLAN_LINES_MAX = 20
+_NOT_ASKED = "not asked"
 
 _WARNINGS = gauge(
     "dwd.failover.readiness.warnings",
@@ -135,7 +136,7 @@ class ReadinessMonitor:
         own = matrix.federation.own
 
         async def ask(region: Region) -> _Response:
-            error_code = "federation.unreachable"
+            error_code = _NOT_ASKED if region.name == lost else "federation.unreachable"
             if region.number == own.number or region.name not in {lost, *matrix.out_of_reach()}:
                 try:
                     async with asyncio.timeout(seconds):
@@ -243,8 +244,10 @@ def _report_silence(direction: Direction, region: Region, response: _Response, o
         problem = f"{region.name} runs an older release, which cannot be compared and does not replicate named keys"
         return direction.report("comparison", problem, "dwctl upgrade plan RELEASE", run_in=region.name)
     outcome = "only its last known configuration was" if response.inventory else "its configuration was not"
-    problem = f"{region.name} has not reported ({response.error_code}), so {outcome} compared"
-    return direction.report("comparison", problem, "dwctl region health", run_in=own.name)
+    was_asked = response.error_code != _NOT_ASKED
+    cause = f"has not reported ({response.error_code})" if was_asked else "is presumed lost"
+    problem = f"{region.name} {cause}, so {outcome} compared"
+    return direction.report("comparison", problem, "dwctl region health", warn=was_asked, run_in=own.name)
 
 
 def _condense(findings: Iterable[Finding]) -> tuple[Finding, ...]:

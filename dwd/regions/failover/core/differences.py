@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Callable, Iterator, Mapping
+from dataclasses import replace
 
 from dwd.base.settings.frameworks import scope_of
 from dwd.base.settings.keys import split_key
@@ -60,6 +61,8 @@ def _compare_keys(direction: Direction, source: Inventory, target: Inventory) ->
     counterparts = {key.name: key for key in target.keys.keys}
     for key in source.keys.keys:
         other = counterparts.get(key.name)
+        if other and source.keys.shared and target.keys.shared:  # replication decides which state is the newer one
+            other = replace(other, enabled=key.enabled)
         if other and key.enabled and not other.enabled:  # enabling a key is never suggested
             region, difference = direction.source, describe_difference(other, key)
         else:

@@ -71,6 +71,13 @@ def test_equivalent_configuration_is_no_finding() -> None:
     assert not compare(source, build(backups={"": ""}))
 
 
+def test_a_stale_inventory_does_not_suggest_disabling_a_replicated_key() -> None:
+    stale, current = (
+        Inventory(keys=KeyStates(keys=(KeyState(name="k", enabled=enabled),), shared=True)) for enabled in (False, True)
+    )
+    assert not compare(stale, current)
+
+
 def test_both_directions_suggest_the_same_setting() -> None:
     eu, us = build(settings={"scrub.period": "3"}), build(settings={"scrub.period": "4"})
     assert compare(eu, us) == compare(us, eu, Direction(US, EU)) != []
