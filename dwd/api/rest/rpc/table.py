@@ -129,7 +129,7 @@ def read_path(message: Message, variables: Mapping[str, str]) -> None:
     _fill(message, dict(variables), "rest.bad_path", "the path")
 
 
-def _flatten(fields: Iterable[FieldDescriptor], prefix: str = "") -> Iterator[tuple[str, FieldDescriptor]]:
+def _flatten(fields: Iterable[Any], prefix: str = "") -> Iterator[tuple[str, FieldDescriptor]]:
     """Yields query parameters by name. The fields of a nested message get dotted names, such as `filter.bucket`."""
     for field in fields:
         if field.message_type is None or field.is_repeated:
