@@ -45,7 +45,7 @@ class Container:
             "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}",
             "HOME": str(root),
             "LC_ALL": "C.UTF-8",
-            "DWD_QUICKSTART_SECRET_KEY": "hidden-first",
+            "DWD_QUICKSTART_SECRET_KEY": "sesame-first",
             "DWD_LISTEN_S3": self.s3,
             "DWD_LISTEN_ADMIN": admin,
             "DWD_LISTEN_GRPC": grpc,
@@ -55,7 +55,7 @@ class Container:
         result = subprocess.run(
             command, env=self.environment, cwd=self.root, input="", capture_output=True, text=True, check=False
         )
-        assert "hidden" not in result.stdout + result.stderr
+        assert "sesame" not in result.stdout + result.stderr
         return result
 
     def check_health(self) -> str:
@@ -73,7 +73,7 @@ class Container:
                 yield process
             finally:
                 process.terminate()
-        assert "hidden" not in self.log.read_text()
+        assert "sesame" not in self.log.read_text()
 
     @contextmanager
     def serve(self, **variables: str) -> Iterator[None]:
@@ -91,17 +91,17 @@ class Container:
 def test_former_key_is_refused_when_the_variables_change(tmp_path: Path) -> None:
     container = Container(tmp_path)
     with container.serve():
-        assert container.list_buckets("admin", "hidden-first") == ["photos"]
+        assert container.list_buckets("admin", "sesame-first") == ["photos"]
         assert "photos" in container.execute("dwctl", "bucket", "list").stdout
-    with container.serve(SECRET_KEY="hidden-second", BUCKETS="videos"):
-        assert container.list_buckets("admin", "hidden-second") == ["photos", "videos"]
-        assert "hidden-second" in (container.store / "env").read_text()
+    with container.serve(SECRET_KEY="sesame-second", BUCKETS="videos"):
+        assert container.list_buckets("admin", "sesame-second") == ["photos", "videos"]
+        assert "sesame-second" in (container.store / "env").read_text()
         with pytest.raises(ClientError, match="SignatureDoesNotMatch"):
-            container.list_buckets("admin", "hidden-first")
+            container.list_buckets("admin", "sesame-first")
     with container.serve(ACCESS_KEY="ann"):
-        assert container.list_buckets("ann", "hidden-first") == ["photos", "videos"]
+        assert container.list_buckets("ann", "sesame-first") == ["photos", "videos"]
         with pytest.raises(ClientError, match="InvalidAccessKeyId"):
-            container.list_buckets("admin", "hidden-second")
+            container.list_buckets("admin", "sesame-second")
 
 
 def test_set_up_finishes_when_the_first_starts_were_interrupted(tmp_path: Path) -> None:
@@ -118,11 +118,11 @@ def test_set_up_finishes_when_the_first_starts_were_interrupted(tmp_path: Path) 
     with container.start(APPLY="cluster.yaml") as process:
         assert process.wait(120) == 2
         assert "cluster.yaml:2" in container.log.read_text()
-    secret.write_text("hidden-app\n")
+    secret.write_text("sesame-app\n")
     shutil.rmtree(container.store / "operator")
     with container.serve(APPLY="cluster.yaml"):
-        assert container.list_buckets("APPKEY", "hidden-app") == ["logs"]
-        assert "photos" in container.list_buckets("admin", "hidden-first")
+        assert container.list_buckets("APPKEY", "sesame-app") == ["logs"]
+        assert "photos" in container.list_buckets("admin", "sesame-first")
 
 
 def test_command_of_the_helm_hook_applies_the_file(tmp_path: Path) -> None:
@@ -131,14 +131,14 @@ def test_command_of_the_helm_hook_applies_the_file(tmp_path: Path) -> None:
     command = ("sh", "node.sh", "apply", "cluster.yaml", hashlib.sha256(CLUSTER_FILE.encode()).hexdigest())
     with container.serve():
         assert container.execute(*command).returncode == 2
-        (tmp_path / "secret").write_text("hidden-app\n")
+        (tmp_path / "secret").write_text("sesame-app\n")
         assert container.execute(*command).returncode == 0
-        assert container.list_buckets("APPKEY", "hidden-app") == ["logs"]
+        assert container.list_buckets("APPKEY", "sesame-app") == ["logs"]
 
 
 @pytest.mark.skipif(not shutil.which("ansible-playbook"), reason="ansible-playbook is not installed")
 def test_ansible_changes_nothing_when_it_applies_the_file_again(tmp_path: Path) -> None:
-    container, secret = Container(tmp_path), "hidden 'app' $HOME"
+    container, secret = Container(tmp_path), "sesame 'app' $HOME"
     (tmp_path / "cluster.yaml").write_text(CLUSTER_FILE.replace("from_file: secret", "from_env: APP_SECRET"))
     task = {"import_role": {"name": str(DEPLOY / "ansible" / "roles" / "dwd"), "tasks_from": "apply"}}
     variables = {

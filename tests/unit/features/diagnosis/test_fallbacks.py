@@ -38,7 +38,9 @@ def test_process_names_what_it_lacks(
     monkeypatch: pytest.MonkeyPatch, fallback: Fallback, target: str, value: object
 ) -> None:
     before = set(process_fallbacks.__wrapped__())
-    assert before <= {Fallback.MALLOC_TRIM, Fallback.LANDLOCK, Fallback.TCP_INFO}, "the locked wheels have the others"
+    assert before <= {Fallback.MALLOC_TRIM, Fallback.LANDLOCK, Fallback.TCP_INFO, Fallback.SHARED_OPENSSL}, (
+        "the locked wheels have the others"
+    )
     monkeypatch.setattr(target, value)
     assert set(process_fallbacks.__wrapped__()) == before | {fallback}
 
