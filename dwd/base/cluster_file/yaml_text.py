@@ -36,6 +36,10 @@ def parse_documents(text: str, source: str) -> Iterator[tuple[Any, Lines]]:
     except yaml.MarkedYAMLError as error:
         line = error.problem_mark.line + 1 if error.problem_mark else 1
         begun = f" ({error.context} from line {error.context_mark.line + 1})" if error.context_mark else ""
+        for number, content in list(enumerate(text.split("\n"), start=1))[max(0, line - 2) : line]:
+            if "\t" in content or "\xa0" in content:
+                message = "invalid YAML: the line has a tab or a no-break space"
+                raise invalid_at(f"{source}:{number}", message, "use ordinary spaces") from None
         raise invalid_at(f"{source}:{line}", f"invalid YAML: {error.problem}{begun}", _SYNTAX_HINT) from None
     except yaml.reader.ReaderError as error:
         line = text.encode()[: error.position].count(b"\n") + 1
@@ -79,6 +83,8 @@ class _Builder:
             raise self._invalid(event, "YAML tags are not supported", "put a value that begins with ! in quotes")
         value: Any
         if isinstance(event, yaml.ScalarEvent):
+            if len(path) > 2 and not (event.value or event.style):  # a file cut after `policy:` must not remove it
+                raise self._invalid(event, f"{path[-1][:64]} has no value", "add one, or write null to remove it")
             value = event.value if event.style or event.tag else _parse_scalar(self._read_text(event))
         elif isinstance(event, yaml.MappingStartEvent):
             value = self._build_mapping(path)
