@@ -91,7 +91,7 @@ class Line:
 
 
 INSTEAD = (
-    Line("export", {"ExportClusterFileReply.content": '{"buckets": {"photos": {"owner": "ann"}}}'}),
+    Line("export", {"ExportClusterFileReply.content": "{}"}),
     Line("diff --filename cluster.yaml", CHANGES),
     Line("apply --filename cluster.yaml", CHANGES),
     Line("compliance controls"),
@@ -106,8 +106,6 @@ INSTEAD = (
         {"AlertChannelTest.outcome": "delivered", "AlertChannelTest.reason": "", "AlertChannelTest.hint": ""},
     ),
     Line("backup repo attach old /mnt/backups --identity file"),
-    Line("bucket set photos --compression zstd:3"),
-    Line("bucket set photos --lifecycle none"),
     Line("bucket rules test photos cats/tom.jpg file"),
     Line("cluster tier show", {"SettingValue.name": TIER_SETTING}),
     Line("cluster verify", {"JobInfo.result": json.dumps(COUNTS)}),

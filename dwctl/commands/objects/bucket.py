@@ -184,10 +184,20 @@ def set_(
 
     documents = build_documents(versioning, object_lock, files)
     check_documents(client, name, documents, allow_public=allow_public)
-    stored, text = _set_at_rest(client, name, compression, encryption, named_key) if sets_storage else ({}, "")
+    stored, text = (
+        _set_at_rest(client, name, compression, encryption, named_key)
+        if sets_storage
+        else (_read_at_rest(client, name), "")
+    )
     set_documents(client, name, documents, allow_public=allow_public)
     changes = ", ".join(f"{kind} {'set' if document else 'removed'}" for kind, document in documents.items())
-    sink.value({**stored, "name": name, "changed": list(documents)}, f"{text}\nbucket {name}: {changes}".lstrip())
+    sink.value({**stored, "changed": list(documents)}, f"{text}\nbucket {name}: {changes}".lstrip())
+
+
+def _read_at_rest(client: Client, name: str) -> dict[str, Any]:
+    bucket = client.ask(client.stub.GetBucket, client.pb.GetBucketRequest(name=name))
+    fields = {key: getattr(bucket, key) for key in ("name", "compression", "encryption", "named_key")}
+    return as_document(client.keys_pb.BucketAtRest(**fields))
 
 
 def _set_at_rest(
