@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import argparse
 import statistics
+import sys
 import tempfile
 import time
 from pathlib import Path
@@ -58,6 +59,7 @@ def main() -> None:
     for name, value in (("first apply", apply_ms), ("status", status_ms), ("diff", diff_ms)):
         print(Figure(name=name, value=value, unit="ms"))
     print(Figure(name="diff / status", value=diff_ms / status_ms, unit="times", aim=RATIO_MAX))
+    sys.exit(diff_ms > RATIO_MAX * status_ms)
 
 
 if __name__ == "__main__":
