@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import json
+import os
+import signal
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
@@ -12,7 +15,7 @@ import pytest
 
 from dwd.base.cluster_file.yaml_text import parse_documents
 from tests.integration.clients import client_at
-from tests.integration.harness import Cluster
+from tests.integration.harness import Cluster, until
 
 pytestmark = pytest.mark.slow
 SCHEMA = Path(__file__).parents[2] / "docs" / "schemas" / "cluster.json"
@@ -104,7 +107,7 @@ def test_export_recreates_every_bucket_setting(make_cluster: Callable[..., Clust
     s3 = client_at(cluster.document["s3"], cluster.document["s3"]["endpoint"])
     assert s3.get_bucket_cors(Bucket="site")["CORSRules"] == [{"AllowedOrigins": ["*"], "AllowedMethods": ["GET"]}]
     audit = cluster.dwctl("audit", "query", "--limit", "500").good().out
-    assert "Admin/DeleteBucket" in audit
+    assert ":DeleteBucket" in audit
     assert SECRET not in exported + audit + cluster.log("n1")
 
 
@@ -135,3 +138,17 @@ def test_mistakes_change_nothing(make_cluster: Callable[..., Cluster], tmp_path:
     cluster.env[before["keys"][key]["secret"]["from_env"]] = SECRET
     assert run_file(cluster, json.dumps(before), "diff", *as_operator).json["changes"] == [], "it confirms guesses"
     assert cluster.dwctl("export").json == before
+
+
+def test_second_apply_finishes_when_the_node_was_killed(make_cluster: Callable[..., Cluster]) -> None:
+    cluster = make_cluster(1)
+    s3 = client_at(cluster.document["s3"], cluster.document["s3"]["endpoint"])
+    text = json.dumps({"buckets": {f"team-{n}": {"object_lock": {}, "tags": {"team": n}} for n in range(60)}})
+    with ThreadPoolExecutor(1) as pool:
+        first = pool.submit(run_file, cluster, text, "apply")
+        until("the first bucket exists", lambda: bool(s3.list_buckets()["Buckets"]))
+        os.kill(cluster.node("n1")["pid"], signal.SIGKILL)
+    assert first.result().code == 6
+    cluster.act("start", "n1")
+    assert run_file(cluster, text, "apply").good().json["changes"]
+    assert run_file(cluster, text, "diff").good().json["unchanged"] == 60
