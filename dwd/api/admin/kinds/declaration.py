@@ -27,7 +27,6 @@ class Replication(Enum):
 
     NONE = "no"
     ALL_REGIONS = "yes"
-    WITH_BUCKET = "with its bucket"
 
 
 class StoredState(Protocol):

@@ -13,7 +13,7 @@ import pytest
 
 import dwd
 from dwd.features.alerting.engine import store
-from dwd.features.backup.core.control_kinds import RECORDS, TABLES
+from dwd.features.backup.saved_kinds import collect_record_rules, collect_table_rules
 from dwd.features.intrusion.store import ALLOWED
 from tests.fakes.dr_node import dr_node
 
@@ -70,7 +70,9 @@ def test_every_kind_of_record_is_declared() -> None:
             module = ".".join(file.relative_to(ROOT.parent).with_suffix("").parts)
             found |= {(module, path) for path in paths_in(source, module) if module not in INDIRECT}
     assert len(found) > 50
-    undeclared = {one for one in found if not any(f"{one[1]}/".startswith(f"{kind}/") for kind in RECORDS)}
+    undeclared = {
+        one for one in found if not any(f"{one[1]}/".startswith(f"{kind}/") for kind in collect_record_rules())
+    }
     assert not undeclared, HOW
 
 
@@ -78,4 +80,4 @@ async def test_every_table_of_control_is_declared(tmp_path: Path) -> None:
     async with dr_node(tmp_path) as node:
         listed = "SELECT name FROM sqlite_schema WHERE type = 'table' AND name NOT LIKE 'sqlite_%'"
         tables = node.parts.meta.view._read(lambda reader: {row[0] for row in reader.rows(listed)})
-    assert tables == TABLES.keys(), HOW
+    assert tables == collect_table_rules().keys(), HOW
