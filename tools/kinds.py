@@ -1,0 +1,41 @@
+"""Writes docs/configuration.md from the declared kinds."""
+
+from __future__ import annotations
+
+from dwd.api.admin.kinds.declaration import KINDS, Kind
+from dwd.meta.core.control.backup_rules import LeftOut, Resumed, Saved
+
+_HEAD = """\
+# Kinds of configuration
+
+`make docs` generates this page from the declarations that backups, rollbacks and `dwctl apply` use.
+
+* **Section** is the kind's name in the files of `dwctl export` and `dwctl apply`.
+* **Restored** applies to a restore of the whole cluster. "On connect" means after `--connect` or the takeover.
+  "Manual task" means that the restore lists what you have to do.
+* **Replicated** says whether other regions get it. Set up everything else in each region.
+* **Blocks a rollback** gives the condition, and the [version](versions.md) below which it applies.
+
+| Kind | Section | Restored | Replicated | Blocks a rollback |
+| --- | --- | --- | --- | --- |"""
+
+
+def reference() -> str:
+    kinds = {kind.name: kind for declared in KINDS.all() for kind in declared}
+    listed = [kind for kind in kinds.values() if kind.title]
+    rows = [_format_row(kind, kinds[kind.stored_with or kind.name]) for kind in listed]
+    notes = [f"* **{kind.title}.** {kind.note}" for kind in listed if kind.note]
+    return "\n".join([_HEAD, *rows, "", "## Exceptions", "", *notes, ""])
+
+
+def _format_row(kind: Kind, storage: Kind) -> str:
+    checks = "; ".join(f"{check.when} ({check.version})" for check in kind.rollback_checks if not check.only_warns)
+    section = f"`{kind.name}`" if kind.handler else ""
+    return f"| {kind.title} | {section} | {_describe_restore(storage)} | {kind.replication.value} | {checks} |"
+
+
+def _describe_restore(kind: Kind) -> str:
+    rules = [*kind.tables.values(), *kind.records.values()]
+    if saved := next((rule for rule in rules if isinstance(rule, Saved)), None):
+        return "yes" if saved.resumed is Resumed.AT_ONCE else saved.resumed.value
+    return "manual task" if any(isinstance(rule, LeftOut) and rule.to_do for rule in rules) else "no"
