@@ -42,6 +42,11 @@ MISTAKES = {
     "did you mean heal.pace": "settings: {heal.pase: 1}",
     "dwctl compliance enable": "bucket_settings: {compliance.hipaa@bucket/photos: true}",
     "the secret key is missing": "remotes: {archive: {endpoint: 'http://127.0.0.1:1', access_key: ARCHIVE}}",
+    "a relative time": "drills: {point-in-time: {schedule: daily, arguments: {at: 1h ago}}}",
+    "at most 64 channels": "alert_channels:"
+    + "".join(
+        f"\n  c{number}: {{kind: slack, secret_url: {{from_env: URL}}, networks: [127.0.0.1]}}" for number in range(63)
+    ),
     "is built in": "policies: {readonly: {document: {}}}",
     "secret cannot be changed": "keys: {ANNKEY: {user: ann, secret: {from_env: ROTATED}}}",
     "admin cannot be changed": "users: {valid: {}, ann: {admin: true}}",

@@ -9,13 +9,13 @@ from typing import Literal, cast
 from pydantic import Field
 
 from dwd.api.admin.context import AdminContext
-from dwd.api.admin.kinds.fields import Seconds, blaming, conceal
+from dwd.api.admin.kinds.fields import Seconds, blaming, conceal, reserve_name
 from dwd.api.admin.kinds.handler import Call, Entry, Handler, InvalidField, Names, Reference, Secret, reveal
 from dwd.api.admin.remotes import check_authority
 from dwd.base.errors import InvalidArgument
 from dwd.features.alerting.channels.core.channel import Channel, Mail, OpsGenieOptions, Secrets
 from dwd.features.alerting.channels.core.checks import checked, parse_kind, parse_severities
-from dwd.features.alerting.channels.store import ChannelStore
+from dwd.features.alerting.channels.store import CHANNELS_MAX, ChannelStore
 from dwd.features.alerting.core.rule import Rule, Severity
 from dwd.features.alerting.core.typed_matchers import checked_matchers, spelled_label
 from dwd.features.alerting.engine.core import overrides, policies
@@ -87,6 +87,7 @@ class ChannelHandler(Handler[ChannelEntry]):
 
     async def read(self) -> dict[str, ChannelEntry]:
         store = ChannelStore(meta=self.context.meta, clock=self.context.clock, ring=self.context.keyring())
+        self._names = {channel.name for channel in store.known()}
         return {channel.name: _describe_channel(*store.open_known(channel.name)) for channel in store.known()}
 
     def normalize(self, name: str, wanted: ChannelEntry, current: ChannelEntry | None) -> ChannelEntry:
@@ -121,6 +122,7 @@ class ChannelHandler(Handler[ChannelEntry]):
         return entry
 
     async def plan_put(self, name: str, wanted: ChannelEntry, current: ChannelEntry | None) -> list[Call]:
+        reserve_name(self._names, name, CHANNELS_MAX, "channels")
         with blaming("authority"):
             check_authority(wanted.authority.encode())
         fields = {

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Iterable
 from typing import Any, cast
 
-from dwd.api.admin.kinds.fields import Bytes, Count, Seconds, blaming
+from dwd.api.admin.kinds.fields import Bytes, Count, Seconds, blaming, reserve_name
 from dwd.api.admin.kinds.handler import (
     Call,
     Entry,
@@ -19,14 +19,14 @@ from dwd.api.admin.kinds.handler import (
     reveal,
 )
 from dwd.base.errors import DwError
-from dwd.features.backup.capture.policies import check_policy, schedule_name
+from dwd.features.backup.capture.policies import POLICIES_MAX, check_policy, schedule_name
 from dwd.features.backup.catalogue.entries import Policy, check_name, policies, repos
 from dwd.features.backup.catalogue.lookup import open_named, target_at
 from dwd.features.backup.context import dr_context
 from dwd.features.backup.core.saved import Scope
 from dwd.features.backup.core.timetable import Timetable
 from dwd.features.backup.maintenance import status
-from dwd.features.backup.maintenance.registry import check_directory
+from dwd.features.backup.maintenance.registry import REPOS_MAX, check_directory
 from dwd.features.backup.repository.identities import parse_identity, wrap
 from dwd.features.backup.repository.repository import Repository, open_repository, require_empty
 from dwd.features.backup.schedules import schedules
@@ -89,7 +89,7 @@ class RepositoryHandler(Handler[RepositoryEntry]):
         self._dr = dr = dr_context(cast("FeatureContext", self.context))
         stored = {record.name: record.value async for record in repos(dr).each()}
         times = {record.name: record.value.timetable async for record in schedules(dr).each()}
-        entries = {}
+        entries, self._names = {}, set(stored)
         for name, on_target in zip(stored, await asyncio.gather(*map(self._read_target, stored)), strict=True):
             upkeep = {
                 work: UpkeepEntry(schedule=timetable.cron, zone=timetable.zone)
@@ -115,6 +115,7 @@ class RepositoryHandler(Handler[RepositoryEntry]):
 
     async def plan_put(self, name: str, wanted: RepositoryEntry, current: RepositoryEntry | None) -> list[Call]:
         check_name(name, "repository")
+        reserve_name(self._names, name, REPOS_MAX, "repositories")
         _check_recipients(wanted)
         calls, upkeep = [], self._plan_upkeep(name, wanted, None if wanted.take_over else current)
         if current:
@@ -185,10 +186,12 @@ class BackupPolicyHandler(Handler[BackupPolicyEntry]):
     async def read(self) -> dict[str, BackupPolicyEntry]:
         dr = dr_context(cast("FeatureContext", self.context))
         times = {record.name: record.value.timetable async for record in schedules(dr).each(schedule_name(""))}
-        return {
+        entries = {
             record.name: _describe_policy(record.value, times.get(schedule_name(record.name), Timetable(cron="")))
             async for record in policies(dr).each()
         }
+        self._names = set(entries)
+        return entries
 
     def normalize(self, _name: str, wanted: BackupPolicyEntry, _current: BackupPolicyEntry | None) -> BackupPolicyEntry:
         return wanted if wanted.schedule else wanted.model_copy(update={"window_seconds": 0})
@@ -200,6 +203,7 @@ class BackupPolicyHandler(Handler[BackupPolicyEntry]):
 
     async def plan_put(self, name: str, wanted: BackupPolicyEntry, _current: BackupPolicyEntry | None) -> list[Call]:
         check_name(name, "policy")
+        reserve_name(self._names, name, POLICIES_MAX, "backup policies")
         scope = Scope(bucket=wanted.bucket, prefix=wanted.prefix)
         check_policy(
             Policy(

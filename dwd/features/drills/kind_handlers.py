@@ -11,6 +11,7 @@ from pydantic import BeforeValidator, Field
 from dwd.api.admin.kinds.fields import Seconds, blaming
 from dwd.api.admin.kinds.handler import Call, Entry, Handler, InvalidField, Reference
 from dwd.base.job_arguments import with_plain_values
+from dwd.base.units import DAY_SECONDS
 from dwd.features.backup.context import dr_context
 from dwd.features.backup.core.timetable import Timetable
 from dwd.features.backup.schedules import schedules
@@ -60,8 +61,11 @@ class DrillHandler(Handler[DrillEntry]):
         }
 
     def normalize(self, _name: str, wanted: DrillEntry, _current: DrillEntry | None) -> DrillEntry:
+        now = self.context.clock.unix_ms()
         with blaming("arguments"):
-            arguments = with_plain_values(KIND, wanted.arguments, self.context.clock.unix_ms())
+            arguments = with_plain_values(KIND, wanted.arguments, now)
+        if arguments != with_plain_values(KIND, wanted.arguments, now + DAY_SECONDS * 1_000):
+            raise InvalidField("arguments", "a relative time would differ on each apply", hint="use a date, or omit it")
         return wanted.model_copy(update={"arguments": _drop_implied(arguments)})
 
     def list_references(self, _name: str, entry: DrillEntry) -> Iterable[Reference]:

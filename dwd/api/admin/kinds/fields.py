@@ -75,3 +75,10 @@ def require_version(context: AdminContext, what: str, version: int) -> None:
     """Raises Conflict meta.version_needed."""
     if context.meta.version(CONTROL_GROUP) < version:
         raise too_early(what, version)
+
+
+def reserve_name(names: set[str], name: str, limit: int, what: str) -> None:
+    """Adds a planned entry to the names in use. Raises InvalidField if the cluster would refuse one more."""
+    if name not in names and len(names) >= limit:
+        raise InvalidField("", f"at most {limit} {what} are allowed", hint="remove some before you add others")
+    names.add(name)

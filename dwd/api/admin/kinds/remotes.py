@@ -5,9 +5,10 @@ from __future__ import annotations
 from typing import Any
 
 from dwd.api.admin import remotes
-from dwd.api.admin.kinds.fields import blaming, check_plain_name, conceal
+from dwd.api.admin.kinds.fields import blaming, check_plain_name, conceal, reserve_name
 from dwd.api.admin.kinds.handler import Call, Entry, Handler, InvalidField, Secret, require_unchanged, reveal
 from dwd.api.admin.storage_classes import check_unused
+from dwd.meta.core.control.remotes import REMOTES_MAX
 from dwd.meta.core.control.rows import KeySource
 from dwd.net.keys.remote_keys import PURPOSE, decrypt_remote_keys
 from dwd.objects.s3client.core.address import AWS_REGION, check_endpoint
@@ -46,6 +47,7 @@ class RemoteHandler(Handler[RemoteEntry]):
                 secret_key=conceal(secret),
                 session_token=conceal(token),
             )
+        self._names = set(entries)
         return entries
 
     def normalize(self, name: str, wanted: RemoteEntry, current: RemoteEntry | None) -> RemoteEntry:
@@ -58,6 +60,7 @@ class RemoteHandler(Handler[RemoteEntry]):
 
     async def plan_put(self, name: str, wanted: RemoteEntry, current: RemoteEntry | None) -> list[Call]:
         check_plain_name(name)
+        reserve_name(self._names, name, REMOTES_MAX, "remotes")
         with blaming("source"):
             source = remotes.parse_source(wanted.source)
         if source is KeySource.STORED and not wanted.secret_key:

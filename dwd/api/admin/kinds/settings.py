@@ -28,7 +28,10 @@ from dwd.meta.settings import VERSION_MAX
 
 _CHANGE, _REMOTE = "ClusterSettings/ChangeSettings", "remote:"
 _CLASSES = {setting: name for name, setting in CLASS_PLACES.items()}
-_OWN_COMMANDS = {VERSION_MAX: "dwctl settings set", **dict.fromkeys(ENABLED.values(), "dwctl compliance enable")}
+_OWN_COMMANDS: dict[AnySetting, str] = {
+    VERSION_MAX: "dwctl settings set",
+    **dict.fromkeys(ENABLED.values(), "dwctl compliance enable"),
+}
 """Files do not hold these, so pruning can neither activate a new version nor end a framework."""
 
 

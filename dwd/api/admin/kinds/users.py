@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from collections import defaultdict
 from collections.abc import Iterable
 from datetime import UTC, datetime, timedelta
 from typing import Annotated
@@ -10,7 +11,15 @@ from typing import Annotated
 from pydantic import AwareDatetime, Field
 
 from dwd.api.admin import iam, users
-from dwd.api.admin.kinds.fields import Bytes, PolicyDocument, blaming, conceal, encode_policy, require_version
+from dwd.api.admin.kinds.fields import (
+    Bytes,
+    PolicyDocument,
+    blaming,
+    conceal,
+    encode_policy,
+    require_version,
+    reserve_name,
+)
 from dwd.api.admin.kinds.handler import (
     Call,
     Entry,
@@ -30,6 +39,7 @@ from dwd.meta.core.control.iam import entities
 from dwd.meta.core.control.iam.entities import Entity
 from dwd.meta.core.control.queries import ListBoxes, ListUsers
 from dwd.meta.core.control.rows import AccessKeyRow, BoxKind, Standing, UserRow
+from dwd.meta.core.control.users import KEYS_PER_USER_MAX
 from dwd.net.keys.access_keys import PURPOSE, AccessKey, decrypt_secret
 from dwd.net.keys.keyring import Keyring
 from dwd.runtime.turns import in_turns
@@ -163,7 +173,11 @@ class KeyHandler(Handler[KeyEntry]):
             more = page.more and bool(page.boxes)
         ring, rows = self.context.keyring().for_purpose(PURPOSE), (self.view.access_key(key).key for key in ids)
         entries = ((row.access_key, self._decode(row, ring)) for row in rows if row and row.user != entities.STS_USER)
-        return dict(await in_turns(collect(entries, ENTRIES_A_TURN)))
+        keys = dict(await in_turns(collect(entries, ENTRIES_A_TURN)))
+        self._ids_by_user = defaultdict[str, set[str]](set)
+        for name, key in keys.items():
+            self._ids_by_user[key.user].add(name)
+        return keys
 
     def normalize(self, name: str, wanted: KeyEntry, current: KeyEntry | None) -> KeyEntry:
         if wanted.expires:
@@ -180,6 +194,7 @@ class KeyHandler(Handler[KeyEntry]):
             require_unchanged(wanted, current, "user", "secret", "expires", "policy", hint=hint)
             return [switch]
         iam.require_active(self.context)
+        reserve_name(self._ids_by_user[wanted.user], name, KEYS_PER_USER_MAX, "keys for one user")
         if not wanted.secret:
             raise InvalidField(
                 "secret", "a new access key requires a secret", hint="add `secret` with a file or a variable"
