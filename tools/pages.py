@@ -16,7 +16,14 @@ from tools import command_lines
 
 LINE_COLUMNS_MAX = 120
 GENERATED = {"docs/commands.md", "docs/metrics.md", "docs/settings.md"}
-REFERENCE = GENERATED | {"docs/alerts.md", "docs/jobs.md", "docs/rights.md", "docs/sql-tables.md", "docs/versions.md"}
+REFERENCE = GENERATED | {
+    "docs/alerts.md",
+    "docs/configuration.md",
+    "docs/jobs.md",
+    "docs/rights.md",
+    "docs/sql-tables.md",
+    "docs/versions.md",
+}
 """`make docs` generates these, so they do not count as written words."""
 WORDS_MAX = 90_000
 INDEX = "docs/README.md"
