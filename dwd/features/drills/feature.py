@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from dwd.api.admin.kinds.declaration import KINDS
+from dwd.api.admin.points import SYSTEM_BUCKETS
 from dwd.api.plugins.access import ADMIN, OPERATE, READ, RUNNING
 from dwd.api.plugins.feature import Feature, JobSpec, Service, WorkerSpec, has_records
 from dwd.features.alerting.points import ALERT_RULES
@@ -50,5 +51,9 @@ FEATURE = Feature(
     ),
     audited_fields="cron format scenario",
     audited_arguments="rpo rto scenario timeout",
-    extensions=(KINDS.add("dwd.features.drills.kinds:KINDS"), ALERT_RULES.add("dwd.features.drills.alerts:SECTIONS")),
+    extensions=(
+        SYSTEM_BUCKETS.add("dwd.features.drills.own_buckets:is_drill_bucket"),
+        KINDS.add("dwd.features.drills.kinds:KINDS"),
+        ALERT_RULES.add("dwd.features.drills.alerts:SECTIONS"),
+    ),
 )

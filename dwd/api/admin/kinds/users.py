@@ -95,11 +95,12 @@ class UserHandler(Handler[UserEntry]):
             rows += page.users
             more = page.more
         _, self._oldest_admin = min(((row.created, row.name) for row in rows if row.admin), default=(0, ""))
-        system = await SYSTEM_BUCKETS.in_use(self.context)  # such a bucket has an owner of the same name
+        system = await SYSTEM_BUCKETS.in_use(self.context)  # the audit archive has an owner of the same name
         entries = (
             (row.name, self._decode(row))
             for row in rows
-            if row.name != entities.STS_USER and not any(is_system(self.view, row.name) for is_system in system)
+            if row.name != entities.STS_USER
+            and not any(is_system(self.view, row.name) and self.view.buckets(row.name) for is_system in system)
         )
         return dict(await in_turns(collect(entries, ENTRIES_A_TURN)))
 

@@ -1,0 +1,13 @@
+"""Recognizes the buckets that drills create, so that cluster files neither export nor prune them."""
+
+from __future__ import annotations
+
+from dwd.features.drills import canaries
+from dwd.features.drills.scenarios import probes
+from dwd.meta.view import ControlView
+
+
+def is_drill_bucket(view: ControlView, name: str) -> bool:
+    """A bucket of such a name that an ordinary user owns, or that has object lock, is not one of them."""
+    row = view.bucket(name) if name in {canaries.BUCKET, probes.BUCKET} else None
+    return bool(row and not row.object_lock and (owner := view.user(row.owner)) and owner.admin)
