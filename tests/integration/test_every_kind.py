@@ -156,7 +156,7 @@ def check_scopes_and_remote_tier(cluster: Cluster, server: Cluster) -> None:
         "access_key": s3["access_key"],
         "secret_key": {"from_env": "TIER"},
     }
-    settings = {"heal.pace@node/n1": 2, CLASS_PLACES["GLACIER"].name: "remote:cold/photos"}
+    settings = {"heal.pace@node/n1": "2MiB", CLASS_PLACES["GLACIER"].name: "remote:cold/photos"}
     document = {"remotes": {"cold": remote}, "settings": settings}
     assert len(apply(cluster, document).good().json["changes"]) == 3
     assert apply(cluster, document, "--prune").good().json["changes"] == []
