@@ -650,7 +650,7 @@ groups:
       summary: Region {{ $labels.region }} is unreachable
       description: The region is down or partitioned. This region cannot distinguish the two cases. Its clients may have no service, and the replication backlog for it is growing.
       command: dwctl region health
-      runbook: docs/how-to/regions.md#add-a-region
+      runbook: docs/how-to/failover.md#fail-over-a-region
   - alert: ReplicationLagging
     expr: max by (cluster, region) (dwd_geo_lag_age_seconds) > 300
     for: 5m
@@ -684,6 +684,17 @@ groups:
       description: The other region is reachable but rejects some changes. They are kept and retried. The affected objects exist only in this region.
       command: dwctl geo dead-letters list --region {{ $labels.region }}
       runbook: docs/how-to/regions.md#add-a-region
+  - alert: FailoverNotReady
+    expr: max by (cluster, region) (dwd_failover_readiness_warnings) > 0
+    for: 15m
+    keep_firing_for: 1m
+    labels:
+      severity: warning
+    annotations:
+      summary: Region {{ $labels.region }} is not ready for a failover
+      description: It lacks keys, configuration, changes or space that it needs to replace another region. After a failover, clients may miss objects or events, and backups or alerts may stop.
+      command: dwctl failover readiness --to {{ $labels.region }}
+      runbook: docs/how-to/failover.md#fail-over-a-region
   - alert: ConflictsWaiting
     expr: sum by (cluster) (dwd_conflicts_open) > 0
     for: 1h
