@@ -46,7 +46,7 @@ def parse_documents(text: str, source: str) -> Iterator[tuple[Any, Lines]]:
         raise invalid_at(f"{source}:{line}", "the line has a control character", "remove it") from None
 
 
-def format_yaml(document: object) -> str:
+def format_yaml(document: object, *, ascii_only: bool = False) -> str:
     """Returns YAML that `parse_documents` reads back unchanged."""
 
     class Dumper(yaml.SafeDumper):
@@ -59,7 +59,7 @@ def format_yaml(document: object) -> str:
                 style = "|"
             return super().represent_scalar(tag, value, style)
 
-    return yaml.dump(document, Dumper=Dumper, sort_keys=False, allow_unicode=True, width=120)
+    return yaml.dump(document, Dumper=Dumper, sort_keys=False, allow_unicode=not ascii_only, width=120)
 
 
 def invalid_at(place: str, message: str, hint: str) -> InvalidArgument:

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import json
+import sys
 from typing import Annotated
 
 import typer
 
 from dwctl.commands.features.apply.plan import PLAN_SECONDS
-from dwctl.output import Output, print_bytes, tell
+from dwctl.output import Output, print_exact, tell
 from dwctl.session import Client
 
 EXAMPLE = "Example: dwctl export buckets users"
@@ -30,4 +31,4 @@ def export(
     if sink.as_json:
         sink.value(document, "")
     else:
-        print_bytes([format_yaml(document).encode()])
+        print_exact(format_yaml(document, ascii_only=sys.stdout.encoding != "utf-8"), end="")
