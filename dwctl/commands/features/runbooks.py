@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from dwd.pb.admin.v1 import runbooks_pb2 as pb
 
 app = typer.Typer(no_args_is_help=True)
-BookArgument = Annotated[str, typer.Argument(help="The name of a built-in runbook, or a YAML file.")]
+BookArgument = Annotated[str, typer.Argument(help="The name of a runbook, or a YAML file.")]
 PairsArgument = Annotated[list[str] | None, typer.Argument(help="Parameters, each as NAME=VALUE.")]
 RunArgument = Annotated[str, typer.Argument(help="The run's job ID, such as j142.")]
 StepOption = Annotated[str, typer.Option(help="The step, if several are waiting.")]
@@ -36,7 +36,7 @@ REHEARSE_SECONDS = 150.0
 
 @app.command("list", epilog="Example: dwctl runbook list")
 def list_(client: Client, sink: Output) -> None:
-    """List the built-in runbooks."""
+    """List the built-in and stored runbooks."""
     found = client.ask(client.runbooks.ListRunbooks, client.runbooks_pb.ListRunbooksRequest())
     rows = [(one.name, one.summary, " ".join(p.name for p in one.parameters if p.required)) for one in found.runbooks]
     sink.table(table("runbooks", ("name", "does", Column(name="needs", rank=1)), rows), as_document(found))
@@ -79,9 +79,12 @@ def lint(
 ) -> None:
     """Validate a runbook.
 
-    No cluster is needed. Prints each problem with its line number, and exits 2 if there are any.
+    A file needs no cluster. Prints each problem with its line number, and exits 2 if there are any.
     """
-    sink.value(as_document(_linted(runbook, context, sink, here=not context)), f"{runbook}: no problems")
+    sink.value(
+        as_document(_linted(runbook, context, sink, here=not (context or _is_stored(runbook)))),
+        f"{runbook}: no problems",
+    )
 
 
 @app.command(epilog="Example: dwctl runbook run region-failover region=eu --dry-run")
@@ -136,11 +139,12 @@ def try_out(
 
     Steps are approved automatically, and the cluster is removed afterwards.
     """
-    _linted(runbook, None, sink, here=True)
+    source = _linted(runbook, None, sink, here=not _is_stored(runbook)).source
     sink.note("starting a scratch cluster")
     with trial(nodes=nodes, regions=regions, answers=_pairs(answer)) as scratch:
         with admin(scratch.context) as client:
             order = _order(client, runbook, parameters, secret, scripts=allow_scripts)
+            order.runbook.name, order.runbook.source = "", source
             job = client.change(client.runbooks.StartRunbook, order).job
         Follower(job, scratch.context, sink, scripts=allow_scripts, attend=partial(scratch.attend, job)).follow()
 
@@ -268,12 +272,21 @@ def _order(
     return order
 
 
+def _is_file(runbook: str) -> bool:
+    return "/" in runbook or "." in runbook
+
+
+def _is_stored(runbook: str) -> bool:
+    from dwd.features.runbooks.library import shipped
+
+    return not (_is_file(runbook) or runbook in shipped())
+
+
 def _choice(runbook: str) -> pb.RunbookChoice:
     from dwd.pb.admin.v1.runbooks_pb2 import RunbookChoice
 
-    is_file = "/" in runbook or "." in runbook
     with blaming(runbook, code="runbook.file"):
-        return RunbookChoice(source=read_text(runbook)) if is_file else RunbookChoice(name=runbook)
+        return RunbookChoice(source=read_text(runbook)) if _is_file(runbook) else RunbookChoice(name=runbook)
 
 
 def _secret(name: str, file: str) -> str:

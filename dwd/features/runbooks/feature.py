@@ -1,7 +1,7 @@
 """Runs scripted procedures as durable jobs, with approvals."""
 
 from dwd.api.admin.kinds.declaration import KINDS
-from dwd.api.plugins.access import OPERATE, READ, RUNNING, STATUS
+from dwd.api.plugins.access import ADMIN, OPERATE, READ, RUNNING, STATUS
 from dwd.api.plugins.feature import Feature, JobSpec, Service
 from dwd.api.points import CONSOLE_PAGES
 
@@ -19,6 +19,8 @@ FEATURE = Feature(
                 "ListRunbooks": STATUS,
                 "LintRunbook": STATUS,
                 "RehearseRunbook": STATUS,
+                "PutRunbook": ADMIN,  # it runs with the rights of whoever starts it, who may be an admin
+                "RemoveRunbook": ADMIN,
                 "StartRunbook": OPERATE,
                 "ListRunbookRuns": READ,
                 "GetRunbookRun": READ,

@@ -3,13 +3,19 @@
 from __future__ import annotations
 
 from dwd.api.admin.kinds.declaration import Kind
-from dwd.meta.core.control.backup_rules import HISTORY, TEMPORARY
+from dwd.meta.core.control.backup_rules import HISTORY, TEMPORARY, Saved
 
 KINDS = (
+    Kind(
+        name="runbooks",
+        title="Runbooks",
+        records={"runbook.source": Saved("runbook")},
+        note="Releases before 1.3 ignore them.",
+        handler="dwd.features.runbooks.kind_handlers:RunbookHandler",
+    ),
     Kind(
         name="runbook_runs",
         title="Runs of runbooks",
         records={"runbook.run": HISTORY, "runbook.step": HISTORY, "runbook.order": TEMPORARY},
-        note="A runbook itself is a file that each run submits, so there is nothing to apply.",
     ),
 )

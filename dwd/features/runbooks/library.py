@@ -29,7 +29,7 @@ def source_of(name: str) -> str:
     """Raises NotFound."""
     if name not in shipped():
         hint = "run `dwctl runbook list`; to use a file, specify a name that ends in .yaml"
-        raise NotFound("runbook.not_found", f"built-in runbook {name[:64]!r} not found", hint=hint)
+        raise NotFound("runbook.not_found", f"runbook {name[:64]!r} not found", hint=hint)
     return shipped()[name]
 
 

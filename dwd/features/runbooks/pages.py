@@ -1,4 +1,4 @@
-"""Runbooks: those that are shipped, the dry run that comes before a start, and runs that wait for people."""
+"""Runbooks: their list, the dry run that comes before a start, and runs that wait for people."""
 
 from __future__ import annotations
 
@@ -31,11 +31,11 @@ async def _runbook(view: View) -> Values:
     for book in (await view.look("Runbooks/ListRunbooks")).runbooks:
         if book.name == name:
             return {"book": book, "given": _given(view), "field": FIELD}
-    raise NotFound("runbook.not_found", f"built-in runbook {name[:64]!r} not found", hint="see `dwctl runbook list`")
+    raise NotFound("runbook.not_found", f"runbook {name[:64]!r} not found", hint="see `dwctl runbook list`")
 
 
 def _given(view: View) -> dict[str, str]:
-    """The parameters stand in one variable of the address. No shipped runbook takes a secret."""
+    """The parameters stand in one variable of the address, so only dwctl can pass secrets."""
     return dict(parse_qsl(view.arguments["given"]))
 
 

@@ -19,7 +19,8 @@ from dwd.features.runbooks.core.parameters import bind
 from dwd.features.runbooks.core.replies import next_move
 from dwd.features.runbooks.executor import StepExecutor
 from dwd.features.runbooks.journal import Journal, Run, key_of
-from dwd.features.runbooks.library import load, require_known_spellings, source_of
+from dwd.features.runbooks.library import load, require_known_spellings
+from dwd.features.runbooks.store import RunbookStore
 from dwd.features.runbooks.thread_pool import in_pool
 from dwd.meta.core.control.job_rows import JobRow
 from dwd.meta.core.fencing import FENCED
@@ -53,7 +54,7 @@ class RunbookKind:
         if "order" in arguments:
             await self._order(arguments)
         else:
-            source = source_of(arguments.get("runbook", ""))
+            source = await RunbookStore(self._context).read_source(arguments.get("runbook", ""))
             bind(runbook := await load(self._context, source), _parameters(arguments), {})
             require_known_spellings(self._context, runbook, arguments)
         line = (

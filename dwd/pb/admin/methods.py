@@ -597,7 +597,7 @@ class AdminMethods(ABC):
         return self._call('drills', 'Drills', 'LendDrillIdentity', {'job': job, 'identity': identity}, changing=True)
 
     def lint_runbook(self, *, name: str | None = None, source: str | None = None) -> runbooks_pb2.RunbookInfo:
-        'Validates a runbook, and returns its description or its problems. Errors: NotFound.\n\nname: The name of a built-in runbook.\n\nsource: The YAML source of a runbook. Used if `name` is empty.'
+        'Validates a runbook, and returns its description or its problems. Errors: NotFound.\n\nname: The name of a built-in or stored runbook.\n\nsource: The YAML source of a runbook. Used if `name` is empty.'
         return self._call('runbooks', 'Runbooks', 'LintRunbook', {'name': name, 'source': source}, changing=True)
 
     def list_access(self, *, review: str | None = None, skip: int | None = None) -> reviews_pb2.AccessList:
@@ -817,7 +817,7 @@ class AdminMethods(ABC):
         return self._call('runbooks', 'Runbooks', 'ListRunbookRuns', {'runbook': runbook}, changing=False)
 
     def list_runbooks(self) -> runbooks_pb2.ListRunbooksReply:
-        'Lists the built-in runbooks, without their source.'
+        'Lists the built-in and stored runbooks, without their source.'
         return self._call('runbooks', 'Runbooks', 'ListRunbooks', {}, changing=False)
 
     def list_scans(self, *, local: bool | None = None) -> advisories_pb2.ListScansReply:
@@ -988,6 +988,10 @@ class AdminMethods(ABC):
         'Uploads one part. The first message contains only the header fields, and the others contain only data.'
         return self._call('bulk', 'Bulk', 'PutPart', {'requests': requests}, changing=True)
 
+    def put_runbook(self, *, name: str | None = None, source: str | None = None) -> runbooks_pb2.PutRunbookReply:
+        'Stores a runbook, or replaces the one of that name. Errors: InvalidArgument, Conflict (the upgrade is not final).\n\nname: The name, which must match the one in the source.\n\nsource: The YAML source.'
+        return self._call('runbooks', 'Runbooks', 'PutRunbook', {'name': name, 'source': source}, changing=True)
+
     def put_vault_key(self, *, name: str | None = None, endpoint: str | None = None, key: str | None = None, secret: str | None = None, role_id: str | None = None, namespace: str | None = None, authority: str | None = None, cache_seconds: int | None = None, auth_mount: str | None = None) -> keys_pb2.NamedKey:
         'Creates a named key in Vault, moves an existing one there, or changes how Vault is reached. Errors: InvalidArgument, Conflict.\n\nendpoint: The address of Vault or OpenBao, such as https://vault.example.com:8200.\n\nkey: The transit key, as MOUNT/NAME.\n\nsecret: A token, or with `role_id` the secret ID of an AppRole.\n\nauthority: CA certificates in PEM, if the system\'s do not cover Vault.\n\ncache_seconds: How long a process keeps the unwrapped key. 0 means 300.\n\nauth_mount: Where AppRole is mounted. Empty means "approle".'
         return self._call('keys', 'Keys', 'PutVaultKey', {'name': name, 'endpoint': endpoint, 'key': key, 'secret': secret, 'role_id': role_id, 'namespace': namespace, 'authority': authority, 'cache_seconds': cache_seconds, 'auth_mount': auth_mount}, changing=True)
@@ -1051,6 +1055,10 @@ class AdminMethods(ABC):
     def remove_repository(self, *, name: str | None = None) -> repositories_pb2.RemoveRepositoryReply:
         'Removes a repository from the cluster without deleting its files. Errors: NotFound, Conflict (a policy or a job uses the repository).'
         return self._call('repositories', 'Repositories', 'RemoveRepository', {'name': name}, changing=True)
+
+    def remove_runbook(self, *, name: str | None = None) -> runbooks_pb2.RemoveRunbookReply:
+        'Removes a stored runbook. Its runs continue. Errors: NotFound.'
+        return self._call('runbooks', 'Runbooks', 'RemoveRunbook', {'name': name}, changing=True)
 
     def remove_sink(self, *, name: str | None = None) -> siem_pb2.RemoveSinkReply:
         'Removes a sink. Errors: NotFound.'

@@ -27,6 +27,7 @@ from dwd.features.runbooks.core.templates import as_text
 from dwd.features.runbooks.dry_run import DryRun
 from dwd.features.runbooks.journal import Journal, Run, key_of
 from dwd.features.runbooks.library import load, require_known_spellings, shipped
+from dwd.features.runbooks.store import RunbookStore
 from dwd.features.runbooks.thread_pool import in_pool
 from dwd.features.runbooks.wiring import runbook_context
 from dwd.meta.core.control.job_rows import JobRow, JobState
@@ -40,7 +41,7 @@ READERS_MAX = 2
 """So many runbooks of callers are linted or rehearsed at once: each takes a thread."""
 DETAILS_BYTES_MAX = 2 * 1024 * 1024
 OWN_FILE = " (own file)"
-"""Tells approvers that a runbook only has the name of a shipped one."""
+"""Tells approvers that a runbook only has the name of a shipped or stored one."""
 _log = structlog.get_logger("dwd.admin")
 
 
@@ -50,16 +51,31 @@ class RunbooksServicer(runbooks_pb2_grpc.RunbooksServicer):
         self._readers = asyncio.Semaphore(READERS_MAX)
         self._shipped: list[pb.RunbookInfo] = []
         """They never change, and reading all of them takes longer than a page of the console may."""
+        self._store = RunbookStore(self._runbooks)
+        self._stored_by_source: dict[str, pb.RunbookInfo] = {}
 
     async def ListRunbooks(self, request: pb.ListRunbooksRequest, context: Context) -> pb.ListRunbooksReply:
         if not self._shipped:
             async with self._readers:
                 self._shipped = [info_of(await load(self._runbooks, one)) for one in shipped().values()]
-        return pb.ListRunbooksReply(runbooks=self._shipped)
+        self._stored_by_source = {
+            source: self._stored_by_source.get(source) or await self._describe_stored(name, source)
+            for name, source in self._store.list_known().items()
+        }
+        return pb.ListRunbooksReply(runbooks=[*self._shipped, *self._stored_by_source.values()])
+
+    async def PutRunbook(self, request: pb.PutRunbookRequest, context: Context) -> pb.PutRunbookReply:
+        async with self._readers:
+            await self._store.put(request.name, request.source)
+        return pb.PutRunbookReply()
+
+    async def RemoveRunbook(self, request: pb.RemoveRunbookRequest, context: Context) -> pb.RemoveRunbookReply:
+        await self._store.remove(request.name)
+        return pb.RemoveRunbookReply()
 
     async def LintRunbook(self, request: pb.RunbookChoice, context: Context) -> pb.RunbookInfo:
         async with self._readers:
-            return await in_pool(linted, request)
+            return await in_pool(linted, self._resolve(request))
 
     async def RehearseRunbook(self, request: pb.RunbookOrder, context: Context) -> pb.RunbookRun:
         runbooks, peer = self._runbooks, peer_of(context)
@@ -78,6 +94,7 @@ class RunbooksServicer(runbooks_pb2_grpc.RunbooksServicer):
 
     async def StartRunbook(self, request: pb.RunbookOrder, context: Context) -> pb.RunbookRun:
         runbooks = self._runbooks
+        await runbooks.meta.refresh_view(deadline=runbooks.deadline())  # a stored runbook may just have changed
         runbook, run, secrets = await self._ordered(request, await runbooks.admin.identify(str(peer_of(context))))
         if runbook.has_scripts and not request.allow_scripts:
             message = f"{runbook.name} runs scripts on your machine"
@@ -135,12 +152,24 @@ class RunbooksServicer(runbooks_pb2_grpc.RunbooksServicer):
     async def AbandonRunbookScript(self, request: pb.RunbookWord, context: Context) -> pb.RunbookStep:
         return _step(await self._reply(request, context, replies.SCRIPT, replies.abandoned), request.job)
 
+    def _resolve(self, choice: pb.RunbookChoice) -> pb.RunbookChoice:
+        """Replaces the name of a stored runbook with its source."""
+        source = None if choice.name in shipped() else self._store.list_known().get(choice.name)
+        return pb.RunbookChoice(source=source) if source else choice
+
+    async def _describe_stored(self, name: str, source: str) -> pb.RunbookInfo:
+        async with self._readers:
+            description = await in_pool(linted, pb.RunbookChoice(source=source))
+        description.name, description.source = name, ""
+        return description
+
     async def _ordered(self, request: pb.RunbookOrder, actor: Actor) -> tuple[Runbook, Run, dict[str, str]]:
-        source, now = chosen_source(request.runbook), self._context.clock.unix_ms()
+        source, now = chosen_source(self._resolve(request.runbook)), self._context.clock.unix_ms()
         runbook = await load(self._runbooks, source)
         require_known_spellings(self._runbooks, runbook, {})
         values, secrets = bind(runbook, dict(request.parameters), dict(request.secrets))
-        name = runbook.name if shipped().get(runbook.name, source) == source else runbook.name + OWN_FILE
+        named = {**self._store.list_known(), **shipped()}
+        name = runbook.name if named.get(runbook.name, source) == source else runbook.name + OWN_FILE
         return runbook, Run(runbook=name, source=source, parameters=values, starter=actor, began_unix_ms=now), secrets
 
     async def _reply(self, word: pb.RunbookWord, context: Context, want: str, rule: Rule) -> Entry:

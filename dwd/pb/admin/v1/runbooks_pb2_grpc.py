@@ -40,6 +40,16 @@ class RunbooksStub:
                 request_serializer=dwd_dot_admin_dot_v1_dot_runbooks__pb2.ListRunbooksRequest.SerializeToString,
                 response_deserializer=dwd_dot_admin_dot_v1_dot_runbooks__pb2.ListRunbooksReply.FromString,
                 _registered_method=True)
+        self.PutRunbook = channel.unary_unary(
+                '/dwd.admin.v1.Runbooks/PutRunbook',
+                request_serializer=dwd_dot_admin_dot_v1_dot_runbooks__pb2.PutRunbookRequest.SerializeToString,
+                response_deserializer=dwd_dot_admin_dot_v1_dot_runbooks__pb2.PutRunbookReply.FromString,
+                _registered_method=True)
+        self.RemoveRunbook = channel.unary_unary(
+                '/dwd.admin.v1.Runbooks/RemoveRunbook',
+                request_serializer=dwd_dot_admin_dot_v1_dot_runbooks__pb2.RemoveRunbookRequest.SerializeToString,
+                response_deserializer=dwd_dot_admin_dot_v1_dot_runbooks__pb2.RemoveRunbookReply.FromString,
+                _registered_method=True)
         self.LintRunbook = channel.unary_unary(
                 '/dwd.admin.v1.Runbooks/LintRunbook',
                 request_serializer=dwd_dot_admin_dot_v1_dot_runbooks__pb2.RunbookChoice.SerializeToString,
@@ -97,7 +107,21 @@ class RunbooksServicer:
     """
 
     def ListRunbooks(self, request, context):
-        """Lists the built-in runbooks, without their source.
+        """Lists the built-in and stored runbooks, without their source.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def PutRunbook(self, request, context):
+        """Stores a runbook, or replaces the one of that name. Errors: InvalidArgument, Conflict (the upgrade is not final).
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def RemoveRunbook(self, request, context):
+        """Removes a stored runbook. Its runs continue. Errors: NotFound.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -185,6 +209,16 @@ def add_RunbooksServicer_to_server(servicer, server):
                     request_deserializer=dwd_dot_admin_dot_v1_dot_runbooks__pb2.ListRunbooksRequest.FromString,
                     response_serializer=dwd_dot_admin_dot_v1_dot_runbooks__pb2.ListRunbooksReply.SerializeToString,
             ),
+            'PutRunbook': grpc.unary_unary_rpc_method_handler(
+                    servicer.PutRunbook,
+                    request_deserializer=dwd_dot_admin_dot_v1_dot_runbooks__pb2.PutRunbookRequest.FromString,
+                    response_serializer=dwd_dot_admin_dot_v1_dot_runbooks__pb2.PutRunbookReply.SerializeToString,
+            ),
+            'RemoveRunbook': grpc.unary_unary_rpc_method_handler(
+                    servicer.RemoveRunbook,
+                    request_deserializer=dwd_dot_admin_dot_v1_dot_runbooks__pb2.RemoveRunbookRequest.FromString,
+                    response_serializer=dwd_dot_admin_dot_v1_dot_runbooks__pb2.RemoveRunbookReply.SerializeToString,
+            ),
             'LintRunbook': grpc.unary_unary_rpc_method_handler(
                     servicer.LintRunbook,
                     request_deserializer=dwd_dot_admin_dot_v1_dot_runbooks__pb2.RunbookChoice.FromString,
@@ -264,6 +298,60 @@ class Runbooks:
             '/dwd.admin.v1.Runbooks/ListRunbooks',
             dwd_dot_admin_dot_v1_dot_runbooks__pb2.ListRunbooksRequest.SerializeToString,
             dwd_dot_admin_dot_v1_dot_runbooks__pb2.ListRunbooksReply.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def PutRunbook(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/dwd.admin.v1.Runbooks/PutRunbook',
+            dwd_dot_admin_dot_v1_dot_runbooks__pb2.PutRunbookRequest.SerializeToString,
+            dwd_dot_admin_dot_v1_dot_runbooks__pb2.PutRunbookReply.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def RemoveRunbook(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/dwd.admin.v1.Runbooks/RemoveRunbook',
+            dwd_dot_admin_dot_v1_dot_runbooks__pb2.RemoveRunbookRequest.SerializeToString,
+            dwd_dot_admin_dot_v1_dot_runbooks__pb2.RemoveRunbookReply.FromString,
             options,
             channel_credentials,
             insecure,

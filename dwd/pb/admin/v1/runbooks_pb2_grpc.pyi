@@ -34,7 +34,11 @@ class RunbooksStub:
     @_typing.overload
     def __new__(cls, channel: _aio.Channel) -> RunbooksAsyncStub: ...
     ListRunbooks: _grpc.UnaryUnaryMultiCallable[_runbooks_pb2.ListRunbooksRequest, _runbooks_pb2.ListRunbooksReply]
-    """Lists the built-in runbooks, without their source."""
+    """Lists the built-in and stored runbooks, without their source."""
+    PutRunbook: _grpc.UnaryUnaryMultiCallable[_runbooks_pb2.PutRunbookRequest, _runbooks_pb2.PutRunbookReply]
+    """Stores a runbook, or replaces the one of that name. Errors: InvalidArgument, Conflict (the upgrade is not final)."""
+    RemoveRunbook: _grpc.UnaryUnaryMultiCallable[_runbooks_pb2.RemoveRunbookRequest, _runbooks_pb2.RemoveRunbookReply]
+    """Removes a stored runbook. Its runs continue. Errors: NotFound."""
     LintRunbook: _grpc.UnaryUnaryMultiCallable[_runbooks_pb2.RunbookChoice, _runbooks_pb2.RunbookInfo]
     """Validates a runbook, and returns its description or its problems. Errors: NotFound."""
     RehearseRunbook: _grpc.UnaryUnaryMultiCallable[_runbooks_pb2.RunbookOrder, _runbooks_pb2.RunbookRun]
@@ -70,7 +74,11 @@ class RunbooksAsyncStub(RunbooksStub):
 
     def __init__(self, channel: _aio.Channel) -> None: ...
     ListRunbooks: _aio.UnaryUnaryMultiCallable[_runbooks_pb2.ListRunbooksRequest, _runbooks_pb2.ListRunbooksReply]  # type: ignore[assignment]
-    """Lists the built-in runbooks, without their source."""
+    """Lists the built-in and stored runbooks, without their source."""
+    PutRunbook: _aio.UnaryUnaryMultiCallable[_runbooks_pb2.PutRunbookRequest, _runbooks_pb2.PutRunbookReply]  # type: ignore[assignment]
+    """Stores a runbook, or replaces the one of that name. Errors: InvalidArgument, Conflict (the upgrade is not final)."""
+    RemoveRunbook: _aio.UnaryUnaryMultiCallable[_runbooks_pb2.RemoveRunbookRequest, _runbooks_pb2.RemoveRunbookReply]  # type: ignore[assignment]
+    """Removes a stored runbook. Its runs continue. Errors: NotFound."""
     LintRunbook: _aio.UnaryUnaryMultiCallable[_runbooks_pb2.RunbookChoice, _runbooks_pb2.RunbookInfo]  # type: ignore[assignment]
     """Validates a runbook, and returns its description or its problems. Errors: NotFound."""
     RehearseRunbook: _aio.UnaryUnaryMultiCallable[_runbooks_pb2.RunbookOrder, _runbooks_pb2.RunbookRun]  # type: ignore[assignment]
@@ -109,7 +117,23 @@ class RunbooksServicer(metaclass=_abc_1.ABCMeta):
         request: _runbooks_pb2.ListRunbooksRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_runbooks_pb2.ListRunbooksReply, _abc.Awaitable[_runbooks_pb2.ListRunbooksReply]]:
-        """Lists the built-in runbooks, without their source."""
+        """Lists the built-in and stored runbooks, without their source."""
+
+    @_abc_1.abstractmethod
+    def PutRunbook(
+        self,
+        request: _runbooks_pb2.PutRunbookRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_runbooks_pb2.PutRunbookReply, _abc.Awaitable[_runbooks_pb2.PutRunbookReply]]:
+        """Stores a runbook, or replaces the one of that name. Errors: InvalidArgument, Conflict (the upgrade is not final)."""
+
+    @_abc_1.abstractmethod
+    def RemoveRunbook(
+        self,
+        request: _runbooks_pb2.RemoveRunbookRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_runbooks_pb2.RemoveRunbookReply, _abc.Awaitable[_runbooks_pb2.RemoveRunbookReply]]:
+        """Removes a stored runbook. Its runs continue. Errors: NotFound."""
 
     @_abc_1.abstractmethod
     def LintRunbook(

@@ -1,0 +1,68 @@
+"""Stores the operators' own runbooks by name. A run copies its source, so a later change does not affect it."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from dwd.base.errors import InvalidArgument, NotFound
+from dwd.base.frozen import frozen
+from dwd.base.ids import CONTROL_GROUP
+from dwd.base.json_form import to_json
+from dwd.base.units import KIB
+from dwd.features.runbooks.context import RunbookContext
+from dwd.features.runbooks.library import load, shipped, source_of
+from dwd.meta.core.command_versions import too_early
+
+KIND = "runbook.source"
+VERSION = 20
+RUNBOOKS_MAX, TOTAL_BYTES_MAX = 100, 384 * KIB
+"""All runbooks together fit the one page of records that a node reads without a quorum."""
+
+
+@frozen
+class StoredRunbook:
+    source: str
+
+
+class RunbookStore:
+    """Calls that wait raise what `Records` raises."""
+
+    def __init__(self, context: RunbookContext) -> None:
+        self._context, self._records = context, context.records(KIND, StoredRunbook)
+
+    def list_known(self) -> dict[str, str]:
+        """Returns the sources by name from this node's copy, which needs no quorum and may be behind."""
+        return {record.name: record.value.source for record in self._records.known(self._context.meta.view)}
+
+    async def read_source(self, name: str) -> str:
+        """Returns the current source of a stored or built-in runbook. Raises NotFound."""
+        record = None if name in shipped() else await self._records.find(name)
+        return record.value.source if record else source_of(name)
+
+    async def check(self, name: str, source: str, stored: Mapping[str, str]) -> None:
+        """Raises InvalidArgument or Conflict unless the runbook can join those that are stored."""
+        if self._context.meta.version(CONTROL_GROUP) < VERSION:
+            raise too_early("storing a runbook", VERSION)
+        if name in shipped() or name == "runs":  # the console has /ui/runbooks/runs
+            raise InvalidArgument("runbook.invalid", f"the name {name} is reserved", hint="choose another name")
+        if (own_name := (await load(self._context, source)).name) != name:
+            message = f"the runbook calls itself {own_name}, not {name[:64]!r}"
+            raise InvalidArgument("runbook.invalid", message, hint="use the same name in both places")
+        sizes = [len(to_json(StoredRunbook(source=text))) for text in {**stored, name: source}.values()]
+        if len(sizes) > RUNBOOKS_MAX or sum(sizes) > TOTAL_BYTES_MAX:
+            message = f"a cluster can store at most {RUNBOOKS_MAX} runbooks, totaling {TOTAL_BYTES_MAX // KIB} KiB"
+            raise InvalidArgument("runbook.invalid", message, hint="remove some before you add others")
+
+    async def put(self, name: str, source: str) -> None:
+        """Raises as `check` does."""
+        await self.check(name, source, {record.name: record.value.source async for record in self._records.each()})
+        await self._records.put(name, StoredRunbook(source=source))
+        await self._context.meta.refresh_view(deadline=self._context.deadline())
+
+    async def remove(self, name: str) -> None:
+        """Raises NotFound."""
+        if await self._records.find(name) is None:
+            message = f"stored runbook {name[:64]!r} not found"
+            raise NotFound("runbook.not_found", message, hint="see `dwctl runbook list`")
+        await self._records.remove(name)
+        await self._context.meta.refresh_view(deadline=self._context.deadline())
