@@ -28,6 +28,7 @@ KINDS = (
         name="siem_sinks",
         title="SIEM sinks",
         records={"siem.sink": Saved("SIEM sink", Resumed.ON_CONNECT, progress=("cursor",))},
+        handler="dwd.features.audit.kind_handlers:SinkHandler",
     ),
     Kind(
         name="audit_log",

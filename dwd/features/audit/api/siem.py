@@ -53,7 +53,7 @@ class SiemServicer(siem_pb2_grpc.SiemServicer):
         sink = checked(wished, request.secret)
         check_authority(sink.authority)
         if sink.kind in OVER_SYSLOG and request.secret:
-            await _check_identity(request.secret)
+            await check_identity(request.secret)
         old = next((one for one in await self._store.all() if one.name == sink.name), None)
         version = self._context.meta.version(CONTROL_GROUP)
         sink = with_message_size(sink, old, is_given=request.HasField("message_bytes_max"), active_version=version)
@@ -87,7 +87,7 @@ class SiemServicer(siem_pb2_grpc.SiemServicer):
         return SinkStore(self._context.meta, self._context.clock, self._context.keyring())
 
 
-async def _check_identity(identity: str) -> None:
+async def check_identity(identity: str) -> None:
     try:
         await asyncio.to_thread(client_context, b"", identity)
     except ssl.SSLError:

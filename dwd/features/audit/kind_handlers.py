@@ -1,0 +1,85 @@
+"""SIEM sinks in a configuration file. A changed sink continues from its position in the audit log."""
+
+from __future__ import annotations
+
+from dwd.api.admin.kinds.fields import Count, blaming, conceal, reserve_name
+from dwd.api.admin.kinds.handler import Call, Entry, Handler, InvalidField, Names, Secret, reveal
+from dwd.api.admin.remotes import check_authority
+from dwd.base.errors import InvalidArgument
+from dwd.base.ids import CONTROL_GROUP
+from dwd.features.audit.api.siem import check_identity
+from dwd.features.audit.siem.core.sinks import OVER_SYSLOG, Sink, SinkKind, checked, vendor_port
+from dwd.features.audit.siem.delivery import with_message_size
+from dwd.features.audit.siem.store import SINKS_MAX, SinkStore
+
+
+class SinkEntry(Entry):
+    """A new sink starts with the next record."""
+
+    kind: SinkKind
+    endpoint: str
+    """https://HOST:PORT, or tls://HOST:PORT for syslog and cef."""
+    secret: Secret = None
+    """A token, an API key, the password of `user`, or a client certificate with its key."""
+    user: str = ""
+    index: str = ""
+    security_only: bool = False
+    message_bytes_max: Count | None = None
+    """For syslog and cef. 0 means no limit."""
+    networks: Names = ()
+    """The private networks that the address may be in."""
+    authority: str = ""
+
+
+class SinkHandler(Handler[SinkEntry]):
+    model, read_method = SinkEntry, "Siem/ListSinks"
+
+    async def read(self) -> dict[str, SinkEntry]:
+        store = SinkStore(self.context.meta, self.context.clock, self.context.keyring())
+        entries = {record.name: _describe_sink(record.value, store.secret(record)) for record in store.known()}
+        self._names = set(entries)
+        return entries
+
+    def normalize(self, name: str, wanted: SinkEntry, current: SinkEntry | None) -> SinkEntry:
+        secret = reveal(super().normalize(name, wanted, current).secret)
+        converted = {"authority": wanted.authority.encode(), "message_bytes_max": wanted.message_bytes_max or 0}
+        sink = Sink(name=name, **wanted.model_dump(exclude={"secret"}) | converted)
+        if port := vendor_port(sink):
+            raise InvalidField("endpoint", "the port is missing", hint=f"add :{port} or :443")
+        try:
+            sink = checked(sink, secret)
+        except InvalidArgument as error:
+            fields = "check secret, user, networks and message_bytes_max"
+            raise InvalidField("", error.message, hint=fields if "--" in error.hint else error.hint) from None
+        if current and secret and not wanted.secret and (sink.kind, sink.endpoint) != (current.kind, current.endpoint):
+            raise InvalidField("endpoint", "a stored secret is not sent to another server", hint="add `secret`")
+        is_given, version = wanted.message_bytes_max is not None, self.context.meta.version(CONTROL_GROUP)
+        return _describe_sink(with_message_size(sink, None, is_given=is_given, active_version=version), secret)
+
+    async def plan_put(self, name: str, wanted: SinkEntry, current: SinkEntry | None) -> list[Call]:
+        reserve_name(self._names, name, SINKS_MAX, "sinks")
+        authority, secret = wanted.authority.encode(), reveal(wanted.secret)
+        with blaming("authority"):
+            check_authority(authority)
+        if wanted.kind in OVER_SYSLOG and secret:
+            with blaming("secret"):
+                await check_identity(secret)
+        fields = {**dict(wanted), "name": name, "authority": authority, "secret": secret, "replace": bool(current)}
+        return [Call("Siem/AddSink", fields)]
+
+    async def plan_removal(self, name: str, _current: SinkEntry) -> list[Call]:
+        return [Call("Siem/RemoveSink", {"name": name})]
+
+
+def _describe_sink(sink: Sink, secret: str) -> SinkEntry:
+    return SinkEntry(
+        kind=sink.kind,
+        endpoint=sink.endpoint,
+        secret=conceal(secret),
+        user=sink.user,
+        index=sink.index,
+        security_only=sink.security_only,
+        message_bytes_max=sink.message_bytes_max if sink.kind in OVER_SYSLOG else None,
+        networks=sink.networks,
+        authority=sink.authority.decode(errors="replace"),
+    )
