@@ -48,6 +48,7 @@ escalations:
 alert_rules:
   NodeDown: {severity: info, for_seconds: 300}
 slos:
+  canary: {indicator: availability, target: 0.9, bucket: dwd-canary}
   fast: {indicator: latency, target: 0.99, bucket: photos, request_class: small, bound_seconds: 0.25}
   safe: {indicator: exposure, target: 0.999}
 backup_repositories:
@@ -56,8 +57,17 @@ backup_repositories:
     recipients: ["$RECIPIENT"]
     upkeep: {content: {schedule: "0 3 29 2 *", zone: Europe/Berlin}}
 backup_policies:
+  canary: {repo: main, bucket: dwd-canary}
   photos: {repo: main, bucket: photos, schedule: "0 2 29 2 *", window_seconds: 3600, keep_daily: 7}
 drills:
   full-restore: {schedule: "0 4 29 2 *", arguments: {repo: main}}
 canaries:
   default: {every_seconds: 3600}
+siem_sinks:
+  splunk: {kind: splunk, endpoint: "http://127.0.0.1:$PORT", secret: {from_env: SECRET}, networks: [127.0.0.0/8]}
+runbooks:
+  greet:
+    source: |
+      name: greet
+      steps:
+        - notify: hello

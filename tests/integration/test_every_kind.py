@@ -8,13 +8,17 @@ from collections.abc import Callable
 from pathlib import Path
 from string import Template
 from typing import Any
+from urllib.parse import urlsplit
 
 import pytest
 import yaml
+from cryptography.hazmat.primitives.asymmetric import ec
+from jwt.algorithms import ECAlgorithm
 
 from dwd.api.admin.kinds.declaration import list_kinds
 from dwd.blocks.placement.settings import CLASS_PLACES
 from dwd.features.backup.repository.identities import Identity, new_identity
+from dwd.features.drills.canaries import BUCKET
 from tests.fakes.iam import oidc_provider
 from tests.integration.harness import Cluster, Ran
 
@@ -34,9 +38,11 @@ escalations: {nights: {remind_seconds: 2h}}
 alert_rules: {NodeDown: {severity: null}}
 slos: {fast: {target: 0.9}}
 backup_repositories: {main: {upkeep: {prune: {schedule: "0 5 29 2 *"}}}}
-backup_policies: {photos: {schedule: "", keep_daily: 0}}
+backup_policies: {photos: {schedule: "", window_seconds: 0, keep_daily: 0}}
 drills: {full-restore: {zone: Asia/Tokyo}}
 canaries: {default: {every_seconds: 30m}}
+siem_sinks: {splunk: {index: audit}}
+runbooks: {greet: {source: "{name: greet, steps: [{notify: goodbye}]}"}}
 """
 MISTAKES = {
     "did you mean heal.pace": "settings: {heal.pase: 1}",
@@ -47,6 +53,8 @@ MISTAKES = {
     + "".join(
         f"\n  c{number}: {{kind: slack, secret_url: {{from_env: URL}}, networks: [127.0.0.1]}}" for number in range(63)
     ),
+    "1 to 100 steps": "runbooks: {empty: {source: 'name: empty'}}",
+    "the port is missing": "siem_sinks: {splunk: {kind: splunk, endpoint: 'https://127.0.0.1'}}",
     "is built in": "policies: {readonly: {document: {}}}",
     "secret cannot be changed": "keys: {ANNKEY: {user: ann, secret: {from_env: ROTATED}}}",
     "admin cannot be changed": "users: {valid: {}, ann: {admin: true}}",
@@ -79,6 +87,7 @@ async def test_export_of_every_kind_rebuilds_an_equal_cluster(
     source, target = [await asyncio.to_thread(make_cluster, 1, name=name) for name in ("source", "target")]
     async with oidc_provider() as provider:
         values = {"SERVER": provider.issuer, "REPOSITORY": tmp_path / "backups", "RECIPIENT": identity.recipient}
+        values["PORT"] = urlsplit(provider.issuer).port
         document = yaml.safe_load(Template(EXAMPLE.read_text()).substitute(values))
         for cluster in (source, target):
             cluster.env |= {"SECRET": SECRET, "ROTATED": SECRET[::-1], "URL": f"{provider.issuer}/{SECRET}"}
@@ -86,8 +95,13 @@ async def test_export_of_every_kind_rebuilds_an_equal_cluster(
         await asyncio.to_thread(check_copy, target, exported, identity)
         await asyncio.to_thread(check_mistakes, target)
         await asyncio.to_thread(check_updates, target, document)
+        await asyncio.to_thread(check_stored_runbook, target)
         await asyncio.to_thread(check_pruning, target, list(document))
         await asyncio.to_thread(check_scopes_and_remote_tier, target, source)
+        await asyncio.to_thread(check_attachment, target, identity)
+        await asyncio.to_thread(check_own_bucket, source)
+        await asyncio.to_thread(check_lost_repository, source, tmp_path / "backups")
+        await asyncio.to_thread(check_fixed_keys, target, provider.issuer)
 
 
 def check_creation(cluster: Cluster, document: dict[str, Any]) -> Any:
@@ -158,5 +172,61 @@ def check_scopes_and_remote_tier(cluster: Cluster, server: Cluster) -> None:
     }
     settings = {"heal.pace@node/n1": "2MiB", CLASS_PLACES["GLACIER"].name: "remote:cold/photos"}
     document = {"remotes": {"cold": remote}, "settings": settings}
+    wrong_key = {"remotes": {"cold": remote | {"secret_key": {"from_env": "SECRET"}}}}
+    check_refused(cluster, document | wrong_key, "remote cold:")
     assert len(apply(cluster, document).good().json["changes"]) == 3
     assert apply(cluster, document, "--prune").good().json["changes"] == []
+    check_refused(cluster, {"remotes": {}, "settings": {}}, "stores its blocks", "--prune", "--force")
+
+
+def check_refused(cluster: Cluster, document: dict[str, Any], reason: str, *options: str) -> None:
+    refused = apply(cluster, document, "--dry-run", *options)
+    assert refused.code
+    assert reason in refused.out + refused.err
+
+
+def check_stored_runbook(cluster: Cluster) -> None:
+    assert cluster.dwctl("runbook", "list").good().json["runbooks"][-1]["name"] == "greet"
+    assert "goodbye" in cluster.dwctl("runbook", "lint", "greet").good().json["source"]
+    assert "goodbye" in cluster.dwctl("runbook", "run", "greet", "--yes").good().out
+
+
+def check_attachment(cluster: Cluster, identity: Identity) -> None:
+    created = {"location": "cold:photos/backups", "recipients": [identity.recipient]}
+    apply(cluster, {"backup_repositories": {"far": created}}).good()
+    apply(cluster, {"backup_repositories": {}}, "--prune", "--force").good()
+    remote = export(cluster)["remotes"]["cold"] | {"secret_key": {"from_env": "TIER"}}
+
+    def attach(**fields: object) -> dict[str, Any]:
+        entry = {"location": "new:photos/backups", "identity": {"from_file": "identity"}, **fields}
+        return {"remotes": {"new": remote}, "backup_repositories": {"far": entry}}
+
+    check_refused(cluster, attach(read_only=True) | {"backup_policies": {"all": {"repo": "far"}}}, "is read-only")
+    check_refused(cluster, attach(take_over=True, lock_days=3), "lock_days cannot be changed")
+    document = attach(take_over=True, recipients=[identity.recipient, new_identity().recipient])
+    apply(cluster, document).good()
+    assert apply(cluster, document).good().json["changes"] == []
+
+
+def check_own_bucket(cluster: Cluster) -> None:
+    document = {
+        "backup_policies": {"own": {"repo": "main", "bucket": BUCKET}},
+        "slos": {"own": {"indicator": "availability", "target": 0.9, "bucket": BUCKET}},
+        "bucket_settings": {f"objects.minio_compatible@bucket/{BUCKET}": True},
+    }
+    assert len(apply(cluster, document).good().json["changes"]) == 3
+
+
+def check_lost_repository(cluster: Cluster, directory: Path) -> None:
+    directory.rename(directory.with_name("unmounted"))
+    entry = {"location": str(directory)}
+    assert apply(cluster, {"backup_repositories": {"main": entry}}).good().json["changes"] == []
+    changed = {**entry, "recipients": [new_identity().recipient]}
+    check_refused(cluster, {"backup_repositories": {"main": changed}}, "location")
+
+
+def check_fixed_keys(cluster: Cluster, issuer: str) -> None:
+    key = ECAlgorithm.to_jwk(ec.generate_private_key(ec.SECP256R1()).public_key())
+    provider = {"issuer": issuer, "audiences": ["dwd"], "key_set": f'{{"keys": [{key}]}}'}
+    sign_on = {"client_id": "dwd", "rules": ["admin:sub=ann"]}
+    check_refused(cluster, {"providers": {"fixed": provider}, "sign_on": {"fixed": sign_on}}, "has fixed keys")

@@ -144,3 +144,27 @@ def test_backup_reads_through_vault_and_a_restore_does_not_end_the_protection(va
         vault.connect(second, "pay", "root").good()
         second.dwctl("keyring", "enable", "pay").good()
         assert until("it is readable", lambda: s3.get_object(Bucket="pay", Key="large"))["Body"].read() == bytes(99_999)
+
+
+def test_cluster_file_checks_vault_before_it_changes_anything(vault: Vault, tmp_path: Path) -> None:
+    node = Node(tmp_path / "node")
+    node.init()
+    server = {"endpoint": vault.address, "key": "transit/dwd", "authority": (tmp_path / "vault-ca.pem").read_text()}
+
+    def apply(secret: str, option: str, role_id: str = "") -> Ran:
+        (tmp_path / "secret").write_text(secret)
+        entry = {"vault": server | {"role_id": role_id}, "vault_secret": {"from_file": "secret"}}
+        (file := tmp_path / "cluster.yaml").write_text(json.dumps({"named_keys": {"pay": entry}}))
+        return node.dwctl("apply", "-f", str(file), option)
+
+    vault.run("auth enable approle")
+    vault.run("write auth/approle/role/dwd token_policies=dwd secret_id_num_uses=1 role_id=role")
+    token = vault.run("token create -policy=dwd -field=token")
+    secret_id = vault.run("write -f -field=secret_id auth/approle/role/dwd/secret-id")
+    with node.daemon() as daemon:
+        node.wait_ready(daemon)
+        assert "status 403" in apply("wrong-token", "--dry-run").err
+        for secret, role_id in ((token, ""), (secret_id, "role")):
+            assert [len(apply(secret, "--yes", role_id).good().json["changes"]) for _ in range(2)] == [1, 0]
+        vault.run("operator seal")
+        assert "status 503" in apply(token, "--dry-run").err

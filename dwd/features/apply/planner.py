@@ -55,6 +55,8 @@ class Planner:
         self._current: dict[str, dict[str, Any]] = {}
         self._wanted: dict[str, dict[str, Any]] = {}
         self._plan = Plan()
+        for handler in handlers.values():
+            handler.planned, handler.role = self._wanted, role
 
     async def export(self, sections: Iterable[str]) -> dict[str, Any]:
         """Returns the named sections, or all that have entries. Raises InvalidArgument."""
@@ -162,7 +164,8 @@ class Planner:
             async for name, entry in take_turns(entries.items()):
                 for target in self._handlers[section].list_references(name, entry):
                     stored, given = await self._read(target.kind), document.get(target.kind, {})
-                    if target.name in stored or target.name in given or len(self._plan.problems) >= PROBLEMS_MAX:
+                    exists = target.exists or target.name in stored or target.name in given
+                    if exists or len(self._plan.problems) >= PROBLEMS_MAX:
                         continue
                     message = f"{target.kind}/{target.name[:64]} is neither in the cluster nor in the file"
                     hint = suggest(target.name, [*given, *stored][:2_000], f"add it to the section {target.kind}")

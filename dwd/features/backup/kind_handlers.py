@@ -18,17 +18,20 @@ from dwd.api.admin.kinds.handler import (
     require_unchanged,
     reveal,
 )
+from dwd.api.admin.kinds.remote_access import can_contact, open_remote_bucket
 from dwd.base.errors import DwError
 from dwd.features.backup.capture.policies import POLICIES_MAX, check_policy, schedule_name
 from dwd.features.backup.catalogue.entries import Policy, check_name, policies, repos
-from dwd.features.backup.catalogue.lookup import open_named, target_at
+from dwd.features.backup.catalogue.lookup import open_named, parse_location, require_repo, target_at
 from dwd.features.backup.context import dr_context
 from dwd.features.backup.core.saved import Scope
 from dwd.features.backup.core.timetable import Timetable
 from dwd.features.backup.maintenance import status
 from dwd.features.backup.maintenance.registry import REPOS_MAX, check_directory
-from dwd.features.backup.repository.identities import parse_identity, wrap
+from dwd.features.backup.repository.identities import Identity, parse_identity, wrap
 from dwd.features.backup.repository.repository import Repository, open_repository, require_empty
+from dwd.features.backup.repository.targets.port import Target
+from dwd.features.backup.repository.targets.s3 import S3Target
 from dwd.features.backup.schedules import schedules
 from dwd.features.context import FeatureContext
 
@@ -90,6 +93,7 @@ class RepositoryHandler(Handler[RepositoryEntry]):
         stored = {record.name: record.value async for record in repos(dr).each()}
         times = {record.name: record.value.timetable async for record in schedules(dr).each()}
         entries, self._names = {}, set(stored)
+        self._by_location = {repo.location.rstrip("/"): name for name, repo in stored.items()}
         for name, on_target in zip(stored, await asyncio.gather(*map(self._read_target, stored)), strict=True):
             upkeep = {
                 work: UpkeepEntry(schedule=timetable.cron, zone=timetable.zone)
@@ -104,7 +108,7 @@ class RepositoryHandler(Handler[RepositoryEntry]):
     def normalize(self, _name: str, wanted: RepositoryEntry, current: RepositoryEntry | None) -> RepositoryEntry:
         if current is None:
             return wanted
-        unchanged = {key: value for key, value in current if getattr(wanted, key) is None or value is None}
+        unchanged = {key: value for key, value in current if getattr(wanted, key) is None or key == "identity"}
         if wanted.take_over and current.read_only:
             return wanted.model_copy(update={**unchanged, "identity": wanted.identity})
         return wanted.model_copy(update={**unchanged, "take_over": False})
@@ -119,12 +123,18 @@ class RepositoryHandler(Handler[RepositoryEntry]):
         _check_recipients(wanted)
         calls, upkeep = [], self._plan_upkeep(name, wanted, None if wanted.take_over else current)
         if current:
-            require_unchanged(wanted, current, "location", "lock_days", hint="add a repository with another name")
+            require_unchanged(wanted, current, "location", hint="add a repository with another name")
+            if current.recipients is None and any(getattr(wanted, key) is not None for key in _ON_TARGET):
+                current = await self._inspect(current, repos(self._dr).secret(await require_repo(self._dr, name)))
+        elif (other := self._by_location.setdefault(wanted.location.rstrip("/"), name)) != name:
+            raise InvalidField("location", f"repository {other} has the same location", hint="choose another")
         if current is None or wanted.take_over:
             current = await self._check_addition(wanted)
             keys = {"identity": reveal(wanted.identity), "take_over": wanted.take_over}
             fields = keys if wanted.identity else wanted.model_dump(include=set(_ON_TARGET), exclude_none=True)
             calls.append(Call("Repositories/AddRepository", {"name": name, "location": wanted.location, **fields}))
+        if wanted.lock_days is not None:
+            require_unchanged(wanted, current, "lock_days", hint="omit it, or create a repository in another location")
         require_unchanged(wanted, current, "read_only", hint="to write to it, add `identity` and `take_over: true`")
         return calls + _plan_recipients(name, wanted, current) + upkeep
 
@@ -137,7 +147,7 @@ class RepositoryHandler(Handler[RepositoryEntry]):
             async with asyncio.timeout(OPEN_SECONDS):
                 return _describe_target(await open_named(self._dr, name))
         except (DwError, TimeoutError):
-            self.warnings.append(f"repository {name} cannot be opened, so its recipients and lock_days are left out")
+            self.warnings.append(f"repository {name} cannot be opened, so exports omit its recipients and lock_days")
             return {}
 
     async def _check_addition(self, wanted: RepositoryEntry) -> RepositoryEntry:
@@ -149,18 +159,37 @@ class RepositoryHandler(Handler[RepositoryEntry]):
             identity = parse_identity(reveal(wanted.identity)) if wanted.identity else None
         if wanted.take_over:
             self.warnings.append(f"no other cluster can back up to {wanted.location} once it is taken over")
-        if (remote := _find_remote(wanted.location)) and self.view.remote(remote) is None:
-            return wanted
+        return await self._inspect(wanted, identity) if self.may_call("Repositories/AddRepository") else wanted
+
+    async def _inspect(self, entry: RepositoryEntry, key: Identity | bytes | None) -> RepositoryEntry:
+        """Returns the entry with what its target holds. Without a key, a repository must be creatable there."""
         with blaming("location"):
-            target = await target_at(self._dr, wanted.location)
-            if not remote:
-                await check_directory(self._dr, wanted.location)
-        if identity is None:
-            await require_empty(target)
-            return wanted
-        return wanted.model_copy(
-            update=_describe_target(await open_repository(target, identity, scratch=self._dr.scratch))
-        )
+            remote, bucket_name, prefix = parse_location(entry.location)
+        if remote:
+            if not can_contact(self, remote):
+                return entry
+            async with open_remote_bucket(self, remote, bucket_name) as bucket:
+                return await self._inspect_target(S3Target(bucket, prefix), entry, key)
+        try:
+            async with asyncio.timeout(OPEN_SECONDS):
+                await check_directory(self._dr, entry.location)
+                return await self._inspect_target(await target_at(self._dr, entry.location), entry, key)
+        except TimeoutError:
+            raise InvalidField("location", "the directory did not respond in time", hint="check its mount") from None
+        except DwError as error:
+            raise InvalidField("location", error.message, hint=error.hint) from None
+
+    async def _inspect_target(
+        self, target: Target, entry: RepositoryEntry, key: Identity | bytes | None
+    ) -> RepositoryEntry:
+        if key is not None:
+            repository = await open_repository(target, key, scratch=self._dr.scratch)
+            return entry.model_copy(update=_describe_target(repository))
+        await require_empty(target)
+        if entry.lock_days and not await target.can_retain():
+            hint = "use a bucket created with object lock, or omit lock_days"
+            raise InvalidField("lock_days", "this target does not support object lock", hint=hint)
+        return entry
 
     def _plan_upkeep(self, name: str, wanted: RepositoryEntry, current: RepositoryEntry | None) -> list[Call]:
         if wanted.upkeep is None:
@@ -191,19 +220,22 @@ class BackupPolicyHandler(Handler[BackupPolicyEntry]):
             async for record in policies(dr).each()
         }
         self._names = set(entries)
+        self._read_only = {record.name async for record in repos(dr).each() if record.value.read_only}
         return entries
-
-    def normalize(self, _name: str, wanted: BackupPolicyEntry, _current: BackupPolicyEntry | None) -> BackupPolicyEntry:
-        return wanted if wanted.schedule else wanted.model_copy(update={"window_seconds": 0})
 
     def list_references(self, _name: str, entry: BackupPolicyEntry) -> Iterable[Reference]:
         yield Reference("repo", "backup_repositories", entry.repo)
         if entry.bucket:
-            yield Reference("bucket", "buckets", entry.bucket)
+            yield self.refer_to_bucket("bucket", entry.bucket)
 
     async def plan_put(self, name: str, wanted: BackupPolicyEntry, _current: BackupPolicyEntry | None) -> list[Call]:
         check_name(name, "policy")
         reserve_name(self._names, name, POLICIES_MAX, "backup policies")
+        planned = self.planned.get("backup_repositories", {}).get(wanted.repo)
+        if planned.read_only if planned else wanted.repo in self._read_only:
+            raise InvalidField("repo", f"repository {wanted.repo} is read-only", hint="take it over, or use another")
+        if wanted.window_seconds and not wanted.schedule:
+            raise InvalidField("window_seconds", "a window requires a schedule", hint="add `schedule`, or omit it")
         scope = Scope(bucket=wanted.bucket, prefix=wanted.prefix)
         check_policy(
             Policy(

@@ -19,7 +19,7 @@ KINDS = (
         title="Backup policies",
         records={"backup.policy": Saved("backup policy", Resumed.ON_TAKE_OVER)},
         handler="dwd.features.backup.kind_handlers:BackupPolicyHandler",
-        after=("backup_repositories", "buckets"),
+        after=("backup_repositories", "buckets", "canaries"),
     ),
     Kind(
         name="schedules",

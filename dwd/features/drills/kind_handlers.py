@@ -16,7 +16,7 @@ from dwd.features.backup.context import dr_context
 from dwd.features.backup.core.timetable import Timetable
 from dwd.features.backup.schedules import schedules
 from dwd.features.context import FeatureContext
-from dwd.features.drills.canaries import EVERY_SECONDS_MAX, Canaries
+from dwd.features.drills.canaries import BUCKET, EVERY_SECONDS_MAX, Canaries
 from dwd.features.drills.core.spec import KIND, parse_spec
 from dwd.features.drills.watch import SCHEDULES
 
@@ -60,7 +60,9 @@ class DrillHandler(Handler[DrillEntry]):
             async for record in schedules(dr_context(cast("FeatureContext", self.context))).each(SCHEDULES)
         }
 
-    def normalize(self, _name: str, wanted: DrillEntry, _current: DrillEntry | None) -> DrillEntry:
+    def normalize(self, name: str, wanted: DrillEntry, _current: DrillEntry | None) -> DrillEntry:
+        if wanted.arguments.get("scenario", name) != name:
+            raise InvalidField("arguments", "the name of a drill is its scenario", hint="omit `scenario`")
         now = self.context.clock.unix_ms()
         with blaming("arguments"):
             arguments = with_plain_values(KIND, wanted.arguments, now)
@@ -101,6 +103,8 @@ class CanaryHandler(Handler[CanaryEntry]):
             raise InvalidField("", "a cluster has only one series of canaries", hint=f"name it {_DEFAULT}")
         if wanted.every_seconds > EVERY_SECONDS_MAX:
             raise InvalidField("every_seconds", "the canary interval must be at most one hour", hint="try 10s")
+        if wanted.every_seconds:
+            self.planned_system_buckets.add(BUCKET)
         return [Call("Drills/SetCanaries", dict(wanted))] if current or wanted.every_seconds else []
 
     async def plan_removal(self, _name: str, _current: CanaryEntry) -> list[Call]:

@@ -45,7 +45,7 @@ class ObjectiveHandler(Handler[ObjectiveEntry]):
         return entries
 
     def list_references(self, _name: str, entry: ObjectiveEntry) -> Iterable[Reference]:
-        return [Reference("bucket", "buckets", entry.bucket)] if entry.bucket else []
+        return [self.refer_to_bucket("bucket", entry.bucket)] if entry.bucket else []
 
     async def plan_put(self, name: str, wanted: ObjectiveEntry, _current: ObjectiveEntry | None) -> list[Call]:
         if len(self._documents.keys() | {name}) > APPLIED_MAX:

@@ -11,7 +11,7 @@ KINDS = (
         title="SLOs",
         records={"slo.objectives": Saved("SLO definition")},
         handler="dwd.features.slo.kind_handlers:ObjectiveHandler",
-        after=("buckets",),
+        after=("buckets", "canaries"),
     ),
     Kind(
         name="error_budgets",

@@ -118,6 +118,19 @@ async def unwrap(wrapped: VaultKey, tokens: TokenSource | None = None) -> bytes:
     raise _failure(wrapped.transit, "it returned a different key")
 
 
+async def check_reachable(transit: Transit) -> None:
+    """Raises Unavailable unless Vault is unsealed and lets the token decrypt. Changes nothing there.
+
+    Encrypting could create the transit key, and logging in could use up a secret ID. So it sends an empty request to
+    decrypt, which Vault authorizes before it rejects it, and does not try an AppRole.
+    """
+    path, token = f"{transit.mount}/decrypt/{transit.key}", "" if transit.role_id else transit.secret
+    status, _, _ = await _send(transit, f"{transit.address}/v1/{path}", {}, token)
+    expected = HTTPStatus.BAD_REQUEST, HTTPStatus.TEMPORARY_REDIRECT, HTTPStatus.PRECONDITION_FAILED
+    if status not in expected and (token or status != HTTPStatus.FORBIDDEN):
+        raise _failure(transit, f"it returned status {status} for {path}{_MEANINGS.get(status, '')}", status)
+
+
 async def log_in(transit: Transit) -> tuple[str, int]:
     """Returns a new token of the AppRole, and the seconds for which it is sure to work. Raises Unavailable."""
     path = f"auth/{transit.auth_mount}/login"

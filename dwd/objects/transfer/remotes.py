@@ -99,6 +99,11 @@ class Remotes:
             return StoredCredentials(self, row.name)
         return HostCredentials(self._clock, row.profile)
 
+    async def create_server(self, authority: bytes) -> Server:
+        """Returns connections that are not shared. The caller closes them."""
+        trusted = await asyncio.to_thread(client_context, authority, system_too=True) if authority else None
+        return Server(clock=self._clock, rng=self._rng, authority=trusted)
+
     def _feature_store(self, row: RemoteRow, bucket: str) -> StoredFeatures | None:
         if self._meta.version(CONTROL_GROUP) < VERSION:
             return None
@@ -111,10 +116,5 @@ class Remotes:
         """Keys servers by name and authority, so a remote that gets another authority is another server."""
         found = self._servers.get((row.name, row.authority))
         if found is None:
-            authority = (
-                await asyncio.to_thread(client_context, row.authority, system_too=True) if row.authority else None
-            )
-            found = self._servers.setdefault(
-                (row.name, row.authority), Server(clock=self._clock, rng=self._rng, authority=authority)
-            )
+            found = self._servers.setdefault((row.name, row.authority), await self.create_server(row.authority))
         return found

@@ -110,7 +110,7 @@ KINDS = (
         title="Cluster settings of one bucket",
         stored_with="settings",
         handler="dwd.api.admin.kinds.settings:BucketSettingHandler",
-        after=("buckets",),
+        after=("buckets", "canaries"),
     ),
     Kind(
         name="quotas",

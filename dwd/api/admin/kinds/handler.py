@@ -15,8 +15,11 @@ from pydantic import AfterValidator, BaseModel, ConfigDict, SecretStr
 
 from dwd.api.admin.context import AdminContext
 from dwd.api.admin.kinds.declaration import load_kinds
+from dwd.api.plugins.access import PREFIX
+from dwd.api.plugins.registry import METHODS
 from dwd.base.errors import InvalidArgument
 from dwd.base.frozen import frozen
+from dwd.meta.core.control.rows import Role
 from dwd.runtime import lazy
 
 E = TypeVar("E")
@@ -57,6 +60,8 @@ class Reference:
     field_name: str
     kind: str
     name: str
+    exists: bool = False
+    """It is in the cluster, even if its section omits it because the cluster made it for itself."""
 
 
 class Handler(ABC, Generic[E]):
@@ -73,6 +78,11 @@ class Handler(ABC, Generic[E]):
         """What the operator should know before relying on the export, or agreeing to the plan."""
         self.planned_settings: dict[str, str] = {}
         """The edits of settings that this request has planned so far. Its handlers share them."""
+        self.planned_system_buckets: set[str] = set()
+        """The buckets that planned calls create for the cluster itself. The handlers share them too."""
+        self.planned: Mapping[str, Mapping[str, Any]] = {}
+        """The entries that this request creates or changes so far, by section and name."""
+        self.role: Role | None = None
 
     @abstractmethod
     async def read(self) -> dict[str, E]:
@@ -106,6 +116,15 @@ class Handler(ABC, Generic[E]):
     def list_references(self, _name: str, _entry: E, /) -> Iterable[Reference]:
         return ()
 
+    def refer_to_bucket(self, field_name: str, bucket: str) -> Reference:
+        """The bucket may also be one of the cluster's own, such as the audit archive."""
+        exists = bucket in self.planned_system_buckets or self.view.bucket(bucket) is not None
+        return Reference(field_name, "buckets", bucket, exists=exists)
+
+    def may_call(self, method: str) -> bool:
+        """A plan contacts a server from the file only for a role that could also apply the entry."""
+        return self.role in METHODS[PREFIX + method].roles
+
     async def combine(self, calls: list[Call]) -> list[Call]:
         """Takes all puts, or all removals, and joins those that are only valid together. Raises DwError."""
         return calls
@@ -116,8 +135,9 @@ async def load_handlers(context: AdminContext) -> dict[str, Handler[Any]]:
     await context.meta.refresh_view(deadline=context.deadline())
     handlers = {kind.name: (await lazy.load(kind.handler))(context) for kind in await load_kinds() if kind.handler}
     planned_settings: dict[str, str] = {}
+    system_buckets: set[str] = set()
     for handler in handlers.values():
-        handler.planned_settings = planned_settings
+        handler.planned_settings, handler.planned_system_buckets = planned_settings, system_buckets
     return handlers
 
 

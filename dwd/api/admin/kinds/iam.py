@@ -8,14 +8,14 @@ from collections.abc import Iterable
 from typing import TypeVar
 
 from dwd.api.admin import iam
-from dwd.api.admin.kinds.fields import PolicyDocument, Seconds, blaming, encode_policy
+from dwd.api.admin.kinds.fields import PolicyDocument, Seconds, blaming, encode_policy, reserve_name
 from dwd.api.admin.kinds.handler import Call, Entry, Handler, InvalidField, Names, Reference, require_unchanged
 from dwd.api.admin.rpc.iam import encode_role_limits
 from dwd.base.errors import InvalidArgument
 from dwd.base.work import collect
 from dwd.meta.core.control.iam import entities
 from dwd.meta.core.control.iam.entities import Attributes, Entity
-from dwd.meta.core.control.iam.table import REFERENCES_MAX
+from dwd.meta.core.control.iam.table import ENTITIES_MAX, REFERENCES_MAX
 from dwd.objects.iam.issuer import SECONDS_DEFAULT
 from dwd.runtime.turns import in_turns
 
@@ -54,7 +54,8 @@ class EntityHandler(Handler[E]):
     def decode(self, attributes: Attributes) -> E: ...
 
     async def read(self) -> dict[str, E]:
-        stored = ((name, self.view.iam(self.entity, name)) for name in self.view.iam_names(self.entity))
+        self._names = set(self.view.iam_names(self.entity))
+        stored = ((name, self.view.iam(self.entity, name)) for name in sorted(self._names))
         entries = ((name, self.decode(attributes)) for name, attributes in stored if attributes)
         return dict(await in_turns(collect(entries, ENTRIES_A_TURN)))
 
@@ -64,6 +65,7 @@ class EntityHandler(Handler[E]):
     def check_name(self, name: str) -> None:
         iam.require_active(self.context)
         _ = iam.creation(self.context, self.entity, name, {})
+        reserve_name(self._names, name, ENTITIES_MAX, f"entries of the kind {self.entity.label}")
 
 
 class PolicyHandler(EntityHandler[PolicyEntry]):

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
-from dwd.api.admin.kinds.fields import Seconds, blaming, check_plain_name, conceal, require_version
+from dwd.api.admin.kinds.fields import Seconds, blaming, check_plain_name, conceal, require_version, reserve_name
 from dwd.api.admin.kinds.handler import Call, Entry, Handler, InvalidField, Secret, reveal
 from dwd.api.admin.vault_keys import CACHE_SECONDS_DEFAULT, check_transit
+from dwd.base.errors import Unavailable
+from dwd.meta.core.control.keys import NAMED_KEYS_MAX
 from dwd.meta.core.control.rows import NamedKeyRow, Standing
 from dwd.net.keys import vault
 
@@ -31,6 +33,7 @@ class NamedKeyHandler(Handler[NamedKeyEntry]):
     model, read_method = NamedKeyEntry, "Keys/KeyringStatus"
 
     async def read(self) -> dict[str, NamedKeyEntry]:
+        self._names = set(self.view.named_keys())
         return {name: self._decode(row) for name, row in self.view.named_keys().items()}
 
     def normalize(self, name: str, wanted: NamedKeyEntry, current: NamedKeyEntry | None) -> NamedKeyEntry:
@@ -49,12 +52,13 @@ class NamedKeyHandler(Handler[NamedKeyEntry]):
 
     async def plan_put(self, name: str, wanted: NamedKeyEntry, current: NamedKeyEntry | None) -> list[Call]:
         check_plain_name(name)
+        reserve_name(self._names, name, NAMED_KEYS_MAX, "named keys")
         calls, before = [], current or NamedKeyEntry()
         if (wanted.vault, wanted.vault_secret) != (before.vault, before.vault_secret):
             if wanted.vault is None:
                 message = "a key cannot leave Vault" if before.vault else "vault_secret requires vault"
                 raise InvalidField("vault", message, hint="add `vault` with its endpoint and key")
-            calls.append(self._plan_vault(name, wanted.vault, reveal(wanted.vault_secret)))
+            calls.append(await self._plan_vault(name, wanted.vault, reveal(wanted.vault_secret)))
         elif current is None:
             calls.append(Call("Keys/CreateNamedKey", {"name": name}))
         if wanted.enabled != before.enabled:
@@ -66,15 +70,19 @@ class NamedKeyHandler(Handler[NamedKeyEntry]):
     async def plan_removal(self, _name: str, _current: NamedKeyEntry) -> list[Call]:
         return []
 
-    def _plan_vault(self, name: str, entry: VaultEntry, secret: str) -> Call:
+    async def _plan_vault(self, name: str, entry: VaultEntry, secret: str) -> Call:
         version = vault.VERSION if entry.auth_mount == vault.AUTH_MOUNT else vault.AUTH_MOUNT_VERSION
         require_version(self.context, "keeping this key in Vault", version)
         mount, _, key = entry.key.rpartition("/")
         login = entry.model_dump(exclude={"endpoint", "key", "cache_seconds"})
+        transit = vault.Transit(address=entry.endpoint, mount=mount, key=key, secret=secret, **login)
         with blaming("vault"):
-            check_transit(
-                vault.Transit(address=entry.endpoint, mount=mount, key=key, secret=secret, **login), entry.cache_seconds
-            )
+            check_transit(transit, entry.cache_seconds)
+        if self.may_call("Keys/PutVaultKey"):
+            try:
+                await vault.check_reachable(transit)
+            except Unavailable as error:
+                raise InvalidField("vault", error.message, hint="check the endpoint, key and vault_secret") from None
         return Call("Keys/PutVaultKey", {"name": name, "secret": secret, **dict(entry)})
 
     def _decode(self, row: NamedKeyRow) -> NamedKeyEntry:

@@ -9,7 +9,7 @@ from dwd.api.admin.kinds.handler import Call, Entry, Handler, InvalidField, Name
 from dwd.api.admin.kinds.iam import EntityHandler
 from dwd.api.admin.rpc.iam import require_usable_provider
 from dwd.api.admin.single_sign_on import SECRET_CHARACTERS_MAX, SECRET_VERSION, SingleSignOn, check_sign_on
-from dwd.meta.core.control.iam.entities import Attributes, Entity
+from dwd.meta.core.control.iam.entities import KEYS, Attributes, Entity
 from dwd.objects.iam.oidc import Provider
 
 
@@ -74,6 +74,9 @@ class SignOnHandler(Handler[SignOnEntry]):
 
     async def plan_put(self, name: str, wanted: SignOnEntry, _current: SignOnEntry | None) -> list[Call]:
         check_sign_on(wanted.client_id, list(wanted.rules), list(wanted.scopes))
+        planned = self.planned.get("providers", {}).get(name)
+        if planned.key_set if planned else self.view.iam(Entity.PROVIDER, name).get(KEYS):
+            raise InvalidField("", f"provider {name} has fixed keys and is never contacted", hint="remove its key_set")
         if secret := reveal(wanted.client_secret):
             require_version(self.context, "single sign-on with a client secret", SECRET_VERSION)
         if len(secret) > SECRET_CHARACTERS_MAX or not secret.isprintable():

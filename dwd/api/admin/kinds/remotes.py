@@ -67,6 +67,8 @@ class RemoteHandler(Handler[RemoteEntry]):
             raise InvalidField(
                 "secret_key", "the secret key is missing", hint="add `secret_key` with a file or a variable"
             )
+        if source is not KeySource.STORED and wanted.session_token:
+            raise InvalidField("session_token", "the nodes provide this remote's credentials", hint="omit the token")
         if current and not wanted.endpoint:  # SetRemote would keep these
             cleared = (key for key in ("endpoint", "virtual_host", "authority") if not getattr(wanted, key))
             require_unchanged(wanted, current, *cleared, hint="name the endpoint, or add a remote with another name")
@@ -84,4 +86,5 @@ class RemoteHandler(Handler[RemoteEntry]):
         return [Call("Remotes/SetRemote", fields)]
 
     async def plan_removal(self, name: str, _current: RemoteEntry) -> list[Call]:
+        _ = await check_unused(self.context, name)
         return [Call("Remotes/RemoveRemote", {"name": name})]

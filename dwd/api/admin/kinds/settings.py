@@ -6,12 +6,13 @@ A storage class on another server has the value remote:REMOTE/BUCKET.
 from __future__ import annotations
 
 from collections.abc import Iterable
-from contextlib import suppress
+from contextlib import aclosing, suppress
 from typing import Annotated
 
 from pydantic import BeforeValidator
 
 from dwd.api.admin.kinds.handler import Call, Handler, InvalidField, Reference
+from dwd.api.admin.kinds.remote_access import can_contact, open_remote_bucket
 from dwd.api.admin.settings.changes import parse_edit, plan_edits
 from dwd.api.admin.settings.names import require_scope, scope_named, scope_words, setting_named
 from dwd.api.admin.settings.snapshot import read_snapshot
@@ -20,7 +21,7 @@ from dwd.base.errors import InvalidArgument, NotFound
 from dwd.base.settings.declaration import AnySetting
 from dwd.base.settings.frameworks import ENABLED
 from dwd.base.settings.keys import Scope, split_key
-from dwd.blocks.placement.core.remote_tiers import is_remote_tier, parse_remote_tier
+from dwd.blocks.placement.core.remote_tiers import RemoteTier, is_remote_tier, parse_remote_tier
 from dwd.blocks.placement.settings import CLASS_PLACES
 from dwd.meta.core.control.settings.commands import SettingEdit
 from dwd.meta.core.control.settings.table import EDITS_MAX
@@ -67,12 +68,13 @@ class SettingHandler(Handler[str]):
 
     def list_references(self, name: str, entry: str) -> Iterable[Reference]:
         if bucket := name.partition("@bucket/")[2]:
-            yield Reference("", "buckets", bucket)
+            yield self.refer_to_bucket("", bucket)
         if tier := _find_remote_tier(name, entry):
             yield Reference("", "remotes", parse_remote_tier(tier).remote)
 
     async def plan_put(self, name: str, wanted: str, _current: str | None) -> list[Call]:
         if tier := _find_remote_tier(name, wanted):
+            await self._check_reachable(parse_remote_tier(tier))
             return [Call("Lifecycle/SetStorageClass", {"name": _CLASSES[self._resolve(name)[0]], "depot": tier})]
         return self._plan(name, wanted)
 
@@ -92,6 +94,14 @@ class SettingHandler(Handler[str]):
             for batch in batches
         ]
         return joined + [call for call in calls if call.method != _CHANGE]
+
+    async def _check_reachable(self, tier: RemoteTier) -> None:
+        if self.may_call("Lifecycle/SetStorageClass") and can_contact(self, tier.remote):
+            async with (
+                open_remote_bucket(self, tier.remote, tier.bucket) as bucket,
+                aclosing(bucket.pages(prefix=self.context.depots.key(tier, ""))) as pages,
+            ):
+                _ = await anext(pages)
 
     def _plan(self, name: str, value: str | None) -> list[Call]:
         setting, scope = self._resolve(name)

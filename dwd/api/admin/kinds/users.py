@@ -39,7 +39,7 @@ from dwd.meta.core.control.iam import entities
 from dwd.meta.core.control.iam.entities import Entity
 from dwd.meta.core.control.queries import ListBoxes, ListUsers
 from dwd.meta.core.control.rows import AccessKeyRow, BoxKind, Standing, UserRow
-from dwd.meta.core.control.users import KEYS_PER_USER_MAX
+from dwd.meta.core.control.users import KEYS_PER_USER_MAX, USERS_MAX
 from dwd.net.keys.access_keys import PURPOSE, AccessKey, decrypt_secret
 from dwd.net.keys.keyring import Keyring
 from dwd.runtime.turns import in_turns
@@ -94,6 +94,7 @@ class UserHandler(Handler[UserEntry]):
             page = await self.context.meta.read(query, deadline=self.context.deadline())
             rows += page.users
             more = page.more
+        self._names = {row.name for row in rows}
         _, self._oldest_admin = min(((row.created, row.name) for row in rows if row.admin), default=(0, ""))
         system = await SYSTEM_BUCKETS.in_use(self.context)  # the audit archive has an owner of the same name
         entries = (
@@ -113,6 +114,9 @@ class UserHandler(Handler[UserEntry]):
         calls = []
         if current is None:
             users.USER_NAME.check(name)
+            if name in self._names:
+                raise InvalidField("", "the cluster manages this user", hint="remove it from the file")
+            reserve_name(self._names, name, USERS_MAX, "users")
             calls.append(Call("Admin/CreateUser", {"name": name, "admin": wanted.admin}))
             current = UserEntry(admin=wanted.admin)
         self._check(wanted, current)

@@ -46,14 +46,20 @@ async def open_named(dr: DrContext, name: str, *, writable: bool = False) -> Rep
     return repository
 
 
-async def target_at(dr: DrContext, location: str) -> Target:
-    """Returns the target at /a/directory or at REMOTE:bucket/prefix. Raises InvalidArgument, NotFound."""
+def parse_location(location: str) -> tuple[str, str, str]:
+    """Returns the remote, bucket and prefix, which are empty for a directory. Raises InvalidArgument."""
     found = _LOCATION.fullmatch(location)
     if found is None or not location.isprintable():
         hint = "specify an absolute path, or REMOTE:bucket/prefix with a remote from `dwctl remote list`"
         raise InvalidArgument("repository.bad_location", "invalid repository location", hint=hint)
-    if found["remote"]:
-        return S3Target(await dr.remotes.bucket(found["remote"], found["bucket"]), found["prefix"] or "")
+    return found["remote"] or "", found["bucket"] or "", found["prefix"] or ""
+
+
+async def target_at(dr: DrContext, location: str) -> Target:
+    """Returns the target at /a/directory or at REMOTE:bucket/prefix. Raises InvalidArgument, NotFound."""
+    remote, bucket, prefix = parse_location(location)
+    if remote:
+        return S3Target(await dr.remotes.bucket(remote, bucket), prefix)
     return DirectoryTarget(Path(location))
 
 

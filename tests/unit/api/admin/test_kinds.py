@@ -71,6 +71,7 @@ async def test_key_in_vault_reads_as_applied_and_keeps_its_token_for_that_server
     server = VaultEntry(endpoint="https://127.0.0.1:1/", key="transit/dwd", namespace="/team/")
     async with object_node(tmp_path) as node:
         handler = NamedKeyHandler(admin_context(node))
+        assert await handler.read() == {}
         wanted = handler.normalize("k", NamedKeyEntry(vault=server, vault_secret=SecretStr("token")), None)
         (call,) = await handler.plan_put("k", wanted, None)
         await KeysServicer(handler.context).PutVaultKey(PutVaultKeyRequest(**call.fields), None)
@@ -80,3 +81,22 @@ async def test_key_in_vault_reads_as_applied_and_keeps_its_token_for_that_server
         for entry, message in ((moved, "is missing"), (NamedKeyEntry(), "cannot leave")):
             with pytest.raises(InvalidField, match=message):
                 await handler.plan_put("k", handler.normalize("k", entry, current), current)
+
+
+@pytest.mark.parametrize(
+    ("handler_name", "limit"),
+    [
+        ("users:UserHandler", "USERS_MAX"),
+        ("iam:GroupHandler", "ENTITIES_MAX"),
+        ("named_keys:NamedKeyHandler", "NAMED_KEYS_MAX"),
+    ],
+)
+async def test_planned_entries_count_against_the_limit(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, handler_name: str, limit: str
+) -> None:
+    async with object_node(tmp_path) as node:
+        handler = lazy.load_now(f"dwd.api.admin.kinds.{handler_name}")(admin_context(node))
+        monkeypatch.setattr(f"{handler.__module__}.{limit}", len(await handler.read()) + 1)
+        assert await handler.plan_put("first", handler.model(), None)
+        with pytest.raises(InvalidField, match="at most"):
+            await handler.plan_put("second", handler.model(), None)

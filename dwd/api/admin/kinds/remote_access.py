@@ -1,0 +1,48 @@
+"""Reads from a remote while a file is planned, with the address and keys that the remote will have once applied."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator
+from contextlib import AsyncExitStack, asynccontextmanager
+from typing import Any
+
+from dwd.api.admin.kinds.handler import Handler, InvalidField, reveal
+from dwd.base.errors import DwError
+from dwd.objects.s3client.bucket import HttpBucket
+from dwd.objects.s3client.core.address import ServerAddress
+from dwd.objects.s3client.core.requests import Keys
+from dwd.objects.s3client.credentials import FixedCredentials, HostCredentials
+
+CONTACT_SECONDS = 8.0
+
+
+def can_contact(handler: Handler[Any], remote: str) -> bool:
+    """Only those who may set a remote can make a node contact the server that their file names."""
+    if remote in handler.planned.get("remotes", {}):
+        return handler.may_call("Remotes/SetRemote")
+    return handler.view.remote(remote) is not None
+
+
+@asynccontextmanager
+async def open_remote_bucket(handler: Handler[Any], remote: str, bucket: str) -> AsyncIterator[HttpBucket]:
+    """Requires `can_contact`. Turns every failure of the server into an InvalidField."""
+    hint, clock = f"check the endpoint and keys of remote {remote}, and its bucket {bucket}", handler.context.clock
+    try:
+        async with AsyncExitStack() as stack, asyncio.timeout(CONTACT_SECONDS):
+            if (entry := handler.planned.get("remotes", {}).get(remote)) is None:
+                yield await handler.context.remotes.bucket(remote, bucket)
+                return
+            server = await handler.context.remotes.create_server(entry.authority.encode())
+            stack.push_async_callback(server.close)
+            secret, token = reveal(entry.secret_key), reveal(entry.session_token)
+            keys = Keys(access_key=entry.access_key, secret_key=secret, session_token=token)
+            credentials = FixedCredentials(keys) if secret else HostCredentials(clock, entry.profile)
+            address = ServerAddress(endpoint=entry.endpoint, region=entry.region, virtual_host=entry.virtual_host)
+            yield HttpBucket(server, credentials, address, bucket)
+    except TimeoutError:
+        raise InvalidField("", f"remote {remote} did not respond in time", hint=hint) from None
+    except InvalidField:
+        raise
+    except DwError as error:
+        raise InvalidField("", f"remote {remote}: {error.message}", hint=error.hint or hint) from None
