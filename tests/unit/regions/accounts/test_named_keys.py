@@ -125,3 +125,23 @@ async def test_earlier_keys_are_shared_once_the_version_is_active(tmp_path: Path
             assert not eu.meta.view.find_key_account(KEY).notes.seen
         eu.workers.wake("accounts.settle")
         await until(lambda: read_state(us) is Standing.DISABLED)
+
+
+@pytest.mark.parametrize("standing", [Standing.ENABLED, Standing.DISABLED])
+async def test_sharing_keeps_the_states_of_earlier_keys_with_one_name(tmp_path: Path, standing: Standing) -> None:
+    async with clusters(tmp_path, "eu", "us") as regions:
+        eu, us = regions.sites
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr(named_keys, "VERSION", 1_000)
+            await regions.federate()
+            await create(eu)
+            await create(us)
+            await set_state(eu, Standing.DISABLED)
+        eu.workers.wake("accounts.settle")
+        await until(lambda: bool(eu.meta.view.find_key_account(KEY).notes.values("material:2")))
+        await until(lambda: bool(us.meta.view.find_key_account(KEY).notes.values("material:1")))
+        assert (read_state(eu), read_state(us)) == (Standing.DISABLED, Standing.ENABLED)
+
+        await set_state(us, standing)
+        assert not await deliver(us)
+        assert read_state(eu) is read_state(us) is standing

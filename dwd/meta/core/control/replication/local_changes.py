@@ -93,7 +93,7 @@ def track(control: Control, command: commands.ControlCommand, at: At) -> None:  
 
 def _track_named_keys(control: Control, command: commands.ControlCommand, at: At) -> None:
     if isinstance(command, commands.CreateNamedKey):
-        named_keys.reconcile(control, command.name, at)
+        named_keys.reconcile(control, command.name, at, is_new=True)
     elif isinstance(command, commands.SetNamedKeyState):
         named_keys.share_state(control, command.name, command.standing, at)
     elif isinstance(command, commands.RewrapBoxes):  # this is how a key moves to Vault

@@ -2,10 +2,12 @@
 
     material:REGION   how that region got its key: "created", "replicated" or "vault"
     disabled          "yes"; this wins over a concurrent enabling
+    disabled:REGION   "yes" if the key was disabled there before it was shared; enabling removes it
 
 The account has the kind of a user, and a name that no user can have. A region below version 20 only passes it on.
 
-Invariant: no region generates a key that it knows another to keep in Vault, because that would bypass Vault.
+Invariants: no region generates a key that it knows another to keep in Vault, because that would bypass Vault.
+Beginning to share changes the state of no key, because earlier keys with one name may be unrelated.
 """
 
 from __future__ import annotations
@@ -21,6 +23,7 @@ from dwd.net.keys.boxes import LOCAL_BOX_BYTES_MAX
 VERSION = 20
 PREFIX = "named-key/"
 _CREATED, _REPLICATED, _VAULT = "created", "replicated", "vault"
+_DISABLED_IN = f"{DISABLED}:"
 
 
 def are_shared(reader: Reader) -> bool:
@@ -60,13 +63,19 @@ def begin(control: Control, at: At) -> None:
 def share_state(control: Control, name: str, standing: Standing, at: At) -> None:
     """Notes that the key was enabled or disabled in this region."""
     if are_shared(control.tx):
-        changes = {DISABLED: None if standing == Standing.ENABLED else "yes"}
-        accounts.edit(control, find_account(control.tx, name), changes, at)
+        account = find_account(control.tx, name)
+        changes: dict[str, str | None] = {DISABLED: "yes"}
+        if standing == Standing.ENABLED:
+            changes = dict.fromkeys((DISABLED, *_list_regional_notes(account)))
+        accounts.edit(control, account, changes, at)
         reconcile(control, name, at)
 
 
-def reconcile(control: Control, name: str, at: At, *, new_box: bytes = b"") -> None:
-    """Makes the key's row and its account agree. A missing key is created with the material in `new_box`."""
+def reconcile(control: Control, name: str, at: At, *, new_box: bytes = b"", is_new: bool = False) -> None:
+    """Makes the key's row and its account agree. A missing key is created with the material in `new_box`.
+
+    Such a key, or one that `is_new`, starts disabled if it is disabled in any region.
+    """
     tx = control.tx
     if not are_shared(tx):
         return
@@ -78,25 +87,37 @@ def reconcile(control: Control, name: str, at: At, *, new_box: bytes = b"") -> N
         tx.run("INSERT INTO named_keys VALUES (?, ?, ?, ?)", (name, Standing.ENABLED, at.stamp, new_box))
         row, origin = (Standing.ENABLED, new_box), _REPLICATED
 
-    own_note = _name_own_note(tx)
+    own_note, disabled_here = _name_own_note(tx), f"{_DISABLED_IN}{_read_own_region(tx)}"
+    regional_notes = _list_regional_notes(account)
     noted_origins = account.notes.values(own_note)
     changes: dict[str, str] = {}
     if not noted_origins:
-        changes = {own_note: origin} if row[0] == Standing.ENABLED else {own_note: origin, DISABLED: "yes"}
+        changes[own_note] = origin
+        if row[0] != Standing.ENABLED or (regional_notes and (is_new or origin == _REPLICATED)):
+            changes[disabled_here] = "yes"
     if len(row[1]) > LOCAL_BOX_BYTES_MAX and _VAULT not in noted_origins:
         changes[own_note] = _VAULT
     if changes:
         accounts.edit(control, account, changes, at)
 
-    standing = Standing.DISABLED if DISABLED in changes or account.notes.values(DISABLED) else Standing.ENABLED
+    is_disabled = disabled_here in {*changes, *regional_notes} or account.notes.values(DISABLED)
+    standing = Standing.DISABLED if is_disabled else Standing.ENABLED
     if standing != row[0] or origin == _REPLICATED:
         tx.run("UPDATE named_keys SET standing = ? WHERE name = ?", (standing, name))
         control.touched.add(Part.BUCKETS)
 
 
-def _name_own_note(reader: Reader) -> str:
+def _list_regional_notes(account: Account) -> list[str]:
+    return [note.name for note in account.notes.kept if note.name.startswith(_DISABLED_IN)]
+
+
+def _read_own_region(reader: Reader) -> int:
     ((own,),) = reader.rows("SELECT own FROM account_sums")
-    return _name_material_note(own)
+    return int(own)
+
+
+def _name_own_note(reader: Reader) -> str:
+    return _name_material_note(_read_own_region(reader))
 
 
 def _name_material_note(region: int) -> str:
