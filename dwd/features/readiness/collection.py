@@ -48,6 +48,7 @@ async def collect_inventory(context: FeatureContext) -> Inventory:
         not_compared=tuple(kind.title for kind in regional if not kind.handler and _is_configuration(kind)),
         total_bytes=status.usable_capacity.total_bytes if status.HasField("usable_capacity") else None,
         free_bytes=status.usable_capacity.free_bytes,
+        is_unavailable=status.health == "unavailable",
     )
 
 

@@ -14,6 +14,8 @@ from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 
+import structlog
+
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError, InvalidArgument, InvariantViolation, PermissionDenied, Unavailable
 from dwd.base.frozen import frozen
@@ -37,10 +39,12 @@ from dwd.runtime.worker import Progress
 
 CHECK_SECONDS = 300.0
 ASK_SECONDS, HURRIED_ASK_SECONDS = 15.0, 4.0
+POLL_SECONDS = 0.5
 FINDINGS_PER_CHECK_MAX = 20
 PLAN_LINES_MAX = 20
 _NOT_ASKED = "not asked"
 
+_log = structlog.get_logger("dwd.regions")
 _WARNINGS = gauge(
     "dwd.failover.readiness.warnings",
     "Reasons why a region is not ready to take over from another",
@@ -103,6 +107,8 @@ class ReadinessMonitor:
             problem = "there is no second region that stores objects"
             return Readiness(findings=(Direction(own, own).report("state", problem, "dwctl region invite NAME"),))
         responses = await self._ask_regions(matrix, directions, seconds)
+        if not any(response.error_code for response in responses.values()):
+            matrix = await self._wait_for_backlogs(matrix, directions, seconds / 2)
         report = self._compare(matrix, directions, responses)
         if not source and not target:
             counts = Counter(finding.target for finding in report.findings if finding.is_warning)
@@ -130,6 +136,15 @@ class ReadinessMonitor:
             lines.append(f"neither replicated nor compared: {'; '.join(report.not_compared)}")
         return lines
 
+    async def _wait_for_backlogs(self, matrix: Matrix, directions: list[Direction], seconds: float) -> Matrix:
+        """A region that has just started reports its backlog with one of the next probes."""
+        for _ in range(int(seconds / POLL_SECONDS)):
+            if all(matrix.find_backlog(direction.source, direction.target) is not None for direction in directions):
+                break
+            await asyncio.sleep(POLL_SECONDS)
+            matrix = await self._read_matrix()
+        return matrix
+
     async def _ask_regions(
         self, matrix: Matrix, directions: list[Direction], seconds: float, lost: str = ""
     ) -> dict[Region, _Response]:
@@ -147,6 +162,9 @@ class ReadinessMonitor:
                     error_code = error.code
                 except TimeoutError:
                     error_code = "rpc.deadline"
+                except Exception as error:  # noqa: BLE001 - a bug in any feature's handler must not stop a failover
+                    error_code = type(error).__name__  # its message may quote a secret
+                    _log.error("cannot read a region's configuration", region=region.name, error=error_code)
             with suppress(DwError):
                 if record := await self._stored.find(region.name):
                     return _Response(record.value, error_code)
@@ -170,8 +188,8 @@ class ReadinessMonitor:
         return EncodedInventory(document=to_json(limit_size(await self.collect())))
 
     async def _store(self, region: Region, inventory: Inventory) -> None:
-        """Writes only if the configuration has changed, so the capacity is left out."""
-        configuration = replace(inventory, total_bytes=None, free_bytes=0)
+        """Writes only if the configuration has changed, so capacity and health are left out."""
+        configuration = replace(inventory, total_bytes=None, free_bytes=0, is_unavailable=False)
         record = await self._stored.find(region.name)
         if record is None or record.value != configuration:
             await self._stored.put(region.name, configuration)
@@ -185,17 +203,24 @@ class ReadinessMonitor:
     def _examine(
         self, matrix: Matrix, direction: Direction, responses: Mapping[Region, _Response]
     ) -> Iterator[Finding]:
-        for region in (direction.source, direction.target):
-            if responses[region].error_code:
-                yield _report_silence(direction, region, responses[region], matrix.federation.own)
+        silent = [region for region in (direction.source, direction.target) if responses[region].error_code]
+        for region in silent:
+            yield _report_silence(direction, region, responses[region], matrix.federation.own)
         source, target = responses[direction.source].inventory, responses[direction.target].inventory
-        backlog = matrix.find_backlog(direction.source, direction.target) or Arrears()
+        backlog = matrix.find_backlog(direction.source, direction.target)
+        if backlog is None and not silent:
+            problem = f"it is unknown which changes of {direction.source.name} have reached {direction.target.name}"
+            yield direction.report("lag", problem, "dwctl geo status # shows the cause", run_in=direction.source.name)
+        backlog = backlog or Arrears()
         yield from obstacles.check_replication(direction, backlog)
         yield from obstacles.check_automatic(direction, matrix.federation.charter, target, self._clock.unix_ms())
-        if target and not responses[direction.target].error_code:
+        if target and direction.target not in silent:
+            if target.is_unavailable:
+                yield direction.report("state", f"{direction.target.name} cannot serve all data", "dwctl why cluster")
             yield from obstacles.check_capacity(direction, source, target, backlog)
         if source and target:
-            yield from differences.compare(direction, source, target, partial(self._is_shared, direction))
+            is_shared = partial(self._is_shared, direction)
+            yield from differences.compare(direction, source, target, is_shared, is_stale=bool(silent))
         if unheld := list(self._list_unheld(direction)):
             problem = f"{direction.target.name} does not store all objects of {first_few(unheld)}"
             yield direction.report("buckets", problem, f"dwctl geo bucket {unheld[0]} --regions REGIONS", warn=False)

@@ -31,9 +31,11 @@ IsShared = Callable[[str], bool]
 """Returns whether both regions store the bucket."""
 
 
-def compare(direction: Direction, source: Inventory, target: Inventory, is_shared: IsShared) -> Iterator[Finding]:
+def compare(
+    direction: Direction, source: Inventory, target: Inventory, is_shared: IsShared, *, is_stale: bool = False
+) -> Iterator[Finding]:
     """Yields what the target lacks. A section that either region did not report is skipped."""
-    yield from _compare_keys(direction, source, target)
+    yield from _compare_keys(direction, source, target, is_stale=is_stale)
     for section in sorted(source.sections.keys() & target.sections.keys() - {DEFAULTS}):
         wanted, present = source.sections[section], target.sections[section]
         if section == SETTINGS:
@@ -57,11 +59,11 @@ def report_no_channel(direction: Direction) -> Finding:
     return direction.report(CHANNELS, problem, ADD_CHANNEL)
 
 
-def _compare_keys(direction: Direction, source: Inventory, target: Inventory) -> Iterator[Finding]:
+def _compare_keys(direction: Direction, source: Inventory, target: Inventory, *, is_stale: bool) -> Iterator[Finding]:
     counterparts = {key.name: key for key in target.keys.keys}
     for key in source.keys.keys:
         other = counterparts.get(key.name)
-        if other and source.keys.shared and target.keys.shared:  # replication decides which state is the newer one
+        if other and is_stale and source.keys.shared and target.keys.shared:  # the stored state may be outdated
             other = replace(other, enabled=key.enabled)
         if other and key.enabled and not other.enabled:  # enabling a key is never suggested
             region, difference = direction.source, describe_difference(other, key)

@@ -30,6 +30,8 @@ class Inventory:
     total_bytes: int | None = None
     """The usable capacity, if it is known."""
     free_bytes: int = 0
+    is_unavailable: bool = False
+    """Some of its data cannot be read or written."""
 
 
 @frozen

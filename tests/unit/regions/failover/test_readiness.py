@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
-from unittest.mock import AsyncMock
+from unittest.mock import AsyncMock, Mock, patch
 
 import pytest
 from pydantic import SecretStr
@@ -18,6 +18,7 @@ from dwd.base.regions import FederationConfig, Region, RegionState
 from dwd.features.readiness.collection import digest_entry
 from dwd.regions.accounts.messages import KeyState, KeyStates
 from dwd.regions.failover.core import differences, obstacles
+from dwd.regions.failover.core.health_matrix import Matrix
 from dwd.regions.failover.core.inventory import Direction, Inventory, limit_size
 from dwd.regions.failover.core.reports import Arrears
 from dwd.regions.failover.unplanned import FenceKind
@@ -71,11 +72,12 @@ def test_equivalent_configuration_is_no_finding() -> None:
     assert not compare(source, build(backups={"": ""}))
 
 
-def test_a_stale_inventory_does_not_suggest_disabling_a_replicated_key() -> None:
+def test_the_states_of_replicated_keys_count_only_if_both_are_current() -> None:
     stale, current = (
         Inventory(keys=KeyStates(keys=(KeyState(name="k", enabled=enabled),), shared=True)) for enabled in (False, True)
     )
-    assert not compare(stale, current)
+    assert not list(differences.compare(TO_US, stale, current, bool, is_stale=True))
+    assert compare(stale, current) == ["warning us: dwctl keyring disable k"]
 
 
 def test_both_directions_suggest_the_same_setting() -> None:
@@ -119,6 +121,29 @@ def test_digests_do_not_depend_on_secrets() -> None:
     assert digests[0] == digests[1] != digests[2]
 
 
+@pytest.fixture
+def backlog(monkeypatch: pytest.MonkeyPatch) -> Mock:
+    """Replaces the probes' measurement."""
+    monkeypatch.setattr(Matrix, "find_backlog", measurement := Mock(return_value=Arrears()))
+    return measurement
+
+
+async def test_what_is_unknown_or_broken_is_not_ready_and_stops_no_failover(tmp_path: Path, backlog: Mock) -> None:
+    async with federation(tmp_path, "eu", "us") as world:
+        eu, us = (site.parts.failover.readiness for site in world.sites)
+        eu.collect = AsyncMock(return_value=build())
+        us.collect = AsyncMock(side_effect=ValueError("an entry that its handler cannot read"))
+        plan = await FenceKind(world.sites[1].parts.failover).plan({"region": "eu"}, force=True)
+        assert "not ready: us has not reported" in "\n".join(plan.estimates)
+
+        us.collect = AsyncMock(return_value=replace(build(), is_unavailable=True))
+        backlog.return_value = None
+        with patch("dwd.regions.failover.readiness.POLL_SECONDS", 1_000):  # leaves no time for a second look
+            findings = (await us.check("eu", "us")).findings
+        assert {finding.check for finding in findings if finding.is_warning} == {"lag", "state"}
+
+
+@pytest.mark.usefixtures("backlog")
 async def test_the_plan_for_a_lost_region_uses_its_last_inventory(tmp_path: Path) -> None:
     async with federation(tmp_path, "eu", "us", "ap", witness="ap") as world:
         eu, us, ap = (site.parts.failover.readiness for site in world.sites)
