@@ -67,6 +67,11 @@ def node_alone(view: ControlView, arguments: Mapping[str, str], *, kind: str, na
     return node
 
 
+def list_ignored(arguments: Mapping[str, str], *known: str) -> tuple[str, ...]:
+    """Returns a warning for each unknown argument. They are not refused, because release 1.2 accepted them."""
+    return tuple(f"unknown argument {name[:64]!r} is ignored" for name in sorted(arguments.keys() - {NODE, *known}))
+
+
 def check_departure(departure: Departure, *, force: bool) -> tuple[str, ...]:
     """Returns the plan's warnings. Raises SafetyRefused."""
     if departure.blockers:

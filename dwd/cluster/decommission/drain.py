@@ -15,7 +15,14 @@ from dwd.base.errors import Conflict, InvariantViolation, Unavailable
 from dwd.base.ids import hex_id
 from dwd.base.units import counted
 from dwd.blocks.placement.settings import AUTOMATIC_LAYOUT
-from dwd.cluster.decommission.arguments import Details, check_departure, details_of, encode_details, node_alone
+from dwd.cluster.decommission.arguments import (
+    Details,
+    check_departure,
+    details_of,
+    encode_details,
+    list_ignored,
+    node_alone,
+)
 from dwd.cluster.decommission.gather import Survey
 from dwd.cluster.decommission.mover import POLL_SECONDS, Mover
 from dwd.meta.core.control.rows import NodeStanding
@@ -43,7 +50,7 @@ class DrainKind:
         return JobPlan(
             steps=("stop giving it anything new", "move its replicas", "move its data", "note that it is drained"),
             lines=departure.lines,
-            warnings=check_departure(departure, force=force),
+            warnings=(*check_departure(departure, force=force), *list_ignored(arguments)),
             estimates=departure.estimates,
             total=departure.bytes,
             unit="bytes",
@@ -104,6 +111,7 @@ class UndrainKind:
         return JobPlan(
             steps=("take it back", "give it places"),
             lines=(f"{node.name} accepts voter replicas and data again",),
+            warnings=list_ignored(arguments),
             details=encode_details(Details(node=hex_id(node.node), name=node.name)),
         )
 

@@ -16,7 +16,14 @@ from collections.abc import Mapping
 from dwd.base.errors import Conflict, InvariantViolation, SafetyRefused
 from dwd.base.ids import hex_id
 from dwd.base.units import first_few
-from dwd.cluster.decommission.arguments import Details, check_departure, details_of, encode_details, node_alone
+from dwd.cluster.decommission.arguments import (
+    Details,
+    check_departure,
+    details_of,
+    encode_details,
+    list_ignored,
+    node_alone,
+)
 from dwd.cluster.decommission.core.departure import Departure
 from dwd.cluster.decommission.downloads import wait_for_downloads
 from dwd.cluster.decommission.gather import Survey
@@ -56,7 +63,11 @@ class RemoveKind:
         return JobPlan(
             steps=STEPS,
             lines=self._lines(node, departure, drained=drained),
-            warnings=(*check_departure(departure, force=force or drained), *uninformed(self._survey, node)),
+            warnings=(
+                *check_departure(departure, force=force or drained),
+                *uninformed(self._survey, node),
+                *list_ignored(arguments),
+            ),
             estimates=departure.estimates if not drained else (),
             total=departure.bytes,
             unit="bytes",

@@ -21,6 +21,7 @@ from dwd.cluster.decommission.arguments import (
     check_departure,
     details_of,
     encode_details,
+    list_ignored,
     node_alone,
 )
 from dwd.cluster.decommission.gather import Survey
@@ -63,7 +64,11 @@ class ReplaceKind:
         return JobPlan(
             steps=STEPS,
             lines=(*departure.lines, last),
-            warnings=(*check_departure(departure, force=force), *uninformed(self._survey, node)),
+            warnings=(
+                *check_departure(departure, force=force),
+                *uninformed(self._survey, node),
+                *list_ignored(arguments, SUCCESSOR),
+            ),
             estimates=departure.estimates,
             total=departure.bytes,
             unit="bytes",
