@@ -24,7 +24,7 @@ from dwctl.dev.layout import free_ports
 from perf.peers.ceph import Ceph
 from tests.integration.harness import until
 
-PROGRAMS = Path(os.environ.get("DWD_S3_VENV", ".venv-s3")) / "bin"
+PROGRAMS = Path(os.environ.get("S3_VENV", ".venv-s3")) / "bin"
 ACCESS_KEY, SECRET_KEY = "GK" + "5e" * 12, "c0" * 32
 """They have the form that Garage requires."""
 GARAGE = """\
