@@ -6,7 +6,9 @@ from dwd.base import job_arguments
 from dwd.blocks.healing import profile_job
 from dwd.features.backup.restore.core import spec as restore
 from dwd.features.compliance.classification.disposal import arguments as disposal
+from dwd.features.drills.core import spec as drills
 from dwd.features.upgrade.core import arguments as upgrade
+from dwd.features.upgrade.regions.core import spec as rollout
 from dwd.objects.bulk_delete.core import spec as bulk_delete
 from dwd.objects.transfer import copy_job
 from tools.jobs import ARGUMENTS
@@ -21,6 +23,8 @@ def test_reference_lists_what_the_parsers_accept() -> None:
         "bucket.profile": profile_job.ARGUMENTS,
         "class.dispose": disposal._ARGUMENTS,
         "upgrade.roll": set(upgrade._NAMES),
+        "upgrade.regions": {*upgrade._NAMES, *rollout._OWN} - {"canary"},
+        "drill.run": set(drills._COMMON).union(*(scenario.takes for scenario in drills.SCENARIO_INFO.values())),
         **bulk_delete._ARGUMENTS,
     }
     assert {kind: DOCUMENTED[kind] for kind in accepted} == accepted
