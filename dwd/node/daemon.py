@@ -46,11 +46,11 @@ from dwd.runtime.tasks import Tasks
 _log = structlog.get_logger("dwd.node")
 
 READY_SECONDS = 0.1
+"""How often a starting node looks whether it is ready, to tell its supervisor."""
 SET_UP_CHECK = "setup"
 
 SetUp = Callable[[AdminContext], Awaitable[None]]
 """Runs once the node serves. The probes `started` and `ready` fail until it returns. An error stops the node."""
-"""How often a starting node looks whether it is ready, to tell its supervisor."""
 
 
 class Daemon:
