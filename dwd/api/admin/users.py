@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import secrets
+from collections.abc import AsyncIterator
 from dataclasses import field
 
 from dwd.api.admin import iam
@@ -131,16 +132,21 @@ async def user_view(context: AdminContext, name: str) -> UserView:
 
 async def list_users(context: AdminContext) -> list[UserView]:
     """All, by name."""
-    found: list[UserView] = []
+    views: list[UserView] = []
+    async for user in _read_users(context):
+        keys = await context.meta.read(ListAccessKeys(user=user.name), deadline=context.deadline())
+        views.append(UserView(user=user, keys=keys.keys))
+    return views
+
+
+async def _read_users(context: AdminContext) -> AsyncIterator[UserRow]:
     after, more = "", True
     while more:
         answer = await context.meta.read(ListUsers(after=after, limit=PAGE), deadline=context.deadline())
         for user in answer.users:
-            keys = await context.meta.read(ListAccessKeys(user=user.name), deadline=context.deadline())
-            found.append(UserView(user=user, keys=keys.keys))
+            yield user
             after = user.name
         more = answer.more
-    return found
 
 
 async def create_access_key(
@@ -213,7 +219,7 @@ async def delete_access_key(context: AdminContext, access_key: str) -> None:
 
 async def first_admin(context: AdminContext) -> str:
     """The administrator who owns buckets that operators create for nobody in particular. Raises NotFound."""
-    for view in await list_users(context):
-        if view.user.admin:
-            return view.user.name
+    async for user in _read_users(context):
+        if user.admin:
+            return user.name
     raise NotFound("user.no_admin", "there is no administrator to own the bucket", hint="pass --owner")

@@ -6,6 +6,7 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 
@@ -114,4 +115,6 @@ async def test_first_admin_is_an_administrator_and_nobody_when_there_is_none(adm
         await users.first_admin(admin)
     assert caught.value.code == "user.no_admin"
     await users.create_user(admin, "zoe", admin=True)
-    assert await users.first_admin(admin) == "zoe"
+    with patch.object(admin.meta, "read", wraps=admin.meta.read) as read:
+        assert await users.first_admin(admin) == "zoe"
+    assert read.call_count == 1, "every new bucket would cost one read for each user"
