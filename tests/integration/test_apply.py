@@ -5,6 +5,8 @@ from __future__ import annotations
 import json
 import os
 import signal
+import subprocess
+import sys
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -15,6 +17,7 @@ import pytest
 
 from dwd.base.cluster_file.yaml_text import parse_documents
 from tests.integration.clients import client_at
+from tests.integration.federation import federation
 from tests.integration.harness import Cluster, until
 
 pytestmark = pytest.mark.slow
@@ -152,3 +155,42 @@ def test_second_apply_finishes_when_the_node_was_killed(make_cluster: Callable[.
     cluster.act("start", "n1")
     assert run_file(cluster, text, "apply").good().json["changes"]
     assert run_file(cluster, text, "diff").good().json["unchanged"] == 60
+
+
+def test_export_with_a_blocked_public_policy_applies(make_cluster: Callable[..., Cluster], tmp_path: Path) -> None:
+    cluster = make_cluster(1)
+    s3 = client_at(cluster.document["s3"], cluster.document["s3"]["endpoint"])
+    s3.create_bucket(Bucket="site")
+    block = s3.get_public_access_block(Bucket="site")["PublicAccessBlockConfiguration"]
+    policy = 'Statement: [{Effect: Allow, Principal: "*", Action: "s3:GetObject", Resource: "arn:aws:s3:::site/*"}]'
+    assert "is blocked" in run_file(cluster, f"buckets:\n  site:\n    policy: {{{policy}}}", "apply").err
+    (tmp_path / "policy").write_text(policy)
+    (tmp_path / "cors").write_text('CORSRules: [{AllowedOrigins: ["*"], AllowedMethods: [GET]}]')
+    options = ("--policy", str(tmp_path / "policy"), "--cors", str(tmp_path / "cors"), "--allow-public")
+    cluster.dwctl("bucket", "set", "site", *options).good()
+    s3.put_public_access_block(Bucket="site", PublicAccessBlockConfiguration=block)
+    exported = cluster.dwctl("export", "buckets", json_out=False).good().out
+    assert "AllowedOrigins" in exported
+    s3.delete_bucket(Bucket="site")
+    command = [sys.executable, "-m", "dwctl.main", "apply", "-f", "-", "--context", str(cluster.root / "cluster.json")]
+    assert "stays private" in subprocess.check_output(command, input=exported, text=True, env=os.environ | cluster.env)
+    assert cluster.dwctl("export", "buckets", json_out=False).out == exported
+    cluster.env["HOOK_PATHS"] = f"mistyped=/{SECRET}"
+    assert (
+        "no notification"
+        in run_file(cluster, "buckets: {site: {notification_paths: {from_env: HOOK_PATHS}}}", "diff").out
+    )
+
+
+def test_replication_settings_converge_in_both_regions(tmp_path: Path) -> None:
+    entries = [
+        {"replication": {"regions": ["eu"], "read_through": True}, "quota_all_regions": {"bytes": "1GiB"}},
+        {"replication": {"regions": ["us", "eu"], "rules": [{"region": "us", "prefix": "a/"}], "rpo_seconds": 600}},
+        {"replication": {"conflict_keep_days": 3}, "tags": {}, "rules": {}, "encryption_options": {}},
+    ]
+    with federation(tmp_path) as world:
+        for shift in range(2):
+            text = json.dumps({"buckets": {f"team-{n}": entries[(n + shift) % 3] for n in range(3)}})
+            run_file(world.clusters["eu"], text, "apply", "--prune", "--yes").good()
+            assert run_file(world.clusters["eu"], text, "diff", "--prune").json["changes"] == []
+        until("us matches the file", lambda: run_file(world.clusters["us"], text, "diff", "--prune").code == 0)

@@ -41,7 +41,11 @@ def check_storage(context: AdminContext, change: BucketChange) -> None:
         raise InvalidField("object_lock", "object lock cannot be removed", hint="write {} for no default retention")
 
 
-def check_access(context: AdminContext, change: BucketChange, *, public_policy: bool, public_acl: bool) -> None:
+def check_access(
+    context: AdminContext, change: BucketChange, *, public_policy: bool, public_acl: bool, states_block: bool
+) -> list[str]:
+    """Returns warnings. A block can be set after a public policy or ACL, so an entry may state both, as exports do."""
+    warnings = []
     wanted, is_classic = change.wanted, CLASSIC_BUCKETS.of(context.meta.view.topology())
     if wanted.acl is not None and (
         wanted.ownership == Ownership.ENFORCED.value or not (wanted.ownership or is_classic)
@@ -49,17 +53,21 @@ def check_access(context: AdminContext, change: BucketChange, *, public_policy: 
         raise InvalidField(
             "acl", "the bucket does not allow ACLs", hint="write `ownership: ObjectWriter` or `acl: null`"
         )
-    for key, is_public, setting in (
-        ("policy", public_policy, "block_public_policy"),
-        ("acl", public_acl, "block_public_acls"),
+    for key, is_public, refuses, disables in (
+        ("policy", public_policy, "block_public_policy", "restrict_public_buckets"),
+        ("acl", public_acl, "block_public_acls", "ignore_public_acls"),
     ):
-        stays_blocked = wanted.blocks(setting) and change.is_blocked_until_set(setting)
+        may_lift = states_block and (wanted.blocks(disables) or change.is_blocked_until_set(disables))
+        stays_blocked = wanted.blocks(refuses) and change.is_blocked_until_set(refuses) and not may_lift
         if is_public and (stays_blocked or (wanted.block_public_access is None and not is_classic)):
             raise InvalidField(
                 key,
                 "it is public, but public access is blocked",
                 hint="remove it, or write `block_public_access: false`",
             )
+        if is_public and wanted.blocks(disables):
+            warnings.append(f"buckets/{change.name} stays private: block_public_access overrides its public {key}")
+    return warnings
 
 
 def check_regions(context: AdminContext, change: BucketChange) -> None:

@@ -10,7 +10,7 @@ from typing import Any
 
 from dwd.api.admin.context import AdminContext
 from dwd.api.admin.kinds.fields import blaming
-from dwd.api.admin.kinds.handler import Call, Handler, InvalidField, Reference
+from dwd.api.admin.kinds.handler import Call, Handler, InvalidField, Reference, reveal
 from dwd.api.admin.points import SYSTEM_BUCKETS
 from dwd.api.s3.rpc.bucket_configuration import BYTES_MAX
 from dwd.base.cluster_file.s3_documents import S3Document
@@ -52,6 +52,8 @@ class BucketHandler(Handler[Bucket]):
         super().__init__(context)
         self._decode = lru_cache(_CACHED_MAX)(_decode_document)  # many buckets have the same rules
         self._encode_rules = lru_cache(_CACHED_MAX)(_encode_document)
+        self._stated_blocks: set[str] = set()
+        """The buckets whose entries have `block_public_access`."""
 
     async def read(self) -> dict[str, Bucket]:
         system = await SYSTEM_BUCKETS.in_use(self.context)
@@ -67,6 +69,8 @@ class BucketHandler(Handler[Bucket]):
         if wanted == current:
             return wanted
         given = wanted.model_fields_set - {key for key in _NEVER_EMPTY if getattr(wanted, key) in {None, ""}}
+        if "block_public_access" in given:
+            self._stated_blocks.add(name)
         fields = {key: getattr(current, key) for key in _KEPT - given} if current else {}
         fields |= _normalize_spellings(wanted, given)
         for key in CODECS:
@@ -76,6 +80,9 @@ class BucketHandler(Handler[Bucket]):
         owner = wanted.owner or fields.get("owner")
         if wanted.acl and owner and build_acl(wanted.acl) == canned_acl(Canned.PRIVATE, owner, owner):
             fields["acl"] = None
+        path_ids = {line.strip().partition("=/")[0] for line in reveal(wanted.notification_paths).splitlines()}
+        if path_ids - {"", *(rule.id for rule in wanted.notifications or ())}:
+            self.warnings.append(f"buckets/{name}: notification_paths has an ID that no notification has")
         wanted = super().normalize(name, wanted.model_copy(update=fields), current)
         if wanted.notifications is None and wanted.notification_paths is None:
             return wanted
@@ -95,7 +102,13 @@ class BucketHandler(Handler[Bucket]):
                 policy = await in_turns(read_policy(CODECS["policy"].encode(wanted.policy), name))
             public_policy = is_public_policy(policy)
         public_acl = change.differs("acl") and is_public(build_acl(wanted.acl or ()))
-        check_access(self.context, change, public_policy=public_policy, public_acl=public_acl)
+        self.warnings += check_access(
+            self.context,
+            change,
+            public_policy=public_policy,
+            public_acl=public_acl,
+            states_block=name in self._stated_blocks,
+        )
         return list(change.list_calls(public_policy=public_policy, public_acl=public_acl))
 
     async def plan_removal(self, name: str, current: Bucket) -> list[Call]:
