@@ -10,13 +10,10 @@ from typing import Any
 
 from dwd.base import user_files
 from dwd.base.cluster_file.problems import PROBLEMS_MAX, REFERENCE_HINT, SECRET, KeyPath, suggest
+from dwd.base.cluster_file.transfer import CONTENT_BYTES_MAX, pack_content
 from dwd.base.cluster_file.yaml_text import invalid_at, parse_documents
 from dwd.base.errors import InvalidArgument
-from dwd.base.limits import MESSAGE_BYTES_MAX
-from dwd.base.units import format_bytes
 
-CONTENT_BYTES_MAX = MESSAGE_BYTES_MAX // 2
-"""The plan repeats the content, and must fit into a message too."""
 _SUFFIXES = (".yaml", ".yml", ".json")
 _SOURCES = ("from_env", "from_file")
 
@@ -36,23 +33,21 @@ class ClusterFiles:
         for document, lines in parse_documents(text, name):
             if not isinstance(document, dict):
                 raise invalid_at(f"{name}:{lines[()]}", "expected sections", "begin with a line such as `buckets:`")
-            for path, line in lines.items():
-                if len(path) == 2 and path[1] in self.sections.get(path[0], ()):
-                    message = f"{'.'.join(path)} is also at {self.locate(path)}"
-                    raise invalid_at(f"{name}:{line}", message, "keep only one")
-                self.places[path] = (name, line)
+            for section, entries in document.items():
+                for entry in entries if isinstance(entries, dict) else ():
+                    if entry in self.sections.get(section, ()):
+                        line = lines.get((section, entry)) or lines.get((section,), lines[()])
+                        message = f"{section}.{entry} is also at {self.locate((section, entry))}"
+                        raise invalid_at(f"{name}:{line}", message, "keep only one")
+            self.places.update((path, (name, line)) for path, line in lines.items())
             if document.pop("schema_version", 1) != 1:
                 raise self._invalid(("schema_version",), "only version 1 is supported", "upgrade dwctl")
             for section, entries in document.items():
                 self._add_section(section, entries, Path(source).parent)
 
-    def to_json(self) -> str:
-        """Returns the content of a request, secrets included. Raises InvalidArgument."""
-        content = json.dumps(self.sections, separators=(",", ":"))
-        if len(content) > CONTENT_BYTES_MAX:
-            message = f"the configuration is larger than {format_bytes(CONTENT_BYTES_MAX)}"
-            raise InvalidArgument("config.invalid", message, hint="apply it in parts, without --prune")
-        return content
+    def pack(self) -> dict[str, Any]:
+        """Returns the field of a request that holds the entries, secrets included. Raises InvalidArgument."""
+        return pack_content(json.dumps(self.sections, separators=(",", ":")))
 
     def locate(self, path: Sequence[str]) -> str:
         """Returns FILE:LINE of the innermost part of the path that the files have."""

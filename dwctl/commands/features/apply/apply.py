@@ -32,7 +32,7 @@ def apply(
     from dwd.base.cluster_file.reader import read_files
 
     files = read_files(filename)
-    request = client.cluster_file_pb.ClusterFileRequest(content=files.to_json(), prune=prune, force=force)
+    request = client.cluster_file_pb.ClusterFileRequest(**files.pack(), prune=prune, force=force)
     plan = client.ask(client.cluster_file.PlanClusterFile, request, seconds=PLAN_SECONDS)
     files.raise_problems(plan.problems)
     if dry_run or not plan.changes:
@@ -43,7 +43,13 @@ def apply(
     if not sink.as_json:
         print_line(format_plan(plan))
     if prune:
-        losing = [change for change in plan.changes if change.action == "remove" or {*change.before} - {*change.after}]
+        losing = [
+            change
+            for change in plan.changes
+            if change.action == "remove"
+            or (change.action == "update" and change.abridged)
+            or {*change.before} - {*change.after}
+        ]
         if losing:
             names = first_few(f"{change.section}/{change.name}" for change in losing)
             confirm(f"Prune {names}?", yes=yes)

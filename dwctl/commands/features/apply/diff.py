@@ -22,7 +22,7 @@ def diff(client: Client, sink: Output, filename: FilesOption, prune: PruneFlag =
 
     files = read_files(filename)
     try:
-        request = client.cluster_file_pb.ClusterFileRequest(content=files.to_json(), prune=prune)
+        request = client.cluster_file_pb.ClusterFileRequest(**files.pack(), prune=prune)
         plan = client.ask(client.cluster_file.PlanClusterFile, request, seconds=PLAN_SECONDS)
     except DwError as error:
         if exit_code(error) is not Exit.FAILED:

@@ -21,11 +21,12 @@ def export(
     sections: Annotated[list[str] | None, typer.Argument(help="Sections, such as buckets; default: all.")] = None,
 ) -> None:
     """Print the cluster's configuration as YAML, without secrets."""
+    from dwd.base.cluster_file.transfer import unpack_content
     from dwd.base.cluster_file.yaml_text import format_yaml
 
     request = client.cluster_file_pb.ExportClusterFileRequest(sections=sections)
     reply = client.ask(client.cluster_file.ExportClusterFile, request, seconds=PLAN_SECONDS)
-    document = json.loads(reply.content or "{}")
+    document = json.loads(unpack_content(reply.content, reply.compressed_content) or "{}")
     for note in reply.notes:
         tell(f"note: {note}\n")
     if sink.as_json:

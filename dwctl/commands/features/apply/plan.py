@@ -31,6 +31,8 @@ def format_plan(plan: ClusterFilePlan) -> str:
 def _list_changes(plan: ClusterFilePlan) -> Iterator[str]:
     for change in plan.changes:
         yield f"{change.action} {change.section}/{change.name}"
+        if change.abridged:
+            yield "  (the plan is too large to show these fields)"
         for key in sorted({*change.before, *change.after}):
             for sign, fields in (("-", change.before), ("+", change.after)):
                 if key in fields:

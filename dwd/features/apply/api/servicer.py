@@ -3,18 +3,17 @@
 from __future__ import annotations
 
 import json
-from hashlib import sha256
 from typing import Any
 
 from pydantic import TypeAdapter, ValidationError
 
 from dwd.api.admin.kinds.handler import load_handlers
 from dwd.api.admin.rpc.base import Context
-from dwd.base.cluster_file.problems import PROBLEMS_MAX, SCHEMA_HINT
+from dwd.base.cluster_file.problems import SCHEMA_HINT
+from dwd.base.cluster_file.transfer import pack_content, unpack_content
 from dwd.base.errors import Conflict, InvalidArgument, SafetyRefused
-from dwd.base.limits import MESSAGE_BYTES_MAX
-from dwd.base.units import KIB
 from dwd.features.apply.api.executor import Executor
+from dwd.features.apply.api.replies import describe_plan, shorten_notes
 from dwd.features.apply.buckets.model import Bucket
 from dwd.features.apply.buckets.writer import write_setting
 from dwd.features.apply.planner import Plan, Planner
@@ -35,19 +34,17 @@ class ClusterFileServicer(cluster_file_pb2_grpc.ClusterFileServicer):
     ) -> pb.ExportClusterFileReply:
         planner = await self._create_planner(context, prune=False)
         content = json.dumps(await planner.export(request.sections), separators=(",", ":"))
-        if len(content) > MESSAGE_BYTES_MAX - KIB:
-            raise InvalidArgument("config.too_large", "the export is too large", hint="export fewer sections at once")
-        return pb.ExportClusterFileReply(content=content, notes=planner.list_warnings())
+        return pb.ExportClusterFileReply(**pack_content(content), notes=shorten_notes(planner.list_warnings()))
 
     async def PlanClusterFile(self, request: pb.ClusterFileRequest, context: Context) -> pb.ClusterFilePlan:
         plan = await self._plan(request, context)
         if not request.force:
             plan.notes += [f"removing {share} requires --force" for share in plan.mass_removals]
-        return _describe_plan(plan)
+        return describe_plan(plan)
 
     async def ApplyClusterFile(self, request: pb.ClusterFileRequest, context: Context) -> pb.ClusterFilePlan:
         plan = await self._plan(request, context)
-        reply = _describe_plan(plan)
+        reply = describe_plan(plan)
         if plan.problems or not plan.changes:
             return reply
         if request.plan_hash not in {"", reply.hash}:
@@ -59,7 +56,7 @@ class ClusterFileServicer(cluster_file_pb2_grpc.ClusterFileServicer):
         executor = Executor(self._context, peer_of(context))
         await executor.authorize(plan)
         await executor.run(plan)
-        return _describe_plan(plan)
+        return describe_plan(plan)
 
     async def SetBucketSetting(self, request: pb.SetBucketSettingRequest, context: Context) -> pb.SetBucketSettingReply:
         try:
@@ -71,7 +68,7 @@ class ClusterFileServicer(cluster_file_pb2_grpc.ClusterFileServicer):
 
     async def _plan(self, request: pb.ClusterFileRequest, context: Context) -> Plan:
         try:
-            document = _SECTIONS.validate_json(request.content)
+            document = _SECTIONS.validate_json(unpack_content(request.content, request.compressed_content))
         except ValidationError:
             message = "the content must be a JSON object of sections, each with entries by name"
             raise InvalidArgument("config.invalid", message, hint=SCHEMA_HINT) from None
@@ -79,16 +76,3 @@ class ClusterFileServicer(cluster_file_pb2_grpc.ClusterFileServicer):
 
     async def _create_planner(self, context: Context, *, prune: bool) -> Planner:
         return Planner(await load_handlers(self._context), self._context.role_of(peer_of(context)), prune=prune)
-
-
-def _describe_plan(plan: Plan) -> pb.ClusterFilePlan:
-    reply = pb.ClusterFilePlan(
-        unchanged=plan.unchanged, notes=plan.notes, hash=sha256(repr(plan.changes).encode()).hexdigest()[:16]
-    )
-    for problem in plan.problems[:PROBLEMS_MAX]:
-        reply.problems.add(path=problem.path, message=problem.message, hint=problem.hint)
-    for change in () if plan.problems else plan.changes:
-        reply.changes.add(
-            action=change.action, section=change.section, name=change.name, before=change.before, after=change.after
-        )
-    return reply

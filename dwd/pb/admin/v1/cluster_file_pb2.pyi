@@ -46,8 +46,11 @@ class ExportClusterFileReply(_message.Message):
 
     CONTENT_FIELD_NUMBER: _builtins.int
     NOTES_FIELD_NUMBER: _builtins.int
+    COMPRESSED_CONTENT_FIELD_NUMBER: _builtins.int
     content: _builtins.str
     """In JSON."""
+    compressed_content: _builtins.bytes
+    """Replaces a content of more than 7 MiB, in zlib format."""
     @_builtins.property
     def notes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
@@ -55,10 +58,11 @@ class ExportClusterFileReply(_message.Message):
         *,
         content: _builtins.str = ...,
         notes: _abc.Iterable[_builtins.str] | None = ...,
+        compressed_content: _builtins.bytes = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["content", b"content", "notes", b"notes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["compressed_content", b"compressed_content", "content", b"content", "notes", b"notes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -72,6 +76,7 @@ class ClusterFileRequest(_message.Message):
     PRUNE_FIELD_NUMBER: _builtins.int
     FORCE_FIELD_NUMBER: _builtins.int
     PLAN_HASH_FIELD_NUMBER: _builtins.int
+    COMPRESSED_CONTENT_FIELD_NUMBER: _builtins.int
     content: _builtins.str
     """In JSON. A secret is {"$secret": VALUE}, where null keeps the stored one."""
     prune: _builtins.bool
@@ -80,6 +85,8 @@ class ClusterFileRequest(_message.Message):
     """If true, may remove more than half of a section."""
     plan_hash: _builtins.str
     """The hash of the plan that was shown. Empty accepts the current plan."""
+    compressed_content: _builtins.bytes
+    """Can replace the content, in zlib format."""
     def __init__(
         self,
         *,
@@ -87,10 +94,11 @@ class ClusterFileRequest(_message.Message):
         prune: _builtins.bool = ...,
         force: _builtins.bool = ...,
         plan_hash: _builtins.str = ...,
+        compressed_content: _builtins.bytes = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["content", b"content", "force", b"force", "plan_hash", b"plan_hash", "prune", b"prune"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["compressed_content", b"compressed_content", "content", b"content", "force", b"force", "plan_hash", b"plan_hash", "prune", b"prune"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -181,10 +189,13 @@ class ClusterFileChange(_message.Message):
     NAME_FIELD_NUMBER: _builtins.int
     BEFORE_FIELD_NUMBER: _builtins.int
     AFTER_FIELD_NUMBER: _builtins.int
+    ABRIDGED_FIELD_NUMBER: _builtins.int
     action: _builtins.str
     """One of "create", "update" or "remove"."""
     section: _builtins.str
     name: _builtins.str
+    abridged: _builtins.bool
+    """If true, the plan is too large to include these fields."""
     @_builtins.property
     def before(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """The fields that differ, each in JSON. A field at its default is absent."""
@@ -199,10 +210,11 @@ class ClusterFileChange(_message.Message):
         name: _builtins.str = ...,
         before: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         after: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        abridged: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "after", b"after", "before", b"before", "name", b"name", "section", b"section"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["abridged", b"abridged", "action", b"action", "after", b"after", "before", b"before", "name", b"name", "section", b"section"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -1,0 +1,42 @@
+"""Turns a plan into a reply that fits into one message."""
+
+from __future__ import annotations
+
+from hashlib import sha256
+
+from dwd.base.cluster_file.problems import PROBLEMS_MAX
+from dwd.base.cluster_file.transfer import PAYLOAD_BYTES_MAX, build_size_error
+from dwd.features.apply.planner import Plan
+from dwd.pb.admin.v1 import cluster_file_pb2 as pb
+
+NOTES_MAX = 1_000
+_FRAMING_BYTES = 4
+
+
+def describe_plan(plan: Plan) -> pb.ClusterFilePlan:
+    """Lists every change. New entries lose their values first, since the file shows them. Raises InvalidArgument."""
+    reply, digest = pb.ClusterFilePlan(unchanged=plan.unchanged, notes=shorten_notes(plan.notes)), sha256()
+    for problem in plan.problems[:PROBLEMS_MAX]:
+        reply.problems.add(path=problem.path, message=problem.message, hint=problem.hint)
+    listed = [
+        (change, reply.changes.add(action=change.action, section=change.section, name=change.name, abridged=True))
+        for change in (() if plan.problems else plan.changes)
+    ]
+    free_bytes = PAYLOAD_BYTES_MAX - sum(message.ByteSize() + _FRAMING_BYTES for message in reply.changes)
+    if free_bytes < 0:
+        raise build_size_error("the number of changes that one plan can list")
+    for change, message in sorted(listed, key=lambda pair: pair[0].action == "create"):
+        digest.update(repr(change).encode())
+        values = pb.ClusterFileChange(before=change.before, after=change.after)
+        if (size := values.ByteSize()) <= free_bytes:
+            free_bytes -= size
+            message.MergeFrom(values)
+            message.abridged = False
+    reply.hash = digest.hexdigest()[:16]
+    return reply
+
+
+def shorten_notes(notes: list[str]) -> list[str]:
+    """Keeps the last ones, because warnings follow the notes about omitted fields."""
+    excess = len(notes) - NOTES_MAX
+    return [f"{excess:,} earlier notes are not shown", *notes[excess:]] if excess > 0 else notes
