@@ -7,9 +7,9 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from html import escape
-from typing import Any, ClassVar, Literal
+from typing import Annotated, Any, ClassVar, Literal
 
-from pydantic import BaseModel, ConfigDict, model_validator
+from pydantic import BaseModel, BeforeValidator, ConfigDict, model_validator
 
 LIST_ITEMS = {
     "AllowedHeaders": "AllowedHeader",
@@ -23,6 +23,17 @@ LIST_ITEMS = {
     "Transitions": "Transition",
 }
 """The element that XML repeats for each item of a list."""
+
+
+def _refuse_boolean(value: object) -> object:
+    """Otherwise `Days: true` would expire objects after one day."""
+    if value is True or value is False:
+        raise ValueError("expected a whole number")
+    return value
+
+
+NOT_BOOLEAN = BeforeValidator(_refuse_boolean)
+Number = Annotated[int, NOT_BOOLEAN]
 
 
 class Shape(BaseModel):
@@ -44,8 +55,8 @@ class ObjectTag(Shape):
 
 class Conditions(Shape):
     Prefix: str | None = None
-    ObjectSizeGreaterThan: int | None = None
-    ObjectSizeLessThan: int | None = None
+    ObjectSizeGreaterThan: Number | None = None
+    ObjectSizeLessThan: Number | None = None
 
 
 class AllConditions(Conditions):
@@ -58,20 +69,20 @@ class RuleFilter(Conditions):
 
 
 class Expiry(Shape):
-    Days: int | None = None
+    Days: Number | None = None
     Date: str | None = None
     ExpiredObjectDeleteMarker: bool | None = None
 
 
 class Transition(Shape):
-    Days: int | None = None
+    Days: Number | None = None
     Date: str | None = None
     StorageClass: str
 
 
 class NoncurrentExpiry(Shape):
-    NoncurrentDays: int
-    NewerNoncurrentVersions: int | None = None
+    NoncurrentDays: Number
+    NewerNoncurrentVersions: Number | None = None
 
 
 class NoncurrentTransition(NoncurrentExpiry):
@@ -79,7 +90,7 @@ class NoncurrentTransition(NoncurrentExpiry):
 
 
 class UploadExpiry(Shape):
-    DaysAfterInitiation: int
+    DaysAfterInitiation: Number
 
 
 class LifecycleRule(Shape):
@@ -117,7 +128,7 @@ class CorsRule(Shape):
     AllowedMethods: tuple[Literal["GET", "PUT", "POST", "DELETE", "HEAD"], ...]
     AllowedHeaders: tuple[str, ...] = ()
     ExposeHeaders: tuple[str, ...] = ()
-    MaxAgeSeconds: int | None = None
+    MaxAgeSeconds: Number | None = None
 
 
 class Cors(S3Document):

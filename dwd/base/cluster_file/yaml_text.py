@@ -20,12 +20,14 @@ EXPANDED_CHARACTERS_MAX = 16_000_000
 """Bounds what the aliases of one document stand for."""
 Lines = dict[KeyPath, int]
 _WORDS = {"true": True, "false": False, "null": None, "~": None, "": None}
-_NUMBER = re.compile(r"-?(?:0|[1-9][0-9]{0,19})(?:\.[0-9]{1,20})?")
+_NUMBER = re.compile(r"-?(?:0|[1-9][0-9]{0,19})(?:\.[0-9]{1,20})?(?:e[-+][0-9]{2,3})?")
+_ESCAPE = re.compile(r"\\\\|(\\ud[89ab][0-9a-f]{2}\\ud[c-f][0-9a-f]{2})", re.IGNORECASE)
 _SYNTAX_HINT = "indent with spaces, close each bracket and quote, and put special characters in single quotes"
 
 
 def parse_documents(text: str, source: str) -> Iterator[tuple[Any, Lines]]:
     """Yields each document that is not empty. Raises InvalidArgument."""
+    text = _join_surrogates(text)
     events = iter(yaml.parse(text, Loader=getattr(yaml, "CSafeLoader", yaml.SafeLoader)))
     try:
         for event in events:
@@ -53,7 +55,7 @@ def format_yaml(document: object, *, ascii_only: bool = False) -> str:
         def represent_scalar(self, tag: str, value: Any, style: str | None = None) -> yaml.ScalarNode:
             if tag.endswith(":str") and not value.replace("\n", "").isprintable():
                 style = '"'
-            elif tag.endswith(":str") and (value.lower() in _WORDS or value.startswith(("\u201c", "\u2018"))):
+            elif tag.endswith(":str") and (_parse_scalar(value) != value or value.startswith(("\u201c", "\u2018"))):
                 style = "'"
             elif "\n" in value:
                 style = "|"
@@ -137,7 +139,18 @@ class _Builder:
         return invalid_at(f"{self._source}:{event.start_mark.line + 1}", message, hint)
 
 
+def _join_surrogates(text: str) -> str:
+    """JSON escapes a character such as an emoji as two surrogates, which YAML refuses."""
+    if "\\ud" not in text.lower():
+        return text
+    try:
+        json.loads(text)
+    except (ValueError, RecursionError):
+        return text
+    return _ESCAPE.sub(lambda match: json.loads(f'"{match[1]}"') if match[1] else match[0], text)
+
+
 def _parse_scalar(text: str) -> object:
-    if _NUMBER.fullmatch(text) and str(number := json.loads(text)) == text:
+    if _NUMBER.fullmatch(text) and str(number := json.loads(text)) == text.replace(".0e", "e"):
         return number
     return _WORDS.get(text.lower(), text)

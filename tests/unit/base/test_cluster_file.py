@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from pathlib import Path
 
 import pytest
@@ -44,6 +45,7 @@ def test_folder_from_windows_is_merged_with_its_secrets(tmp_path: Path, encoding
         ("users: {ann: {}}\n---\nusers: {ann: {}}", "c.yaml:3: users.ann is also at"),
         ("keys:\n  K: {secret: {from_env: NEVER_SET}}", "c.yaml:2: keys.K.secret: the variable NEVER_SET"),
         ("keys:\n  K: {secret: {from_file: absent}}", "c.yaml:2: keys.K.secret: cannot read"),
+        ("users: {ann: {}}\n---\nusers: {<<: {ann: {}}}", "c.yaml:3: users.ann is also at"),
         ("users: &self {ann: *self}", "no anchor"),
         pytest.param("[" * 500, "too deeply", id="depth"),
         pytest.param(ALIAS_BOMB, "too much text", id="aliases"),
@@ -65,3 +67,14 @@ def test_bad_filter_never_matches_everything(condition: object, expected: str) -
     with pytest.raises(ValidationError) as raised:
         Lifecycle.model_validate({"Rules": [{"Status": "Enabled", "Filter": condition}]})
     assert expected in str(list(explain_errors(raised.value, Lifecycle.model_json_schema())))
+
+
+def test_exponents_and_escapes_survive_both_formats() -> None:
+    document = {"values": [1e-05, 2.5e30, "1e-05", "1.0e-05", "\U0001f600", "\\ud83d\\ude00"]}
+    for text in (format_yaml(document), json.dumps(document)):
+        assert next(parse_documents(text, "file"))[0] == document
+
+
+def test_true_is_not_one_day() -> None:
+    with pytest.raises(ValidationError, match="whole number"):
+        Lifecycle.model_validate({"Rules": [{"Status": "Enabled", "Filter": {}, "Expiration": {"Days": True}}]})

@@ -9,7 +9,7 @@ from pydantic import ConfigDict, Field, PlainSerializer
 from dwd.api.admin.kinds.fields import Bytes, PolicyDocument
 from dwd.api.admin.kinds.handler import Entry, Names, Secret
 from dwd.api.admin.rpc.conflicts import KEEP_DAYS_MAX
-from dwd.base.cluster_file.s3_documents import Cors, Lifecycle, Website
+from dwd.base.cluster_file.s3_documents import NOT_BOOLEAN, Cors, Lifecycle, Website
 from dwd.base.replication import Consistency, RpoGuard, Strategy
 from dwd.meta.core.control.buckets import COMPRESSION_LEVEL_MAX
 from dwd.objects.access.acl import Permission
@@ -25,7 +25,7 @@ def _format_size(size: int) -> int | str:
     return next((f"{size >> bits}{unit}" for unit, bits in units if not size % (1 << bits)), size)
 
 
-Count = Annotated[int, Field(ge=0, lt=2**63)]
+Count = Annotated[int, Field(ge=0, lt=2**63), NOT_BOOLEAN]
 Size = Annotated[Bytes, PlainSerializer(_format_size)]
 
 
@@ -100,7 +100,7 @@ class BucketReplication(Entry):
     redirect: bool = False
     strategy: Strategy = Strategy.LAST_WRITER
     hook: str = ""
-    conflict_keep_days: Annotated[int, Field(ge=1, le=KEEP_DAYS_MAX)] = 7
+    conflict_keep_days: Annotated[int, Field(ge=1, le=KEEP_DAYS_MAX), NOT_BOOLEAN] = 7
 
 
 class Bucket(Entry):
