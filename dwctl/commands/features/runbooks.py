@@ -277,9 +277,9 @@ def _is_file(runbook: str) -> bool:
 
 
 def _is_stored(runbook: str) -> bool:
-    from dwd.features.runbooks.library import shipped
+    from dwd.features.runbooks.api.lint import is_built_in
 
-    return not (_is_file(runbook) or runbook in shipped())
+    return not (_is_file(runbook) or is_built_in(runbook))
 
 
 def _choice(runbook: str) -> pb.RunbookChoice:

@@ -16,7 +16,7 @@ from dwd.features.runbooks.core.admin_port import Method, Verbs
 from dwd.features.runbooks.core.language import lint
 from dwd.features.runbooks.core.model import Runbook, Step
 from dwd.features.runbooks.core.templates import as_text
-from dwd.features.runbooks.library import source_of
+from dwd.features.runbooks.library import shipped, source_of
 from dwd.pb.admin.v1 import runbooks_pb2 as pb
 
 WITHHELD = ("Runbooks/", "Console/", "Jobs/StartJob", "Operators/RenewOperator", "Browsing/ShareObject")
@@ -61,6 +61,10 @@ def linted(choice: pb.RunbookChoice) -> pb.RunbookInfo:
     if runbook is None:
         return pb.RunbookInfo(problems=[pb.RunbookProblem(line=one.line, message=one.message) for one in problems])
     return info_of(runbook, source)
+
+
+def is_built_in(name: str) -> bool:
+    return name in shipped()
 
 
 def chosen_source(choice: pb.RunbookChoice) -> str:
