@@ -1,6 +1,6 @@
 """Exports the configuration of a cluster, and makes a cluster match a file."""
 
-from dwd.api.plugins.access import ADMINS, CONTENTS, READ, Access
+from dwd.api.plugins.access import ADMINS, EVERYBODY, OPERATE, READ, Access
 from dwd.api.plugins.feature import Feature, Service
 from dwd.net.middleware.request import Effect
 
@@ -12,9 +12,9 @@ FEATURE = Feature(
             proto="cluster_file",
             build="dwd.features.apply.api.servicer:ClusterFileServicer",
             access={
-                "ExportClusterFile": READ,
+                "ExportClusterFile": Access(roles=EVERYBODY, effect=Effect.INSPECT),
                 "PlanClusterFile": READ,
-                "ApplyClusterFile": Access(roles=CONTENTS),
+                "ApplyClusterFile": OPERATE,
                 "SetBucketSetting": Access(roles=ADMINS, effect=Effect.POLICY),
             },
         ),
