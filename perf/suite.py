@@ -26,6 +26,7 @@ QUICK = {
     "start": "--runs 2",
     "dev_up": "--nodes 6",
     "workers": "--seconds 2 --rounds 1",
+    "cores": "--quick",
     "fairness": "--seconds 5",
     "overload": "--seconds 3",
     "growth": "--volumes 2_000 --rounds 1 --seconds 5",
