@@ -25,6 +25,7 @@ QUICK = {
     "rebuild": "--quick",
     "start": "--runs 2",
     "dev_up": "--nodes 6",
+    "idle": "--quick",
     "workers": "--seconds 2 --rounds 1",
     "cores": "--quick",
     "fairness": "--seconds 5",
