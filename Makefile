@@ -16,7 +16,7 @@ S3_VENV := .venv-s3
 S3_READY := $(S3_VENV)/.ready
 SECURITY_VENV := .venv-security
 SECURITY_READY := $(SECURITY_VENV)/.ready
-SOURCES := dwd dwctl tools tests $(wildcard perf) examples
+SOURCES := dwd dwctl tools tests $(wildcard perf deploy) examples
 PYTEST := $(PY) -m pytest
 # A test of a campaign takes minutes, so it is taken to hang only after half an hour.
 CAMPAIGN := $(PYTEST) --thorough -o faulthandler_timeout=1800
