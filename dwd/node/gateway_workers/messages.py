@@ -30,6 +30,10 @@ from dwd.runtime.observability.recent_lines import NewLines
 
 ROUND = struct.Struct(">QQ")
 """The answer to READ_ROUND: the index to read at, and the number of the live database."""
+ROUND_REQUEST = struct.Struct(">Q")
+"""A message on the socket of read rounds is a list of these, one for each shard."""
+ROUND_HEAD = struct.Struct(">Q?")
+"""Begins an answer there: the shard, and whether an error follows in the place of a ROUND."""
 AGE = struct.Struct(">d")
 """The answer to CONFIRM: how many seconds old the copy of control is at most."""
 
@@ -49,7 +53,7 @@ class _Message(BaseModel):
 
 
 class WorkerConfig(_Message):
-    """The first frame that a worker reads. The last four fields are descriptors that it has inherited."""
+    """The first frame that a worker reads. The last five fields are descriptors that it has inherited."""
 
     number: int
     settings: Settings
@@ -60,6 +64,7 @@ class WorkerConfig(_Message):
     hatch: int
     board: int
     sockets: tuple[int, ...]
+    rounds: int = -1
 
 
 class DaemonState(_Message):

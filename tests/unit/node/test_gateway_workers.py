@@ -18,7 +18,7 @@ from dwd.api.s3.core.head import parse_head
 from dwd.api.s3.core.routing import Operation
 from dwd.base.blocks import Owner, StoredBlock
 from dwd.base.errors import Busy, OutcomeUnknown, Unavailable
-from dwd.base.ids import CONTROL_GROUP, BlockId, DeviceId, GroupId, LayoutEpoch, NodeId
+from dwd.base.ids import CONTROL_GROUP, BlockId, DeviceId, GroupId, LayoutEpoch
 from dwd.base.policy import Tier
 from dwd.base.replication import Consistency, RpoGuard
 from dwd.base.slo.meter import Count, SloMeter
@@ -36,9 +36,8 @@ from dwd.net.rpc.exchange.socket_carrier import SocketCarrier
 from dwd.node.gateway_workers.change_counters import ChangeCounters, CounterReader
 from dwd.node.gateway_workers.daemon.forwarded_requests import ForwardedRequests
 from dwd.node.gateway_workers.daemon.rpc_handler import WorkerRpcHandler
-from dwd.node.gateway_workers.messages import ROUND, WorkerReport
+from dwd.node.gateway_workers.messages import WorkerReport
 from dwd.node.gateway_workers.worker.forwarder import Forwarder
-from dwd.node.gateway_workers.worker.metadata import ConsensusProxy, DaemonPeer
 from dwd.node.gateway_workers.worker.triage import Triage
 from dwd.node.processes.calls import Handlers, IpcCall, IpcClient, Verb, answer_calls, log_defect
 from dwd.objects.download_pace import DownloadPace, begin_download
@@ -49,7 +48,6 @@ from dwd.runtime.observability.recent_lines import NewLines
 from dwd.runtime.os_files import OsFiles
 from dwd.runtime.tasks import Tasks
 from tests.fakes.gateway import Gateway, gateway
-from tests.fakes.meta_group import SHARD
 from tests.fakes.regions import federation
 from tests.fakes.waiting import until
 
@@ -136,31 +134,6 @@ async def test_only_a_change_is_in_doubt_when_the_line_breaks(verb: Verb, error:
     async with line_to({verb: hang_up}) as (line, _):
         with pytest.raises(error):
             await line.call(verb)
-
-
-async def test_read_never_joins_a_round_that_has_left(tmp_path: Path) -> None:
-    rounds: list[asyncio.Future[bytes]] = []
-
-    def begin(_: IpcCall) -> asyncio.Future[bytes]:
-        rounds.append(asyncio.Future())
-        return rounds[-1]
-
-    databases = GuestDatabases(tmp_path, OsFiles())
-    with closing(ChangeCounters()) as board:
-        reader = CounterReader(board.descriptor)
-    async with line_to({Verb.READ_ROUND: begin}) as (line, tasks):
-        host = ConsensusProxy(NodeId(1), DaemonPeer(line, reader, databases), databases, tasks)
-
-        async def read() -> int:
-            return await host.read_index(SHARD, deadline=CLOCK.monotonic() + 60)
-
-        early = asyncio.gather(read(), read())
-        await until(lambda: rounds)
-        late = asyncio.gather(read())
-        await until(lambda: len(rounds) == 2)
-        for index, one in enumerate(rounds):
-            one.set_result(ROUND.pack(index, 1))
-        assert [*await early, *await late] == [0, 0, 1]
 
 
 def test_board_shows_each_change_once_and_everything_for_a_new_database() -> None:

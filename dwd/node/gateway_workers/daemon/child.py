@@ -9,6 +9,7 @@ from contextlib import AsyncExitStack, asynccontextmanager
 from dwd.base.clock import Clock
 from dwd.blocks.pins.messages import ASK_SECONDS, PinAnswer, PinQuery
 from dwd.meta.codec import decode_value, encode_value
+from dwd.node.gateway_workers.daemon.read_rounds import RoundServer
 from dwd.node.gateway_workers.daemon.rpc_handler import WorkerRpcHandler
 from dwd.node.gateway_workers.local_socket import open_local_socket
 from dwd.node.gateway_workers.messages import DaemonState, WorkerConfig, WorkerReport
@@ -61,21 +62,27 @@ class Child(ChildProcess):
 
 @asynccontextmanager
 async def start_child(
-    build: str, config_for: Callable[[int, int], WorkerConfig], handler: WorkerRpcHandler, clock: Clock
+    build: str,
+    config_for: Callable[[int, int], WorkerConfig],
+    handler: WorkerRpcHandler,
+    clock: Clock,
+    rounds: RoundServer | None = None,
 ) -> AsyncIterator[Child]:
     """Starts a worker, and kills it on exit. `config_for` receives its call socket and local socket. Raises OSError."""
     async with AsyncExitStack() as stack:
         tasks = await stack.enter_async_context(Tasks("gateway worker", log_defect))
         (heartbeats, its_heartbeats), (calls, its_calls) = await socket_pair(stack), await socket_pair(stack)
         hatch = stack.enter_context(open_local_socket(handler.fragments, tasks, handler.pass_local))
-        config = config_for(its_calls.fileno(), hatch.fileno())
+        reads, its_reads = await socket_pair(stack)
+        config = config_for(its_calls.fileno(), hatch.fileno()).model_copy(update={"rounds": its_reads.fileno()})
         await heartbeats.write(config.encode())
-        with its_heartbeats, its_calls:
+        with its_heartbeats, its_calls, its_reads:
             inherited = (its_heartbeats.fileno(), config.line, config.hatch, config.board, *config.sockets)
-            process = spawn(stack, ["dwd.node.gateway_workers"], build, *inherited)
+            process = spawn(stack, ["dwd.node.gateway_workers"], build, *inherited, config.rounds)
         metrics = IncrementMerger(gateway_worker=config.number)
         stack.callback(metrics.close)
         _ = tasks.spawn(answer_calls(calls, handler.handlers(tasks), clock, tasks), name="calls")
+        _ = tasks.spawn((rounds or RoundServer(handler.read_round, clock, tasks)).serve(reads), name="reads")
         child = Child(
             process,
             IpcClient(heartbeats, clock, tasks),

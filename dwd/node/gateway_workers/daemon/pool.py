@@ -21,6 +21,7 @@ from dwd.net.rpc.bulk.tickets import BulkMode
 from dwd.node.context import NodeContext
 from dwd.node.gateway_workers.change_counters import ChangeCounters
 from dwd.node.gateway_workers.daemon.child import start_child
+from dwd.node.gateway_workers.daemon.read_rounds import RoundServer
 from dwd.node.gateway_workers.daemon.rpc_handler import WorkerRpcHandler
 from dwd.node.gateway_workers.messages import WorkerConfig
 from dwd.node.metadata import Metadata
@@ -66,10 +67,16 @@ class WorkerPool:
             counters, build = self._counters(stack), await asyncio.to_thread(build_on_disk)
             heartbeats = await stack.enter_async_context(Tasks("pulses", log_defect))
             tasks = await stack.enter_async_context(Tasks("seats", lambda _name, error: node_context.on_fatal(error)))
+            rounds = RoundServer(handler.read_round, node_context.clock, heartbeats)
             for number in range(1, limits.workers + 1):
                 own = sockets[number - 1 :: limits.workers]
                 start = partial(
-                    start_child, build, partial(self._config, number, own, counters), handler, node_context.clock
+                    start_child,
+                    build,
+                    partial(self._config, number, own, counters),
+                    handler,
+                    node_context.clock,
+                    rounds,
                 )
                 worker = WorkerProcess(number, start, limits, changed, clock=node_context.clock, tasks=heartbeats)
                 self._workers[worker], worker.on_crash = own, self._note_crash

@@ -54,7 +54,7 @@ class WorkerRpcHandler:
     def handlers(self, tasks: Tasks) -> Handlers:
         """Returns the handlers for one worker. `tasks` ends with that worker."""
         return {
-            Verb.READ_ROUND: self._read_round,
+            Verb.READ_ROUND: self.read_round,
             Verb.PROPOSE: self._propose,
             Verb.ANSWER: self._answer,
             Verb.CONFIRM: self._confirm,
@@ -96,7 +96,7 @@ class WorkerRpcHandler:
         for request in decode_finished(found.requests):
             self._middleware.finish(request)
 
-    async def _read_round(self, call: IpcCall) -> bytes:
+    async def read_round(self, call: IpcCall) -> bytes:
         group = self._group(call)
         index = await self._host.read_index(group, deadline=call.deadline)
         return ROUND.pack(index, self._databases.live_number(group))

@@ -25,6 +25,7 @@ from dwd.meta.store.guest import GuestDatabases
 from dwd.net.http.reloading_tls import tls_for
 from dwd.net.middleware.request import Request
 from dwd.net.rpc.channels import CLOSE_GRACE_SECONDS, TUNNEL, Channels
+from dwd.net.rpc.exchange.socket_carrier import SocketCarrier
 from dwd.node.blocks.control_topology import ControlTopology
 from dwd.node.blocks.remote_tiers import open_remotes, tiers_on
 from dwd.node.collector import tracing_to_collector
@@ -73,7 +74,7 @@ class Gateway:
         self._databases = GuestDatabases(process.paths.groups, OsFiles())
         self._counters = CounterReader(config.board)
         self._daemon = DaemonPeer(line, self._counters, self._databases)
-        host = ConsensusProxy(process.identity.node_id, self._daemon, self._databases, tasks)
+        self._host = host = ConsensusProxy(process.identity.node_id, self._daemon, self._databases, tasks)
         self._meta = MetaClient(
             node=NO_NODE,
             host=host,
@@ -97,6 +98,9 @@ class Gateway:
         stack.callback(meta.view.watch(sync.refresh))
         _ = await stack.enter_async_context(tracing_to_collector(settings, meta.view))
         stack.push_async_callback(self._channels.close)
+        rounds = await SocketCarrier.over(socket.socket(fileno=self._config.rounds))
+        stack.callback(rounds.cut)
+        self._host.batch_reads(rounds, process.clock).add_done_callback(lambda _: self._line.over.cancel())
         hatch = stack.enter_context(socket.socket(fileno=self._config.hatch))
         dialer = LocalDialer(self._channels, self._config.bulk, process.identity.node_id, hatch)
         if settings.blocks.device_processes:

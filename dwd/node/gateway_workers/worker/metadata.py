@@ -11,7 +11,7 @@ from collections.abc import Callable
 from typing import TypeVar
 
 from dwd.base.clock import Clock
-from dwd.base.errors import DwError, NotFound, NotLeader
+from dwd.base.errors import NotFound, NotLeader
 from dwd.base.ids import CONTROL_GROUP, GroupId, LogIndex, NodeId
 from dwd.meta import codec
 from dwd.meta.core.outcome import Outcome, decode_outcome
@@ -19,8 +19,10 @@ from dwd.meta.core.query import Query
 from dwd.meta.freshness import Freshness
 from dwd.meta.local import Consensus
 from dwd.meta.store.guest import GuestDatabases
+from dwd.net.rpc.exchange.socket_carrier import SocketCarrier
 from dwd.node.gateway_workers.change_counters import CounterReader
 from dwd.node.gateway_workers.messages import AGE, ROUND
+from dwd.node.gateway_workers.worker.read_rounds import RoundClient
 from dwd.node.processes.calls import IpcClient, Verb
 from dwd.raft.core.types import ZERO_INDEX
 from dwd.raft.ports import Applied
@@ -66,30 +68,25 @@ class ConsensusProxy:
 
     def __init__(self, node: NodeId, daemon: DaemonPeer, databases: GuestDatabases, tasks: Tasks) -> None:
         self._node, self._daemon, self._databases, self._tasks = node, daemon, databases, tasks
-        self._waiting: dict[GroupId, list[asyncio.Future[LogIndex]]] = {}
+        self._rounds: RoundClient | None = None
+
+    def batch_reads(self, daemon: SocketCarrier, clock: Clock) -> asyncio.Task[None]:
+        """Sends the reads of shards to the daemon's `RoundServer`. The task ends with that connection."""
+        self._rounds = RoundClient(daemon, self._follow, clock, self._tasks)
+        return self._rounds.over
 
     async def read_index(self, group: GroupId, *, deadline: float) -> LogIndex:
-        """Shares one call among the reads of one turn of the loop. No read joins a call that has left."""
-        if group not in self._waiting:
-            _ = self._tasks.spawn(self._round(group, deadline), name="read round")
-        waiter: asyncio.Future[LogIndex] = asyncio.get_running_loop().create_future()
-        self._waiting.setdefault(group, []).append(waiter)
+        """Reads of the control group are rare and may wait long, so each is a call with its own deadline."""
         with tracing.span("raft.read_index", group=group):
-            return await waiter
-
-    async def _round(self, group: GroupId, deadline: float) -> None:
-        waiters = self._waiting.pop(group)
-        try:
+            if self._rounds is not None and group != CONTROL_GROUP:
+                return await self._rounds.join(group, deadline)
             index, live = ROUND.unpack(await self._daemon.call(Verb.READ_ROUND, group, deadline=deadline))
-        except DwError as error:
-            for waiter in waiters:
-                if not waiter.done():
-                    waiter.set_exception(error)
-        else:
             self._databases.follow(group, live)
-            for waiter in waiters:
-                if not waiter.done():
-                    waiter.set_result(index)
+            return LogIndex(index)
+
+    def _follow(self, group: GroupId, live: int) -> None:
+        self._daemon.catch_up()
+        self._databases.follow(group, live)
 
     async def propose(self, group: GroupId, payload: bytes, *, deadline: float) -> Applied:
         del payload, deadline

@@ -1,0 +1,61 @@
+"""Runs the read rounds that gateway workers ask for. One round of a shard answers all workers that wait for it.
+
+Invariants:
+* a worker gets only the index of a round that began after its request had arrived;
+* each shard of a request is answered once, and waits for no other shard;
+* a round outlives the worker that caused it, because others share it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+
+from dwd.base import wire
+from dwd.base.clock import Clock
+from dwd.base.errors import DwError, Unavailable
+from dwd.base.ids import GroupId
+from dwd.meta.router import LOCAL_SECONDS
+from dwd.net.rpc.exchange.socket_carrier import SocketCarrier
+from dwd.node.gateway_workers.messages import ROUND_HEAD, ROUND_REQUEST
+from dwd.node.processes.calls import IpcCall, log_defect
+from dwd.runtime.tasks import Tasks
+
+
+class RoundServer:
+    """Serves all workers of a node. `run_round` is the handler of READ_ROUND."""
+
+    def __init__(self, run_round: Callable[[IpcCall], Awaitable[bytes]], clock: Clock, tasks: Tasks) -> None:
+        self._run_round, self._clock, self._tasks = run_round, clock, tasks
+        self._waiting: dict[GroupId, list[SocketCarrier]] = {}
+        """For each shard that has a round under way, the workers that need the next."""
+
+    async def serve(self, worker: SocketCarrier) -> None:
+        """Takes the requests of one worker until it exits."""
+        try:
+            while (request := await worker.read()) is not None:
+                for (group,) in ROUND_REQUEST.iter_unpack(request):
+                    if group not in self._waiting:
+                        _ = self._tasks.spawn(self._run_rounds(group), name="read rounds")
+                    self._waiting.setdefault(group, []).append(worker)
+        finally:
+            worker.cut()
+
+    async def _run_rounds(self, group: GroupId) -> None:
+        while workers := self._take_waiting(group):
+            try:
+                result = await self._run_round(IpcCall(group, b"", self._clock.monotonic() + LOCAL_SECONDS))
+                answer = ROUND_HEAD.pack(group, False) + result
+            except Exception as error:  # noqa: BLE001 - without an answer, the workers would never ask again
+                log_defect("read round", error)
+                refusal = error if isinstance(error, DwError) else DwError("gateway.failed", "internal error")
+                answer = ROUND_HEAD.pack(group, True) + wire.encode(refusal)
+                workers += self._take_waiting(group)  # they try another replica now, not after a second timeout
+            for worker in workers:
+                with suppress(Unavailable):  # the worker has exited
+                    await worker.write(answer)
+        del self._waiting[group]
+
+    def _take_waiting(self, group: GroupId) -> list[SocketCarrier]:
+        workers, self._waiting[group] = self._waiting[group], []
+        return workers
