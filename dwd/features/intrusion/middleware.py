@@ -43,7 +43,7 @@ class IntrusionMiddleware:
 
     def __init__(self, lockouts: LockoutFilter, directory: Directory, secret: bytes) -> None:
         self._filter, self._directory = lockouts, directory
-        self._overwrites = Overwrites(secret)
+        self._secret, self._overwrites = secret, Overwrites(secret)
         self.activity = ActivityCounts()
         self.watching = False
         self.on_canary: Callable[[Request], None] = lambda _: None
@@ -54,6 +54,7 @@ class IntrusionMiddleware:
         middleware.checks.append(self.check)
         middleware.masks.append(lambda request: lockouts.mask(request.credential, request.address))
         middleware.observers.insert(0, self.observe)  # it sees a request before the audit hook does
+        middleware.sampling_secret = self._secret
         lockouts.on_follow = middleware.suspects.set
         middleware.suspects.set(lockouts.suspects)
 
@@ -71,7 +72,7 @@ class IntrusionMiddleware:
         if request.canary:
             self.on_canary(request)
         elif request.code in _STOPS:
-            _STOPPED.add(1, code=request.code)
+            _STOPPED.add(request.count, code=request.code)
         elif request.unproven and not request.who:
             self._failed(request)
         elif request.who or request.bucket:  # else it is a probe, which must not keep an idle cluster talking
@@ -81,10 +82,13 @@ class IntrusionMiddleware:
         who, effect, bucket = request.who, request.effect, request.bucket
         deleted, regranted, scrambled = False, False, 0
         if not request.code:
+            objects = {request.key: request.sample} if request.followed is None else request.followed
             if effect is _READ and request.size:
-                self._overwrites.read(who, bucket, request.key)
+                for key in objects:
+                    self._overwrites.read(who, bucket, key)
             elif effect is _WRITE:
-                scrambled = self._overwrites.written(who, bucket, request.key, request.sample)
+                for key, sample in objects.items():
+                    scrambled += self._overwrites.written(who, bucket, key, sample)
             else:
                 deleted, regranted = (
                     effect is _DELETE,
@@ -92,9 +96,10 @@ class IntrusionMiddleware:
                 )
         harmful = deleted or regranted or scrambled > 0
         use = self.activity.use(who, who and request.credential, request.address, bucket, request.presigned, harmful)
-        use.requests += request.whole is None or request.whole.effect is Effect.QUERY  # its parts stand for requests
+        if request.whole is None or request.whole.effect is Effect.QUERY:  # its parts stand for requests
+            use.requests += request.count
         if harmful:
-            use.deletes += deleted
+            use.deletes += deleted * request.count
             use.scrambled += scrambled
             use.regranted |= regranted
         elif effect is _LIST:

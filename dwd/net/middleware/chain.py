@@ -76,7 +76,9 @@ class Middleware:
         self.admin_checks: list[Check] = []
         """They run last, and only for administrative requests."""
         self.observers: list[Observer] = []
-        """They see each request and each part once, also those that were refused."""
+        """They see each request and each part once, also those that were refused. See `Request.count` for sums."""
+        self.sampling_secret = b""
+        """Selects the objects that gateway workers name in their sums. Without it they report each request."""
         self.suspects = Suspects()
         self.witness: AuditHook | None = None
 

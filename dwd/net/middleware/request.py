@@ -129,6 +129,10 @@ class Request:
     """It is durable that this change was about to be made."""
     recorded: bool = False
     """Its outcome has been passed to the audit log."""
+    count: int = 1
+    """A gateway worker sums requests that differ only in their objects. `size` is then their total."""
+    followed: Mapping[str, bytes] | None = field(default=None, repr=False)
+    """In a sum, this replaces `key` and `sample`. It has only the objects that intrusion detection follows."""
 
     def fail(self, error: DwError) -> None:
         """Notes how the request ended."""

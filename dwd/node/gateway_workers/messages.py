@@ -7,7 +7,7 @@ import struct
 from dataclasses import asdict, field
 from enum import IntEnum, auto
 
-from pydantic import BaseModel, ConfigDict
+from pydantic import BaseModel, ConfigDict, Field
 
 from dwd.api.s3.core.access_lines import Touched
 from dwd.api.s3.exchange import Reply
@@ -81,6 +81,7 @@ class DaemonState(_Message):
     stopping: Admission | None = None
     """How clients are treated, once the daemon is stopping."""
     is_overloaded: bool = False
+    sampling_secret: bytes = Field(default=b"", repr=False)
 
 
 class WorkerReport(_Message):

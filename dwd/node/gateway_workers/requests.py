@@ -1,26 +1,39 @@
-"""Reports a worker's requests to its daemon, so that only the daemon needs checks and observers."""
+"""Reports a worker's requests to its daemon, so that only the daemon needs checks and observers.
+
+Requests for objects are summed by caller, bucket, action and outcome. Refusals stay single, for the audit log.
+
+Invariant: the daemon sees the reads and writes of a followed object in their order. Reading and then overwriting is a
+sign of ransomware, but writing and then verifying is not.
+"""
 
 from __future__ import annotations
 
 import json
 from collections import deque
 from collections.abc import Iterator
+from dataclasses import dataclass
 from functools import lru_cache
 from ipaddress import ip_network
 from operator import attrgetter
 
 from dwd.base.former_paths import offer_moved_names
-from dwd.net.middleware.request import Effect, Interface, Request
+from dwd.features.intrusion.core.activity import Overwrites, looks_encrypted
+from dwd.net.middleware.request import OF_OBJECTS, Effect, Interface, Request
 from dwd.runtime.observability.metrics import Audience, counter
 
 WAITING_MAX = 50_000
 BATCH_MAX = 500
+"""These two count records and followed objects."""
+FOLLOWED_MAX = 100
+"""A sum is closed once it names so many objects."""
 SAMPLE_EVERY = 4
+"""One in so many single records keeps its sample."""
 _FIELDS = (
     *("id", "address", "tls_version", "action", "bucket", "key", "version", "credential", "who", "role"),
     *("presigned", "size", "code", "refused", "unproven", "notes"),
 )
 _values = attrgetter(*_FIELDS)
+_summed_by = attrgetter("address", "action", "effect", "bucket", "credential", "who", "role", "presigned", "code")
 
 _UNSEEN = counter(
     "dwd.gateway.workers.unobserved",
@@ -30,34 +43,101 @@ _UNSEEN = counter(
 )
 
 
+@dataclass(slots=True)
+class _Record:
+    """One request, or a sum with the `values` of its first request. Samples are in hex."""
+
+    values: tuple[object, ...]
+    effect: Effect
+    is_part: bool
+    size: int
+    count: int = 1
+    sample: str = ""
+    followed: dict[str, str] | None = None
+
+
+_columns = attrgetter("values", "effect", "is_part", "size", "count", "sample", "followed")
+
+
 class FinishedRequests:
     """The requests that a worker has finished since the last heartbeat."""
 
     def __init__(self) -> None:
-        self._waiting = deque[tuple[object, ...]]()
-        self._samples = 0
+        self._waiting = deque[_Record]()
+        self._entries = self._samples = 0
+        self._overwrites: Overwrites | None = None
+        self._open_sums: dict[object, _Record] = {}
+        self._effects: dict[str, Effect] = {}
+        """What the open sums have done to each followed key."""
 
     def __bool__(self) -> bool:
         return bool(self._waiting)
 
+    def follow(self, sampling_secret: bytes) -> None:
+        """Takes note of the daemon's `Middleware.sampling_secret`."""
+        self._overwrites = Overwrites(sampling_secret) if sampling_secret else None
+
     def add(self, request: Request) -> None:
-        if len(self._waiting) >= WAITING_MAX:
+        if self._entries >= WAITING_MAX:
             _UNSEEN.add(1)
-            return
-        self._samples += bool(request.sample)
-        sample = "" if self._samples % SAMPLE_EVERY else request.sample.hex()
-        self._waiting.append((_values(request), request.effect, sample, request.whole is not None))
+        elif self._overwrites is None or request.refused or request.unproven or request.effect not in OF_OBJECTS:
+            self._samples += bool(request.sample)
+            self._append(request).sample = "" if self._samples % SAMPLE_EVERY else request.sample.hex()
+        else:
+            self._add_to_sum(request, is_followed=_may_show_ransomware(request, self._overwrites))
 
     def take(self) -> bytes:
         """Texts may hold bytes that are no UTF-8, which only `json` keeps."""
-        return json.dumps([self._waiting.popleft() for _ in range(min(BATCH_MAX, len(self._waiting)))]).encode()
+        self._close_sums()
+        rows, entries_left = [], max(0, self._entries - BATCH_MAX)
+        while self._entries > entries_left:
+            record = self._waiting.popleft()
+            self._entries -= 1 + len(record.followed or ())
+            rows.append(_columns(record))
+        return json.dumps(rows).encode()
+
+    def _add_to_sum(self, request: Request, *, is_followed: bool) -> None:
+        if is_followed:
+            if self._effects.get(request.key, request.effect) is not request.effect:
+                self._close_sums()
+            self._effects[request.key] = request.effect
+        kind = _summed_by(request), request.whole is None
+        record = self._open_sums.get(kind)
+        if record is None or record.followed is None or len(record.followed) >= FOLLOWED_MAX:
+            record = self._open_sums[kind] = self._append(request)
+            record.followed = {}
+        else:
+            record.count += 1
+            record.size += request.size
+        if is_followed and request.key not in record.followed:
+            record.followed[request.key] = request.sample.hex()
+            self._entries += 1
+
+    def _append(self, request: Request) -> _Record:
+        record = _Record(_values(request), request.effect, request.whole is not None, request.size)
+        self._waiting.append(record)
+        self._entries += 1
+        return record
+
+    def _close_sums(self) -> None:
+        self._open_sums, self._effects = {}, {}
+
+
+def _may_show_ransomware(request: Request, overwrites: Overwrites) -> bool:
+    if request.code or not overwrites.is_followed(request.key):
+        return False
+    return request.size > 0 if request.effect is Effect.READ else looks_encrypted(request.sample)
 
 
 def decode_finished(encoded: bytes) -> Iterator[Request]:
-    for values, effect, sample, is_part in json.loads(encoded):
-        told = dict(zip(_FIELDS, values, strict=True))
-        whole = Request(door=Interface.S3, id=told["id"]) if is_part else None
-        yield Request(door=Interface.S3, effect=Effect(effect), sample=bytes.fromhex(sample), whole=whole, **told)
+    for values, effect, is_part, size, count, sample, followed in json.loads(encoded):
+        request = Request(door=Interface.S3, effect=Effect(effect), **dict(zip(_FIELDS, values, strict=True)))
+        request.size, request.count, request.sample = size, count, bytes.fromhex(sample)
+        if is_part:
+            request.whole = Request(door=Interface.S3, id=request.id)
+        if followed is not None:
+            request.followed = {key: bytes.fromhex(start) for key, start in followed.items()}
+        yield request
 
 
 def encode_request(request: Request) -> bytes:

@@ -135,14 +135,14 @@ class Overwrites:
         self._counted: OrderedDict[int, bool] = OrderedDict()
 
     def read(self, who: str, bucket: str, key: str) -> None:
-        if self._is_followed(key):
+        if self.is_followed(key):
             self._counted.setdefault(hash((who, bucket, key)), False)
             if len(self._counted) > FOLLOWED_MAX:
                 self._counted.popitem(last=False)
 
     def written(self, who: str, bucket: str, key: str, sample: bytes) -> int:
         """Returns for how many scrambled objects this write stands. An object counts once, however often it changes."""
-        if not self._is_followed(key):
+        if not self.is_followed(key):
             return 0
         mark = hash((who, bucket, key))
         if self._counted.get(mark, True) or not looks_encrypted(sample):
@@ -150,7 +150,7 @@ class Overwrites:
         self._counted[mark] = True
         return ONE_IN
 
-    def _is_followed(self, key: str) -> bool:
+    def is_followed(self, key: str) -> bool:
         digest = self._keyed.copy()
         digest.update(key.encode(errors="replace"))
         return not int.from_bytes(digest.digest()) % ONE_IN

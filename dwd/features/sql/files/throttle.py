@@ -66,4 +66,5 @@ class ReadThrottle:
         if now - self._read_at > AHEAD_SECONDS_MAX:  # a new list: the middleware is iterating the old one
             self._middleware.observers = [one for one in self._middleware.observers if one != self._observe]
         elif request.effect in OF_OBJECTS and not request.action.startswith(QUERY_ACTIONS):
-            self._yields_until = min(max(self._yields_until, now) + SECONDS_A_REQUEST, now + AHEAD_SECONDS_MAX)
+            seconds = SECONDS_A_REQUEST * request.count
+            self._yields_until = min(max(self._yields_until, now) + seconds, now + AHEAD_SECONDS_MAX)

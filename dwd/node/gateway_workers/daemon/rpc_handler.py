@@ -78,6 +78,7 @@ class WorkerRpcHandler:
             suspects_generation=self._middleware.suspects.generation,
             stopping=self._stopping(),
             is_overloaded=self._server.queue.is_overloaded(),
+            sampling_secret=self._middleware.sampling_secret,
         )
 
     def take(self, found: WorkerReport) -> None:

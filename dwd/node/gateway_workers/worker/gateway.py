@@ -190,6 +190,7 @@ class Gateway:
         if news.stopping is not None:
             self._listener_state.stop(news.stopping)
         self._forwarder.suspected = news.suspects
+        self._middleware.finished.follow(news.sampling_secret)
         self._databases.follow_all(news.groups)
         self._server.meter.follow(news.objectives)
 
