@@ -116,6 +116,7 @@ async def test_crowd_is_batched_and_a_lone_client_does_not_wait(
 ) -> None:
     for name in ("SWEEP_SECONDS", "WAIT_SECONDS_PER_READ", "WAIT_SECONDS_MAX"):
         monkeypatch.setattr(read_rounds, name, 3_600)
+    monkeypatch.setattr(read_rounds, "are_all_cores_busy", lambda: True)
     worker, lone = await daemon.start_worker(), await daemon.start_worker()
     await wait_until_heard(*[worker] * 20)
     reads = []
@@ -125,6 +126,9 @@ async def test_crowd_is_batched_and_a_lone_client_does_not_wait(
         reads.append(worker.join(SHARD, NEVER))
     await daemon.answer(1)
     assert await asyncio.gather(*reads) == [1] * 10
+    monkeypatch.setattr(read_rounds, "are_all_cores_busy", lambda: False)
+    await wait_until_heard(*[worker] * 2)
+    monkeypatch.setattr(read_rounds, "are_all_cores_busy", lambda: True)
     for seconds in (0, 0, 3_600, 3_600):  # it takes two batches to learn that the crowd has left
         monkeypatch.setattr(read_rounds, "WAIT_SECONDS_MAX", seconds)
         await wait_until_heard(worker)

@@ -1,7 +1,8 @@
 """Batches a worker's reads of shards, so that the daemon sees rounds and no single reads.
 
 As in a group commit, a batch leaves once it holds half of the reads that were recently concurrent. The worker serves
-the other half meanwhile. So one or two clients never wait. A batch that does not fill leaves after a short wait.
+the other half meanwhile. So one or two clients never wait. Waiting saves only CPU time, so a batch also leaves when
+reads stop arriving and a core is free.
 
 Invariants:
 * a read gets only the answer to a request that was sent after the read had begun;
@@ -22,11 +23,14 @@ from dwd.base.ids import GroupId, LogIndex
 from dwd.net.rpc.exchange.socket_carrier import SocketCarrier
 from dwd.node.gateway_workers.messages import ROUND, ROUND_HEAD, ROUND_REQUEST
 from dwd.node.processes.calls import GRACE_SECONDS
+from dwd.runtime.processes import are_all_cores_busy
 from dwd.runtime.tasks import Tasks
 
-WAIT_SECONDS_PER_READ = 0.000_5
+WAIT_SECONDS_PER_READ = 0.001
 """About what serving a read takes. A batch waits for others no longer than serving all of them would take."""
-WAIT_SECONDS_MAX = 0.025
+WAIT_SECONDS_MAX = 0.1
+CHECK_SECONDS, BUSY_CHECK_SECONDS = 0.001, 0.01
+"""How often a batch checks whether waiting still pays, with a free core and without."""
 CONCURRENCY_DECAY = 0.9
 """Each batch keeps this share of the highest recent concurrency."""
 SWEEP_SECONDS = 0.25
@@ -70,12 +74,17 @@ class RoundClient:
         if self._batch_reads >= self._concurrency // 2:
             self._due.set()
         elif self._batch_timer is None:
-            seconds = min(self._concurrency * WAIT_SECONDS_PER_READ, WAIT_SECONDS_MAX)
-            self._batch_timer = self._loop.call_later(seconds, self._stop_waiting)
+            until = self._clock.monotonic() + min(self._concurrency * WAIT_SECONDS_PER_READ, WAIT_SECONDS_MAX)
+            self._batch_timer = self._loop.call_later(CHECK_SECONDS, self._check_batch, self._batch_reads, until)
 
-    def _stop_waiting(self) -> None:
-        self._concurrency = min(self._concurrency, 2 * (self._batch_reads + self._sent_reads) - 1)
-        self._due.set()
+    def _check_batch(self, reads_before: int, until: float) -> None:
+        seconds_left, is_busy = until - self._clock.monotonic(), are_all_cores_busy()
+        if seconds_left >= CHECK_SECONDS and (is_busy or self._batch_reads > reads_before):
+            seconds = min(seconds_left, BUSY_CHECK_SECONDS if is_busy else CHECK_SECONDS)
+            self._batch_timer = self._loop.call_later(seconds, self._check_batch, self._batch_reads, until)
+        else:
+            self._concurrency = min(self._concurrency, 2 * (self._batch_reads + self._sent_reads) - 1)
+            self._due.set()
 
     async def _send(self) -> None:
         while True:
