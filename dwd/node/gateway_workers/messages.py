@@ -105,6 +105,8 @@ class WorkerReport(_Message):
     active: int
     leaving: bool
     """Somebody has sent the worker SIGTERM."""
+    is_idle: bool = False
+    """The worker has had no request lately, and calls WAKE at the next."""
 
 
 class Step(IntEnum):

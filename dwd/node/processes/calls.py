@@ -67,6 +67,7 @@ class Verb(IntEnum):
     ADMIT = auto()
     RELEASE = auto()
     PINS = auto()
+    WAKE = auto()
 
 
 _CHANGING = frozenset({Verb.PROPOSE, Verb.PASS_ON, Verb.NEXT, Verb.RELEASE})

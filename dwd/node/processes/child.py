@@ -36,6 +36,10 @@ class ChildProcess(ABC):
     async def heartbeat(self) -> None:
         """Sends the daemon's state and takes the report of the process. Raises Unavailable once that is gone."""
 
+    def is_resting(self) -> bool:
+        """Returns whether a heartbeat would have nothing to tell and nothing to collect."""
+        return False
+
     async def drain(self) -> None:
         """Waits for the requests in progress, collects the last report, and lets the process exit."""
         with suppress(DwError, TimeoutError):

@@ -26,6 +26,8 @@ from dwd.runtime.processes import cpu_seconds, resident_bytes
 from dwd.runtime.tasks import Tasks
 
 HEARTBEAT_SECONDS = 1.0
+RESTING_HEARTBEATS = 10
+"""A resting process gets one in so many heartbeats."""
 START_SECONDS = 120
 SILENT_SECONDS = 3
 """After this long without a reply, the daemon accepts the worker's new connections."""
@@ -170,7 +172,10 @@ class WorkerProcess:
                 await child.drain()
                 return reason
             self._become(GatewayWorkerState.SERVING)
-            await _wait(self._woken, HEARTBEAT_SECONDS)
+            for _ in range(RESTING_HEARTBEATS):
+                await _wait(self._woken, HEARTBEAT_SECONDS)
+                if self._woken.is_set() or not child.is_resting():
+                    break
 
     async def _heartbeat(self, child: ChildProcess) -> str:
         """Returns a reason unless the worker answers."""

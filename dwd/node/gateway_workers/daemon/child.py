@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import select
 import subprocess
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
 
 from dwd.base.clock import Clock
@@ -13,7 +14,7 @@ from dwd.node.gateway_workers.daemon.read_rounds import RoundServer
 from dwd.node.gateway_workers.daemon.rpc_handler import WorkerRpcHandler
 from dwd.node.gateway_workers.local_socket import open_local_socket
 from dwd.node.gateway_workers.messages import DaemonState, WorkerConfig, WorkerReport
-from dwd.node.processes.calls import STALL_SECONDS, IpcClient, Verb, answer_calls, log_defect
+from dwd.node.processes.calls import STALL_SECONDS, IpcCall, IpcClient, Verb, answer_calls, log_defect
 from dwd.node.processes.child import ChildProcess, socket_pair, spawn
 from dwd.runtime.observability import recent_lines
 from dwd.runtime.observability.busiest import BUCKETS
@@ -33,10 +34,23 @@ class Child(ChildProcess):
         clock: Clock,
         *,
         drain_seconds: float,
+        sockets: Sequence[int] = (),
     ) -> None:
         super().__init__(process, line, clock, drain_seconds)
         self._handler, self._metrics = handler, metrics
         self._told: DaemonState | None = None
+        self._is_idle = self._is_woken = False
+        self._backlog = select.poll()
+        for descriptor in sockets:
+            self._backlog.register(descriptor, select.POLLIN)
+
+    def is_resting(self) -> bool:
+        """A hung worker cannot call WAKE, so a connection that it has not accepted ends its rest too."""
+        return self._is_idle and not (self._is_woken or self._backlog.poll(0)) and self._handler.news() == self._told
+
+    async def wake(self, _call: IpcCall) -> bytes:
+        self._is_woken = True
+        return b""
 
     async def ask_pins(self, query: PinQuery) -> PinAnswer:
         """Raises DwError if the worker does not respond. One that has not started, or has exited, has no pins."""
@@ -47,7 +61,7 @@ class Child(ChildProcess):
 
     async def heartbeat(self) -> None:
         for _ in range(HEARTBEATS_IN_A_ROW_MAX):
-            news = self._handler.news()
+            news, self._is_idle, self._is_woken = self._handler.news(), False, False
             payload, self._told = b"" if news == self._told else news.encode(), news
             answer = await self.line.call(Verb.PULSE, 0, payload, deadline=self._clock.monotonic() + STALL_SECONDS)
             found = WorkerReport.model_validate_json(answer)
@@ -57,6 +71,7 @@ class Child(ChildProcess):
             self._handler.take(found)
             self.active, self.leaving = found.active, found.leaving
             if not found.more:
+                self._is_idle = found.is_idle
                 return
 
 
@@ -81,7 +96,6 @@ async def start_child(
             process = spawn(stack, ["dwd.node.gateway_workers"], build, *inherited, config.rounds)
         metrics = IncrementMerger(gateway_worker=config.number)
         stack.callback(metrics.close)
-        _ = tasks.spawn(answer_calls(calls, handler.handlers(tasks), clock, tasks), name="calls")
         _ = tasks.spawn((rounds or RoundServer(handler.read_round, clock, tasks)).serve(reads), name="reads")
         child = Child(
             process,
@@ -90,7 +104,10 @@ async def start_child(
             metrics,
             clock,
             drain_seconds=config.settings.stop.drain_seconds,
+            sockets=config.sockets,
         )
+        handlers = {**handler.handlers(tasks), Verb.WAKE: child.wake}
+        _ = tasks.spawn(answer_calls(calls, handlers, clock, tasks), name="calls")
         handler.pins.workers.add(child.ask_pins)
         stack.callback(handler.pins.workers.discard, child.ask_pins)
         yield child

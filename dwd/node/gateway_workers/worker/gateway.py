@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import socket
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, suppress
 
 from dwd.api.s3.core.head import RequestHead
 from dwd.api.s3.core.routing import Operation
 from dwd.api.s3.server import S3Server
 from dwd.base.admission import FAILED_DRAIN_SECONDS, Admission
-from dwd.base.errors import NotFound
+from dwd.base.errors import DwError, NotFound
 from dwd.base.ids import NodeId, hex_id
 from dwd.base.units import MIB
 from dwd.blocks.devices.fragments import FragmentRouter
@@ -56,6 +56,8 @@ REPORT_ITEMS_MAX = 200
 LOG_BYTES_MAX = MIB
 KEY_CHARACTERS_MAX = 200_000
 """These three limit the size of a heartbeat reply."""
+IDLE_HEARTBEATS = 5
+"""A worker rests after so many heartbeats without a request, when what follows a request is reported too."""
 NO_NODE = NodeId(0)
 """A worker holds no device and no replica, so nothing is local to it."""
 
@@ -90,6 +92,7 @@ class Gateway:
         self._forwarder = Forwarder(line, tasks, self._is_plain)
         self._middleware = WorkerMiddleware(line, tasks, self._is_checked)
         self._accepting = self._leaving = False
+        self._idle_heartbeats = 0
 
     async def open(self, stack: AsyncExitStack) -> Handlers:
         """Builds the server. Returns what the daemon may call. Raises InvalidArgument node.bad_certificate."""
@@ -125,7 +128,7 @@ class Gateway:
             self._forwarder,
             self._middleware,
         )
-        self._server.admission = self._listener_state.admission
+        self._server.admission = self._admit
         self._server.queue.is_overloaded = lambda: self._news.is_overloaded
 
         async def answer_pins(call: IpcCall) -> bytes:
@@ -136,11 +139,22 @@ class Gateway:
     def leave(self) -> None:
         """Asks the daemon, in the next heartbeat reply, to drain and replace this worker."""
         self._leaving = True
+        self._end_rest()
 
     def address(self, node_id: NodeId) -> str:
         if node_id not in self._news.addresses:
             raise NotFound("node.unknown", f"the address of node {hex_id(node_id)} is unknown")
         return self._news.addresses[node_id]
+
+    def _admit(self) -> Admission:
+        self._end_rest()
+        return self._listener_state.admission()
+
+    def _end_rest(self) -> None:
+        if self._idle_heartbeats >= IDLE_HEARTBEATS:
+            with suppress(DwError):  # the worker is stopping
+                _ = self._tasks.spawn(self._line.call(Verb.WAKE), name="wake")
+        self._idle_heartbeats = 0
 
     def _is_plain(self, head: RequestHead, operation: Operation) -> bool:
         """Until the next heartbeat names the new suspects, anybody may be one."""
@@ -165,6 +179,7 @@ class Gateway:
         full = meter.has_more() or sum(len(line) for _, line in lines) >= LOG_BYTES_MAX
         silent, self._silent = frozenset(self._silent), set()
         self._channels.expect_loss(*filter(None, map(self._channels.leads_to, silent)))
+        self._idle_heartbeats = 0 if self._server.active or self._leaving else self._idle_heartbeats + 1
         return WorkerReport(
             metrics=self._tally.take(),
             log=recent_lines.take(),
@@ -178,6 +193,7 @@ class Gateway:
             more=bool(store.reports or store.leftovers or self._middleware.finished) or full,
             active=self._server.active,
             leaving=self._leaving,
+            is_idle=self._idle_heartbeats >= IDLE_HEARTBEATS,
         ).encode()
 
     def _learn(self, news: DaemonState) -> None:
