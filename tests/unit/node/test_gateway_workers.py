@@ -37,6 +37,7 @@ from dwd.node.gateway_workers.change_counters import ChangeCounters, CounterRead
 from dwd.node.gateway_workers.daemon.forwarded_requests import ForwardedRequests
 from dwd.node.gateway_workers.daemon.rpc_handler import WorkerRpcHandler
 from dwd.node.gateway_workers.messages import WorkerReport
+from dwd.node.gateway_workers.rate_checks import RateChecks, answer_rate_checks
 from dwd.node.gateway_workers.worker.forwarder import Forwarder
 from dwd.node.gateway_workers.worker.triage import Triage
 from dwd.node.processes.calls import Handlers, IpcCall, IpcClient, Verb, answer_calls, log_defect
@@ -134,6 +135,26 @@ async def test_only_a_change_is_in_doubt_when_the_line_breaks(verb: Verb, error:
     async with line_to({verb: hang_up}) as (line, _):
         with pytest.raises(error):
             await line.call(verb)
+
+
+async def test_rate_limit_is_exact_when_requests_share_a_call() -> None:
+    tokens, calls = {"ann": 2, "bob": 2}, []
+
+    async def keep_rate(caller: str) -> None:
+        if not tokens[caller]:
+            raise Busy("s3.slow_down", "rate limit exceeded")
+        tokens[caller] -= 1
+
+    async def answer(call: IpcCall) -> bytes:
+        calls.append(call)
+        return await answer_rate_checks(call.payload, keep_rate)
+
+    async with line_to({Verb.KEEP_RATE: answer}) as (line, tasks):
+        checks = RateChecks(line, tasks)
+        results = await asyncio.gather(*map(checks.check, ["ann"] * 3 + ["bob"]), return_exceptions=True)
+        assert ([result and type(result) for result in results], len(calls)) == ([None, None, Busy, None], 1)
+        await checks.check("bob")
+    assert tokens == {"ann": 0, "bob": 0}
 
 
 def test_board_shows_each_change_once_and_everything_for_a_new_database() -> None:

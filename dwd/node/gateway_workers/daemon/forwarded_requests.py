@@ -10,6 +10,7 @@ from dwd.base import wire
 from dwd.base.errors import DwError, Unavailable
 from dwd.base.units import KIB
 from dwd.node.gateway_workers.messages import Forwarded, Step, encode_head
+from dwd.node.gateway_workers.rate_checks import answer_rate_checks
 from dwd.node.processes.calls import CALL_SECONDS, STALL_SECONDS, Handlers, IpcCall, Verb
 from dwd.objects.download_pace import DownloadPace, current_pace
 from dwd.runtime.files import Buffer
@@ -48,8 +49,7 @@ class ForwardedRequests:
         }
 
     async def _keep_rate(self, call: IpcCall) -> bytes:
-        await self._server.keep_rate(call.payload.decode())
-        return b""
+        return await answer_rate_checks(call.payload, self._server.keep_rate)
 
     async def _begin(self, call: IpcCall) -> bytes:
         request, passed = _Request(), Forwarded.decode(call.payload)

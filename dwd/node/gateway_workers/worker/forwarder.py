@@ -17,6 +17,7 @@ from dwd.base import wire
 from dwd.base.errors import DwError, OutcomeUnknown
 from dwd.net.middleware.request import Request
 from dwd.node.gateway_workers.messages import Forwarded, Step, decode_head
+from dwd.node.gateway_workers.rate_checks import RateChecks
 from dwd.node.gateway_workers.requests import is_suspect
 from dwd.node.processes.calls import IpcClient, Verb
 from dwd.objects.download_pace import PACED_BYTES_MIN, begin_download, current_pace
@@ -31,6 +32,7 @@ class Forwarder:
     def __init__(self, line: IpcClient, tasks: Tasks, is_plain: Callable[[RequestHead, Operation], bool]) -> None:
         self._line, self._tasks, self._is_plain = line, tasks, is_plain
         self._numbers = count()
+        self._rate_checks = RateChecks(line, tasks)
         self.suspected: frozenset[str] = frozenset()
 
     def is_needed(self, head: RequestHead, operation: Operation) -> bool:
@@ -41,7 +43,7 @@ class Forwarder:
         return bool(self.suspected) and is_suspect(request, self.suspected)
 
     async def keep_rate(self, caller: str) -> None:
-        _ = await self._line.call(Verb.KEEP_RATE, payload=caller.encode())
+        await self._rate_checks.check(caller)
 
     async def carry_out(self, target: str, headers: dict[str, str], body: BodySource, record: AccessRecord) -> Reply:
         with tracing.span("gateway.pass_on") as span:

@@ -1,0 +1,71 @@
+"""Checks a worker's requests against the node's rate limit, with one call for all that arrive together.
+
+    request    {caller: requests}, in JSON
+    answer     {caller: [requests admitted, the error for the others in hex]}, only for callers at their limit
+
+Invariant: the daemon holds all tokens, so the limit is exact with any number of workers.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from collections.abc import Awaitable, Callable
+
+from dwd.base import wire
+from dwd.base.errors import Busy, DwError
+from dwd.node.processes.calls import IpcClient, Verb
+from dwd.runtime.tasks import Tasks
+
+
+class RateChecks:
+    """A worker's side. It has one call under way at most."""
+
+    def __init__(self, line: IpcClient, tasks: Tasks) -> None:
+        self._line, self._tasks = line, tasks
+        self._waiting: dict[str, list[asyncio.Future[None]]] = {}
+        self._sender: asyncio.Task[None] | None = None
+
+    def check(self, caller: str) -> asyncio.Future[None]:
+        """Takes one token. The future fails with Busy, or as a call does."""
+        if self._sender is None or self._sender.done():
+            self._sender = self._tasks.spawn(self._send(), name="rate checks")
+        future: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        self._waiting.setdefault(caller, []).append(future)
+        return future
+
+    async def _send(self) -> None:
+        while self._waiting:
+            batch, self._waiting = self._waiting, {}
+            counts = json.dumps({caller: len(futures) for caller, futures in batch.items()})
+            try:
+                limited = json.loads(await self._line.call(Verb.KEEP_RATE, payload=counts.encode()))
+            except DwError as error:
+                limited = dict.fromkeys(batch, (0, wire.encode(error).hex()))
+            for caller, futures in batch.items():
+                _resolve(futures, *limited.get(caller, (len(futures), "")))
+
+
+async def answer_rate_checks(request: bytes, keep_rate: Callable[[str], Awaitable[None]]) -> bytes:
+    """Takes the tokens in the daemon. `keep_rate` also counts each refusal."""
+    limited = {}
+    for caller, requests in json.loads(request).items():
+        admitted, refusal = requests, None
+        for _ in range(requests):
+            try:
+                await keep_rate(caller)
+            except Busy as error:
+                admitted, refusal = admitted - 1, error
+        if refusal is not None:
+            limited[caller] = admitted, wire.encode(refusal).hex()
+    return json.dumps(limited).encode()
+
+
+def _resolve(futures: list[asyncio.Future[None]], admitted: int, refusal: str) -> None:
+    for position, future in enumerate(futures):
+        if future.done():
+            continue
+        if position < admitted:
+            future.set_result(None)
+        else:
+            future.set_exception(wire.decode(bytes.fromhex(refusal)))
