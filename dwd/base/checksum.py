@@ -1,28 +1,82 @@
 """CRC32C over buffers of any kind.
 
-The C extension takes `bytes` and ctypes arrays, but no views. A writable buffer is shown to it as arrays, without a
-copy. Any other is copied in pieces that stay in the processor's cache.
+Large buffers are read in place, by google-crc32c or by the faster routine that `dwd.runtime.isal_library` installs.
 """
 
 from __future__ import annotations
 
 import ctypes
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
+from functools import cache
 
 import google_crc32c
 
+from dwd.base.buffer_address import address_of
+
 PIECE_BYTES = 64 * 1024
+CALL_BYTES_MAX = 64 * PIECE_BYTES
+
+Routine = Callable[[int, int, int], int]
+"""Continues a checksum over the bytes at an address. It takes the checksum, the address and the size."""
 
 _extend: Callable[[int, object], int] = google_crc32c.extend
-_as_array = (ctypes.c_ubyte * PIECE_BYTES).from_buffer
+_piece_at = (ctypes.c_ubyte * PIECE_BYTES).from_address
+
+
+def extend_by_google(crc: int, address: int, size: int) -> int:
+    """Implements `Routine`. The extension takes no views, so it gets ctypes arrays, and a copy of the rest."""
+    while size >= PIECE_BYTES:
+        crc = _extend(crc, _piece_at(address))
+        address, size = address + PIECE_BYTES, size - PIECE_BYTES
+    return _extend(crc, ctypes.string_at(address, size)) if size else crc
+
+
+_routine: Routine = extend_by_google
+
+
+def install(routine: Routine) -> None:
+    global _routine  # noqa: PLW0603 - it is chosen once for the process
+    _routine = routine
 
 
 def crc32c(content: bytes | bytearray | memoryview, crc: int = 0) -> int:
-    """Return the CRC32C of `content`. To continue a checksum, pass that of the bytes before as `crc`."""
-    if len(content) < PIECE_BYTES or type(content) is bytes:
+    """Returns the CRC32C of `content`. To continue a checksum, pass that of the bytes before as `crc`."""
+    if len(content) < PIECE_BYTES or (type(content) is bytes and _routine is extend_by_google):
         return _extend(crc, bytes(content))
-    view = memoryview(content).cast("B")
-    for start in range(0, len(view), PIECE_BYTES):
-        piece = view[start : start + PIECE_BYTES]
-        crc = _extend(crc, bytes(piece) if piece.readonly or len(piece) < PIECE_BYTES else _as_array(piece))
+    view = memoryview(content)
+    address, size = address_of(view), view.nbytes
+    for start in range(0, size, CALL_BYTES_MAX):
+        crc = _routine(crc, address + start, min(CALL_BYTES_MAX, size - start))
     return crc
+
+
+def checksum_pages(content: bytes | bytearray | memoryview, page_bytes: int) -> list[int]:
+    """Returns the CRC32C of each page. The last page may be shorter."""
+    view = memoryview(content)
+    if (size := view.nbytes) <= page_bytes:
+        return [crc32c(content)] if size else []
+    address = address_of(view)
+    *whole, last = range(address, address + size, page_bytes)
+    return [_routine(0, page, page_bytes) for page in whole] + [_routine(0, last, address + size - last)]
+
+
+def combine_pages(sums: Iterable[int], page_bytes: int, crc: int = 0) -> int:
+    """Continues `crc` over whole pages with these checksums, without reading their bytes.
+
+    A CRC is linear: crc(A + B) = shift(crc(A)) ^ crc(B), where `shift` depends only on the length of B.
+    """
+    first, second, third, fourth = _build_shift_tables(page_bytes)
+    for page in sums:
+        crc = first[crc & 0xFF] ^ second[crc >> 8 & 0xFF] ^ third[crc >> 16 & 0xFF] ^ fourth[crc >> 24] ^ page
+    return crc
+
+
+@cache
+def _build_shift_tables(page_bytes: int) -> list[list[int]]:
+    """Returns the shift over one page as four tables, one for each byte of a checksum."""
+    zeros, tables = bytes(page_bytes), [[0], [0], [0], [0]]
+    of_zeros = crc32c(zeros)
+    for bit in range(32):
+        shifted = crc32c(zeros, 1 << bit) ^ of_zeros
+        tables[bit // 8] += [entry ^ shifted for entry in tables[bit // 8]]
+    return tables

@@ -16,15 +16,15 @@ import ctypes
 import sys
 from collections.abc import Mapping, Sequence
 from functools import lru_cache
-from importlib.util import find_spec
-from pathlib import Path
 from typing import Protocol
 
 import pyeclib.ec_iface
 
+from dwd.base.buffer_address import address_of
 from dwd.base.errors import InvariantViolation
 from dwd.runtime.buffers import uninitialized
 from dwd.runtime.files import Buffer
+from dwd.runtime.isal_library import load_isal
 
 _TABLE_BYTES = 32
 """Expanded multiplication table ISA-L wants for one coefficient."""
@@ -65,9 +65,9 @@ class IsalMath:
         length = len(sources[0])
         if any(len(s) != length for s in sources):
             raise InvariantViolation("fragments of different lengths")
-        views = [_pointer(source) for source in sources]
+        views = [memoryview(source) for source in sources]
         made = [uninitialized(length) for _ in range(count)]
-        inputs = (ctypes.c_void_p * len(sources))(*(address for address, _ in views))
+        inputs = (ctypes.c_void_p * len(sources))(*map(address_of, views))
         outputs = (ctypes.c_void_p * count)(*(ctypes.addressof(ctypes.c_char.from_buffer(m)) for m in made if length))
         if length:
             self._encode(length, len(sources), count, tables, inputs, outputs)
@@ -104,48 +104,8 @@ class PyeclibMath:
 @lru_cache(maxsize=1)
 def fragment_math() -> FragmentMath:
     """The fastest one there is here."""
-    for candidate in _candidates():
-        try:
-            library = ctypes.CDLL(candidate)
-        except OSError:
-            continue
-        if all(hasattr(library, n) for n in ("ec_encode_data", "ec_init_tables", "gf_gen_cauchy1_matrix")):
-            return IsalMath(library)
-    return PyeclibMath()
-
-
-def _candidates() -> list[str]:
-    """Leaves the system's library to the dynamic loader: `ctypes.util.find_library` would run the C compiler."""
-    spec = find_spec("pyeclib")
-    bundled = Path(spec.origin).parent.parent.glob("pyeclib.libs/libisal*") if spec and spec.origin else ()
-    return [*map(str, bundled), "libisal.so.2"]
-
-
-def _pointer(source: Buffer) -> tuple[int, object]:
-    """Address of a contiguous buffer, and what keeps it there."""
-    if isinstance(source, bytes):
-        return ctypes.cast(ctypes.c_char_p(source), ctypes.c_void_p).value or 0, source
-    view = memoryview(source)
-    if view.readonly:
-        return _readonly_pointer(view)
-    keep = (ctypes.c_char * len(view)).from_buffer(view) if view else b""
-    return (ctypes.addressof(keep) if view else 0), keep  # type: ignore[arg-type]
-
-
-class _PyBuffer(ctypes.Structure):
-    """`Py_buffer` as far as `buf`; the rest is padding (CPython's is 80 bytes)."""
-
-    _fields_ = (("buf", ctypes.c_void_p), ("rest", ctypes.c_byte * 120))
-
-
-def _readonly_pointer(view: memoryview) -> tuple[int, object]:
-    """The address of a read-only view, which ctypes refuses to give."""
-    raw = _PyBuffer()
-    if ctypes.pythonapi.PyObject_GetBuffer(ctypes.py_object(view), ctypes.byref(raw), 0) != 0:
-        raise InvariantViolation("not a contiguous buffer")
-    address = raw.buf or 0
-    ctypes.pythonapi.PyBuffer_Release(ctypes.byref(raw))
-    return address, view
+    library = load_isal("ec_encode_data", "ec_init_tables", "gf_gen_cauchy1_matrix")
+    return PyeclibMath() if library is None else IsalMath(library)
 
 
 @lru_cache(maxsize=4096)

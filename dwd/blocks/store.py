@@ -22,7 +22,7 @@ from dwd.base.units import MIB, counted
 from dwd.blocks import telemetry
 from dwd.blocks.codec import encode
 from dwd.blocks.devices.fragments import Fragments, Purpose
-from dwd.blocks.devices.volumes.fragment import FragmentKey, encode_head, page_checksums
+from dwd.blocks.devices.volumes.fragment import FragmentKey, checksum_block, encode_head, page_checksums
 from dwd.blocks.latency import Latencies, UnhedgedLatencies
 from dwd.blocks.placement.core.choice import (
     TIER_DEFAULT,
@@ -363,8 +363,9 @@ def memory_of(scheme: Profile, length: int) -> int:
 def encode_block(block: BlockId, profile: Profile, data: Buffer, layout: Layout, owner: Owner) -> Encoded:
     """Cut, code and checksum a block. The contents are views of `data` where the scheme allows."""
     contents = encode(profile, data)
-    crc = crc32c(data)
-    pages = [page_checksums(contents[0])] * len(contents) if profile.kind is Kind.COPIES else None
+    are_copies = profile.kind is Kind.COPIES
+    pages = [page_checksums(data)] * len(contents) if are_copies else list(map(page_checksums, contents))
+    crc, partition = checksum_block(data, len(contents[0]), pages), layout.partition_of(block)
     heads = [
         encode_head(
             key=FragmentKey(block, index),
@@ -372,10 +373,10 @@ def encode_block(block: BlockId, profile: Profile, data: Buffer, layout: Layout,
             block_length=len(data),
             block_crc32c=crc,
             length=len(content),
-            partition=layout.partition_of(block),
+            partition=partition,
             layout_epoch=layout.epoch,
             owner=owner,
-            pages=pages[index] if pages else page_checksums(content),
+            pages=pages[index],
         )
         for index, content in enumerate(contents)
     ]

@@ -10,6 +10,7 @@ from dwd.net.keys.fips import OpenSsl, require_fips
 from dwd.runtime.allocator import give_memory_back
 from dwd.runtime.clock import SystemClock
 from dwd.runtime.descriptors import RESERVE, RESERVED, DescriptorLimit, raise_limit
+from dwd.runtime.isal_library import choose_crc32c
 from dwd.runtime.observability import logs
 from dwd.runtime.process_metrics import watch_process
 
@@ -41,13 +42,14 @@ def options_of(settings: Settings) -> ProcessOptions:
 
 
 def prepare_process(options: ProcessOptions) -> DescriptorLimit:
-    """Sets up the allocator, file descriptors, the log and the metrics of the process.
+    """Sets up the allocator, checksums, file descriptors, the log and the metrics of the process.
 
     Raises SafetyRefused where FIPS mode is asked for and cannot be had.
     """
     if options.fips:
         require_fips(OpenSsl())
     give_memory_back()
+    choose_crc32c()
     limit = raise_limit()
     RESERVED.hold(RESERVE)
     logs.configure(level=logs.Level(options.log_level), node=options.node, as_json=options.json_logs)

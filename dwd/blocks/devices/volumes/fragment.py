@@ -24,7 +24,7 @@ from sys import byteorder
 from typing import NamedTuple
 
 from dwd.base.blocks import Owner
-from dwd.base.checksum import crc32c
+from dwd.base.checksum import checksum_pages, combine_pages, crc32c
 from dwd.base.errors import Corrupt, VersionRefused
 from dwd.base.frozen import frozen
 from dwd.base.ids import BLOCK_ID_BYTES, BlockId, LayoutEpoch
@@ -81,8 +81,19 @@ class FragmentHead(NamedTuple):
 
 
 def page_checksums(content: Buffer) -> array[int]:
-    view = memoryview(content).cast("B") if len(content) else memoryview(b"")
-    return array("I", [crc32c(view[at : at + PAGE_BYTES]) for at in range(0, len(view), PAGE_BYTES)])
+    return array("I", checksum_pages(content, PAGE_BYTES))
+
+
+def checksum_block(block: Buffer, fragment_bytes: int, pages: Sequence[Sequence[int]]) -> int:
+    """Returns the CRC32C of a block from the page checksums of its fragments. Only partial pages are read again."""
+    if fragment_bytes < PAGE_BYTES:
+        return crc32c(block)
+    view, crc = memoryview(block), 0
+    for index, start in enumerate(range(0, len(view), fragment_bytes)):
+        unpadded = view[start : start + fragment_bytes]
+        whole = len(unpadded) // PAGE_BYTES
+        crc = crc32c(unpadded[whole * PAGE_BYTES :], combine_pages(pages[index][:whole], PAGE_BYTES, crc))
+    return crc
 
 
 def encode_head(
@@ -146,10 +157,9 @@ def decode_head(raw: Buffer) -> FragmentHead:
 
 def verify_pages(head: FragmentHead, content: Buffer, *, first_page: int = 0) -> None:
     """Check whole pages of a fragment, `content` starting at `first_page`. Raises Corrupt."""
-    view = memoryview(content).cast("B") if len(content) else memoryview(b"")
     pages = head.pages
-    for number, at in enumerate(range(0, len(view), PAGE_BYTES), first_page):
-        if crc32c(view[at : at + PAGE_BYTES]) != pages[number]:
+    for number, crc in enumerate(checksum_pages(content, PAGE_BYTES), first_page):
+        if crc != pages[number]:
             raise Corrupt(
                 "blocks.page_checksum",
                 f"checksum mismatch in page {number} of fragment {head.key.index} of block {head.key.block.hex()}",

@@ -1,0 +1,24 @@
+"""Gives C functions the addresses of Python's buffers."""
+
+from __future__ import annotations
+
+import ctypes
+
+_PyBuffer = ctypes.c_size_t * 16
+"""Has room for a `Py_buffer`, whose first field is the address."""
+_get_buffer = ctypes.PYFUNCTYPE(ctypes.c_int, ctypes.py_object, ctypes.c_void_p, ctypes.c_int)(
+    ("PyObject_GetBuffer", ctypes.pythonapi)
+)
+_release_buffer = ctypes.PYFUNCTYPE(None, ctypes.c_void_p)(("PyBuffer_Release", ctypes.pythonapi))
+
+
+def address_of(view: memoryview) -> int:
+    """Returns the address of a view, also of a read-only one. Raises BufferError unless it is contiguous.
+
+    Hazard: the address is valid only while the caller keeps the view.
+    """
+    exported = _PyBuffer()
+    _get_buffer(view, exported, 0)
+    address: int = exported[0]
+    _release_buffer(exported)
+    return address

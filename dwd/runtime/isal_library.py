@@ -1,0 +1,57 @@
+"""Loads ISA-L, which comes with pyeclib, and uses its CRC32C on processors where that is the faster one.
+
+On a Xeon it takes a third of the time of google-crc32c, and on an EPYC without AVX-512 half as much again.
+"""
+
+from __future__ import annotations
+
+import ctypes
+import time
+import timeit
+from importlib.util import find_spec
+from pathlib import Path
+
+from dwd.base import checksum
+from dwd.base.buffer_address import address_of
+
+TRIALS = 8
+
+
+def load_isal(*functions: str) -> ctypes.CDLL | None:
+    """Returns pyeclib's ISA-L or else the system's, if it has all these functions.
+
+    The system's is left to the dynamic loader, because `ctypes.util.find_library` would run the C compiler.
+    """
+    spec = find_spec("pyeclib")
+    bundled = Path(spec.origin).parent.parent.glob("pyeclib.libs/libisal*.so*") if spec and spec.origin else ()
+    for name in (*sorted(map(str, bundled)), "libisal.so.2"):
+        try:
+            library = ctypes.CDLL(name)
+        except OSError:
+            continue
+        if all(hasattr(library, function) for function in functions):
+            return library
+    return None
+
+
+def load_crc32c() -> checksum.Routine | None:
+    """Returns ISA-L's routine. It keeps the interpreter lock, because getting that back takes longer than a call."""
+    if (library := load_isal("crc32_iscsi")) is None:
+        return None
+    prototype = ctypes.PYFUNCTYPE(ctypes.c_uint32, ctypes.c_void_p, ctypes.c_int, ctypes.c_uint32)
+    update = prototype(("crc32_iscsi", library))
+    return lambda crc, address, size: update(address, size, crc ^ 0xFFFFFFFF) ^ 0xFFFFFFFF
+
+
+def choose_crc32c() -> None:
+    """Installs ISA-L's routine if it is there, gives the right value and is faster."""
+    if (isal := load_crc32c()) is None:
+        return
+    sample = memoryview(bytes(range(256)) * (checksum.PIECE_BYTES // 256))
+    default, arguments = checksum.extend_by_google, (1, address_of(sample), len(sample))
+    if isal(*arguments) == default(*arguments) and _measure(isal, *arguments) < _measure(default, *arguments):
+        checksum.install(isal)
+
+
+def _measure(routine: checksum.Routine, *arguments: int) -> float:
+    return min(timeit.repeat(lambda: routine(*arguments), timer=time.thread_time, repeat=TRIALS, number=TRIALS))
