@@ -16,7 +16,7 @@ from dwd.base.ids import AUDIT_GROUP, CONTROL_GROUP, ID_BITS, GroupId, LogIndex,
 from dwd.base.notifications import KIND as NOTIFICATION
 from dwd.base.notifications import OUTBOX_VERSION, RequestOrigin
 from dwd.meta import bucket_settings, deletion, foreign_blocks, listings
-from dwd.meta.core.apply import Checkpoint
+from dwd.meta.core.apply import Checkpoint, Envelope
 from dwd.meta.core.audit.commands import FOUNDED_KIND, TrailCommand
 from dwd.meta.core.control.commands import ControlCommand, SetBucketAtRest, SetBucketDocument
 from dwd.meta.core.control.events.commands import RecordEvent
@@ -76,8 +76,9 @@ class MetaClient:
         clock: Clock,
         rng: Rng,
         freshness: Freshness | None = None,
+        check: Callable[[GroupId, Envelope], None] | None = None,
     ) -> None:
-        """On the running event loop."""
+        """On the running event loop. `check` may refuse a command before it is sent."""
         self._rng = rng
         self._host = host
         self._databases = databases
@@ -95,7 +96,7 @@ class MetaClient:
             rng=rng,
         )
         self._proposer = Proposer(
-            self._router, rng, clock, known_to=databases.known_to, admit=self.disk_shortages.admit
+            self._router, rng, clock, known_to=databases.known_to, admit=self.disk_shortages.admit, check=check
         )
         self.deletion_checks: list[deletion.Hook] = []
         self.deletion_finalizers: list[deletion.Hook] = []
@@ -149,7 +150,7 @@ class MetaClient:
         return await self._proposer.propose(AUDIT_GROUP, command, deadline=deadline)
 
     async def route(self, group: GroupId, payload: bytes, *, deadline: float) -> tuple[Outcome, bool]:
-        """Does `Router.propose` for another process of this node, which has encoded a command under its own session."""
+        """Does `Router.propose` for another process of this node, which has encoded commands under its own session."""
         return await self._router.propose(group, payload, deadline=deadline)
 
     async def checkpoint(self, group: GroupId, *, deadline: float) -> Receipt:

@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol, TypeVar, cast
 
-from dwd.base.errors import InvariantViolation, NotFound, Unavailable
+from dwd.base.byte_lists import pack_list
+from dwd.base.errors import DwError, InvariantViolation, NotFound, OutcomeUnknown, Unavailable
 from dwd.base.ids import GroupId, LogIndex, NodeId
-from dwd.meta.core.outcome import Outcome
+from dwd.meta.core.outcome import Outcome, decode_outcome, encode_outcome
+from dwd.meta.core.proposal_batch import is_batch, split_batch
 from dwd.meta.core.query import Query, StaleQuery
-from dwd.meta.core.receipt import Receipt
+from dwd.meta.core.receipt import BatchReceipt, Receipt
 from dwd.meta.store.databases import Readable
 from dwd.raft.host.leadership import LeadershipCallback
-from dwd.raft.ports import Applied
+from dwd.raft.ports import Applied, CommandBatch
 from dwd.raft.status import GroupStatus
 from dwd.runtime.observability import tracing
 
@@ -54,15 +56,18 @@ class LocalGroups:
         return self._host.serves(group)
 
     async def propose(self, group: GroupId, payload: bytes, *, deadline: float) -> Outcome:
+        """Takes one encoded command, or a batch of them, which gets a `BatchReceipt`."""
+        commands = CommandBatch(payload, split_batch(payload)) if is_batch(payload) else payload
         try:
-            applied = await self._host.propose(group, payload, deadline=deadline)
+            applied = await self._host.propose(group, commands, deadline=deadline)
         except NotFound as error:
             raise Unavailable("meta.not_here", f"group {group} is not on this node", group=group) from error
-        if not isinstance(applied.result, Receipt | Exception):
-            raise InvariantViolation("a command must produce a receipt or an error", group=group)
-        outcome: Any = applied.result
-        found: Outcome = outcome
-        return found
+        if not isinstance(commands, CommandBatch):
+            result = _require_outcome(group, applied.result)
+            return decode_outcome(result) if isinstance(result, bytes) else result
+        results = [_require_outcome(group, result) for result in cast("list[object]", applied.result)]
+        encoded = [result if isinstance(result, bytes) else encode_outcome(result) for result in results]
+        return BatchReceipt(outcomes=pack_list(encoded))
 
     async def answer(self, group: GroupId, query: Query[A], *, deadline: float) -> A:
         """Linearizable, unless the query asks for less."""
@@ -75,3 +80,12 @@ class LocalGroups:
             raise Unavailable("meta.not_here", f"group {group} is not on this node", group=group) from error
         with tracing.span("meta.query", group=group):
             return await self._databases.readers(group).answer(query, index_min=index)
+
+
+def _require_outcome(group: GroupId, result: object) -> Outcome | bytes:
+    """A shard process returns outcomes encoded. An empty one was lost with the process, but its session has it."""
+    if not isinstance(result, (bytes, Receipt, DwError)):
+        raise InvariantViolation("a command must produce a receipt or an error", group=group)
+    if not result:
+        raise OutcomeUnknown("meta.outcome_unknown", "the process that applied the command has ended", group=group)
+    return result

@@ -68,8 +68,13 @@ class Proposer:
         *,
         known_to: Callable[[GroupId], int] = lambda _group: OLDEST,
         admit: Callable[[GroupId, Command], None] = lambda _group, _command: None,
+        check: Callable[[GroupId, Envelope], None] | None = None,
     ) -> None:
-        """`known_to`: up to which version every member of a group knows its commands. `admit` may refuse one."""
+        """`known_to`: up to which version every member of a group knows its commands.
+
+        `admit` may refuse a command, and `check` its envelope.
+        """
+        self._check = check
         self._admit = admit
         self._known_to = known_to
         self._router = router
@@ -114,6 +119,8 @@ class Proposer:
                     origin=origin,
                 )
                 payload = encode_envelope(envelope)
+                if self._check is not None:
+                    self._check(group, envelope)
                 outcome, ambiguous = await self._router.propose(group, payload, deadline=deadline)
                 if isinstance(outcome, WrongShard):
                     self._forget(group, session)
@@ -189,6 +196,15 @@ class Proposer:
     def _forget(self, group: GroupId, session: _Session) -> None:
         if self._sessions.get(group) is session:
             del self._sessions[group]
+
+
+def require_conclusive(outcome: Outcome, *, ambiguous: bool) -> Outcome:
+    """Raises OutcomeUnknown for a refusal that says nothing about an earlier attempt, which may have taken effect."""
+    if ambiguous and isinstance(outcome, DwError) and (isinstance(outcome, WrongShard) or outcome.code == EXPIRED):
+        raise OutcomeUnknown(
+            "meta.outcome_unknown", "the session or the shard was closed while the command was in flight"
+        )
+    return outcome
 
 
 def _own(error: DwError) -> DwError:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Coroutine, Mapping, Sequence
 from enum import Enum
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Protocol, runtime_checkable
+from typing import TYPE_CHECKING, Any, Protocol, Self, runtime_checkable
 
 from dwd.base.frozen import frozen
 from dwd.base.ids import GroupId, LogIndex, ReplicaId, Term
@@ -201,6 +201,17 @@ class LogStore(Protocol):
         ...
 
     async def close(self) -> None: ...
+
+
+class CommandBatch(bytes):
+    """A payload that consists of several commands. Each gets an entry, and `Applied.result` lists their results."""
+
+    commands: Sequence[bytes]
+
+    def __new__(cls, payload: bytes, commands: Sequence[bytes]) -> Self:
+        batch = super().__new__(cls, payload)
+        batch.commands = commands
+        return batch
 
 
 @frozen

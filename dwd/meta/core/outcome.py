@@ -2,6 +2,7 @@
 
 receipt  [0][index u64][stamp u64][existed u8][size i64][count i64][more u8]
 error    [1][dwd.base.wire]
+batch    [2][outcomes, as dwd.base.byte_lists]; never stored
 """
 
 from __future__ import annotations
@@ -11,7 +12,7 @@ import struct
 from dwd.base import wire
 from dwd.base.errors import Corrupt, DwError, InvariantViolation, StorageFailed, VersionRefused
 from dwd.base.ids import LogIndex, Stamp
-from dwd.meta.core.receipt import Receipt
+from dwd.meta.core.receipt import BatchReceipt, Receipt
 
 Outcome = Receipt | DwError
 FATAL = (InvariantViolation, Corrupt, StorageFailed, VersionRefused)
@@ -20,11 +21,14 @@ FATAL = (InvariantViolation, Corrupt, StorageFailed, VersionRefused)
 _RECEIPT = struct.Struct(">BQQ?qq?")
 _RECEIPT_TAG = 0
 _ERROR_TAG = 1
+_BATCH_TAG = b"\2"
 
 
 def encode_outcome(outcome: Outcome) -> bytes:
     if isinstance(outcome, DwError):
         return bytes((_ERROR_TAG,)) + wire.encode(outcome)
+    if isinstance(outcome, BatchReceipt):
+        return _BATCH_TAG + outcome.outcomes
     return _RECEIPT.pack(
         _RECEIPT_TAG, outcome.index, outcome.stamp, outcome.existed, outcome.size, outcome.count, outcome.more
     )
@@ -37,4 +41,6 @@ def decode_outcome(encoded: bytes) -> Outcome:
         return Receipt(index=LogIndex(index), stamp=Stamp(stamp), existed=existed, size=size, count=count, more=more)
     if encoded[:1] == bytes((_ERROR_TAG,)):
         return wire.decode(encoded[1:])
+    if encoded[:1] == _BATCH_TAG:
+        return BatchReceipt(outcomes=encoded[1:])
     raise Corrupt("meta.outcome_malformed", f"cannot decode a command result of {len(encoded)} bytes")

@@ -16,3 +16,12 @@ class Receipt:
     size: int = 0
     count: int = 0
     more: bool = False
+
+
+@frozen
+class BatchReceipt(Receipt):
+    """Answers a batch of commands. Only the encoded outcomes, packed by `dwd.base.byte_lists`, have a meaning."""
+
+    index: LogIndex = LogIndex(0)
+    stamp: Stamp = Stamp(0)
+    outcomes: bytes

@@ -68,15 +68,27 @@ class Proposals:
 
     def add(self, wish: ProposalBody, deadline: float, future: asyncio.Future[Applied]) -> None:
         """Raises Busy."""
-        if len(self) >= self._limit:
+        self._require_room(1)
+        self._waiting.append(Proposal(wish, deadline, future))
+        self._waiting_bytes += _size(wish)
+
+    def add_batch(self, commands: Sequence[bytes], deadline: float) -> list[asyncio.Future[Applied]]:
+        """Adds all commands and returns their futures, or adds none and raises Busy."""
+        self._require_room(len(commands))
+        loop = asyncio.get_running_loop()
+        proposals = [Proposal(command, deadline, loop.create_future()) for command in commands]
+        self._waiting.extend(proposals)
+        self._waiting_bytes += sum(map(len, commands))
+        return [proposal.future for proposal in proposals]
+
+    def _require_room(self, count: int) -> None:
+        if len(self) + count > self._limit:
             raise Busy(
                 "raft.proposals_full",
                 f"{self._limit} proposals are waiting in group {self._group}",
                 group=self._group,
                 limit=self._limit,
             )
-        self._waiting.append(Proposal(wish, deadline, future))
-        self._waiting_bytes += _size(wish)
 
     def waiting(self) -> bool:
         return bool(self._waiting)

@@ -1,17 +1,17 @@
-"""Submits one proposal to the local leader replica, and records its metrics and spans."""
+"""Submits a proposal or a batch to the local leader replica, and records its metrics and spans."""
 
 from __future__ import annotations
 
 import asyncio
 
 from dwd.base.clock import Clock
-from dwd.base.errors import DeadlineExceeded, DwError, NotLeader
+from dwd.base.errors import DeadlineExceeded, DwError, NotLeader, OutcomeUnknown
 from dwd.raft.core.types import Role
 from dwd.raft.host.engine import Engine
 from dwd.raft.host.persister import Persister
 from dwd.raft.host.proposals import ProposalBody
 from dwd.raft.host.replica import Replica
-from dwd.raft.ports import Applied
+from dwd.raft.ports import Applied, CommandBatch
 from dwd.raft.telemetry import COMMIT_SECONDS, PROPOSALS_FAILED
 from dwd.runtime.observability import tracing
 
@@ -29,15 +29,39 @@ async def submit(
         try:
             if deadline <= began:
                 raise DeadlineExceeded("raft.not_proposed", "the deadline has passed; nothing was changed", group=group)
-            future: asyncio.Future[Applied] = asyncio.get_running_loop().create_future()
-            replica.proposals.add(wish, deadline, future)
             engine.stir(group)
-            applied = await future
+            if isinstance(wish, CommandBatch):
+                applied = await _await_batch(replica.proposals.add_batch(wish.commands, deadline))
+            else:
+                future: asyncio.Future[Applied] = asyncio.get_running_loop().create_future()
+                replica.proposals.add(wish, deadline, future)
+                applied = await future
         except DwError as error:
-            PROPOSALS_FAILED.add(code=error.code)
+            PROPOSALS_FAILED.add(len(wish.commands) if isinstance(wish, CommandBatch) else 1, code=error.code)
             raise
         COMMIT_SECONDS.record(clock.monotonic() - began)
         # One write of the log serves many proposals, so its span is made afterwards.
         if span and (times := persister.written(group, applied.index)) and (write := span.child("device.write_log")):
             write.began, write.ended = times
         return applied
+
+
+async def _await_batch(futures: list[asyncio.Future[Applied]]) -> Applied:
+    """Returns the last position with all results. It passes a refusal on only if no command can have taken effect."""
+    applied: list[Applied] = []
+    errors: list[DwError] = []
+    try:
+        for future in futures:
+            try:
+                applied.append(await future)
+            except DwError as error:
+                errors.append(error)
+    except asyncio.CancelledError:
+        for future in futures:
+            _ = future.cancel()
+        raise
+    if not errors:
+        return Applied(index=applied[-1].index, term=applied[-1].term, result=[entry.result for entry in applied])
+    if applied:
+        raise OutcomeUnknown("raft.outcome_unknown", "only a part of the batch is known to be applied") from errors[0]
+    raise next((error for error in errors if isinstance(error, OutcomeUnknown)), errors[0])

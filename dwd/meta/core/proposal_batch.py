@@ -1,0 +1,39 @@
+"""Several encoded commands that are routed, forwarded and proposed as one: `[0][envelopes, as dwd.base.byte_lists]`.
+
+No envelope starts with a zero byte, which is not a protobuf tag. The leader gives each command a log entry of its own,
+because rows and feeds are keyed by log index. So no log or database ever holds a batch.
+
+Invariant: whoever encodes a batch has checked its commands (`dwd.meta.admission`). No daemon decodes them on the way.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from dwd.base.byte_lists import pack_list, unpack_list
+from dwd.base.errors import Corrupt, InvalidArgument
+
+VERSION = 20
+"""From this version of the control group on, every node accepts batches."""
+COMMANDS_MAX = 256
+
+_TAG = b"\0"
+
+
+def is_batch(proposal: bytes) -> bool:
+    return proposal.startswith(_TAG)
+
+
+def encode_batch(envelopes: Sequence[bytes]) -> bytes:
+    return pack_list(envelopes, prefix=_TAG)
+
+
+def split_batch(batch: bytes) -> tuple[bytes, ...]:
+    """Returns the envelopes, still encoded. Raises InvalidArgument."""
+    try:
+        envelopes = unpack_list(batch, offset=len(_TAG))
+    except Corrupt as error:
+        raise InvalidArgument("meta.command_malformed", f"the proposal is not a valid batch: {error}") from error
+    if not (0 < len(envelopes) <= COMMANDS_MAX and all(envelopes)):
+        raise InvalidArgument("meta.command_malformed", f"a batch must have 1 to {COMMANDS_MAX} commands, none empty")
+    return tuple(envelopes)
