@@ -6,7 +6,6 @@ from collections.abc import Awaitable, Callable
 
 from dwd.api.s3.server import S3Server
 from dwd.base.admission import Admission
-from dwd.base.errors import DwError, OutcomeUnknown, WrongShard
 from dwd.base.ids import CONTROL_GROUP, GroupId
 from dwd.blocks.devices.volumes.fragment import FragmentKey
 from dwd.blocks.pins.registry import PinRegistry
@@ -14,7 +13,6 @@ from dwd.blocks.rpc.server import FragmentServer
 from dwd.blocks.store import ErasureBlockStore
 from dwd.meta import codec
 from dwd.meta.core.outcome import encode_outcome
-from dwd.meta.proposer import EXPIRED
 from dwd.net.middleware.chain import Middleware
 from dwd.node.gateway_workers.daemon.checked_requests import CheckedRequests
 from dwd.node.gateway_workers.daemon.forwarded_requests import ForwardedRequests
@@ -104,13 +102,7 @@ class WorkerRpcHandler:
 
     async def _propose(self, call: IpcCall) -> bytes:
         outcome, ambiguous = await self._meta.route(self._group(call), call.payload, deadline=call.deadline)
-        if ambiguous and (
-            isinstance(outcome, WrongShard) or (isinstance(outcome, DwError) and outcome.code == EXPIRED)
-        ):
-            raise OutcomeUnknown(
-                "meta.outcome_unknown", "the session or the shard was closed while the command was in flight"
-            )
-        return encode_outcome(outcome)
+        return bytes([ambiguous]) + encode_outcome(outcome)
 
     async def _answer(self, call: IpcCall) -> bytes:
         query = codec.decode_question(call.payload)

@@ -18,6 +18,7 @@ from dwd.blocks.pins.messages import PinQuery
 from dwd.blocks.rpc.client import RemoteFragments
 from dwd.blocks.store import ErasureBlockStore
 from dwd.cluster.failover.listener_state import ListenerState
+from dwd.meta.admission import check_envelope
 from dwd.meta.client import MetaClient
 from dwd.meta.codec import decode_value, encode_value
 from dwd.meta.quorum_watch import until_quorum_is_lost
@@ -75,7 +76,7 @@ class Gateway:
         self._channels = Channels(self._news.credential, self, on_silence=lambda node, _: self._silent.add(node))
         self._databases = GuestDatabases(process.paths.groups, OsFiles())
         self._counters = CounterReader(config.board)
-        self._daemon = DaemonPeer(line, self._counters, self._databases)
+        self._daemon = DaemonPeer(line, self._counters, self._databases, tasks)
         self._host = host = ConsensusProxy(process.identity.node_id, self._daemon, self._databases, tasks)
         self._meta = MetaClient(
             node=NO_NODE,
@@ -85,6 +86,7 @@ class Gateway:
             clock=process.clock,
             rng=process.rng,
             freshness=DaemonFreshness(host, self._daemon, process.clock),
+            check=check_envelope,
         )
         self._triage = Triage(self._meta.view, self._databases)
         self._listener_state = ListenerState(process.identity.node_id, self._meta.view.topology_or_none)

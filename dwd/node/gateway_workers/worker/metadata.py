@@ -14,14 +14,17 @@ from dwd.base.clock import Clock
 from dwd.base.errors import NotFound, NotLeader
 from dwd.base.ids import CONTROL_GROUP, GroupId, LogIndex, NodeId
 from dwd.meta import codec
+from dwd.meta.core import proposal_batch
 from dwd.meta.core.outcome import Outcome, decode_outcome
 from dwd.meta.core.query import Query
 from dwd.meta.freshness import Freshness
 from dwd.meta.local import Consensus
+from dwd.meta.proposer import require_conclusive
 from dwd.meta.store.guest import GuestDatabases
 from dwd.net.rpc.exchange.socket_carrier import SocketCarrier
 from dwd.node.gateway_workers.change_counters import CounterReader
 from dwd.node.gateway_workers.messages import AGE, ROUND
+from dwd.node.gateway_workers.worker.proposals import BATCH_BYTES, ProposalBatcher
 from dwd.node.gateway_workers.worker.read_rounds import RoundClient
 from dwd.node.processes.calls import IpcClient, Verb
 from dwd.raft.core.types import ZERO_INDEX
@@ -36,7 +39,11 @@ A = TypeVar("A")
 class DaemonPeer:
     """Implements `dwd.meta.peers.Peers`: whichever node is meant, the daemon finds the right one."""
 
-    def __init__(self, line: IpcClient, board: CounterReader, databases: GuestDatabases) -> None:
+    def __init__(
+        self, line: IpcClient, board: CounterReader, databases: GuestDatabases, tasks: Tasks | None = None
+    ) -> None:
+        """With `tasks` it sends commands in batches, so its caller has to check them (`dwd.meta.admission`)."""
+        self._batcher = None if tasks is None else ProposalBatcher(self._route, tasks)
         self._line, self._counters, self._databases = line, board, databases
 
     def catch_up(self) -> None:
@@ -52,7 +59,15 @@ class DaemonPeer:
         return answer
 
     async def propose(self, _node: NodeId, group: GroupId, payload: bytes, *, deadline: float) -> Outcome:
-        return decode_outcome(await self.call(Verb.PROPOSE, group, payload, deadline=deadline))
+        is_accepted = self._databases.version(CONTROL_GROUP) >= proposal_batch.VERSION
+        if self._batcher is not None and is_accepted and len(payload) <= BATCH_BYTES:
+            return await self._batcher.propose(group, payload, deadline=deadline)
+        outcome, ambiguous = await self._route(group, payload, deadline)
+        return require_conclusive(outcome, ambiguous=ambiguous)
+
+    async def _route(self, group: GroupId, payload: bytes, deadline: float) -> tuple[Outcome, bool]:
+        answer = await self.call(Verb.PROPOSE, group, payload, deadline=deadline)
+        return decode_outcome(answer[1:]), bool(answer[0])
 
     async def answer(self, _node: NodeId, group: GroupId, query: Query[A], *, deadline: float) -> A:
         encoded = await self.call(Verb.ANSWER, group, codec.encode_question(query), deadline=deadline)
