@@ -65,5 +65,7 @@ PROCESS_BYTES = 512 * MIB
 """What a daemon or gateway worker takes at the peaks of docs/performance.md, rounded up."""
 DEVICE_PROCESS_BYTES = 192 * MIB
 """An allowance for the process of a device: its idle memory, and its queues of reads and writes."""
+SHARD_PROCESS_BYTES = 96 * MIB
+"""An allowance for a shard process, beyond the page caches that it takes over from the daemon."""
 SQL_BYTES_MIN = 768 * MIB
 """What one query and the cache of SQL take with the default settings."""

@@ -16,6 +16,7 @@ from dwd.base.machine import Fallback, Listener
 from dwd.blocks.isal import IsalMath, fragment_math
 from dwd.features.sql.worker import landlock
 from dwd.net.http.http import counts_acknowledged_bytes
+from dwd.node.config.client_limits import choose_shard_processes
 from dwd.node.config.settings import Settings
 from dwd.node.context import NodeContext
 from dwd.runtime import tls_transport
@@ -40,6 +41,7 @@ def installation_of(node_context: NodeContext) -> Installation:
         loopback=settings.advertise.is_loopback,
         descriptors_needed=node_context.descriptors.needed,
         gateway_workers=settings.gateway.workers,
+        shard_processes=choose_shard_processes(settings),
         device_processes=len(settings.devices) if settings.blocks.device_processes else 0,
         fallbacks=process_fallbacks,
     )

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator
-from contextlib import ExitStack, asynccontextmanager
+from contextlib import AsyncExitStack, ExitStack, asynccontextmanager
 from functools import partial
 
 from dwd.base.frozen import frozen
@@ -25,8 +25,12 @@ from dwd.meta.rpc.service import MetaService
 from dwd.meta.rpc.state_check import GrpcStateCheck
 from dwd.meta.state_check import StateChecker
 from dwd.meta.store.databases import Databases
+from dwd.node.config.client_limits import choose_shard_processes
 from dwd.node.context import NodeContext
+from dwd.node.interpreter import options_of
 from dwd.node.network import Network
+from dwd.node.shard_processes.lanes import SeparateLanes
+from dwd.node.shard_processes.pool import ShardProcesses
 from dwd.raft.core.types import NO_REPLICA
 from dwd.raft.host.host import Host
 from dwd.raft.options import HostOptions
@@ -72,8 +76,7 @@ class Metadata:
         clocks = GrpcClocks(network.channels, node_context.clock)
         clocks.register(network.server)
         databases = _databases(node_context)
-        lanes = ThreadLanes(threads=MACHINE_THREADS, name="dwd-group")
-        bulk = ThreadLanes(threads=SNAPSHOT_THREADS, name="dwd-snapshot")
+        lanes, bulk, machine_resources = await _prepare_machines(node_context, databases)
         host = Host(
             node=node_context.identity.node_id,
             log=log,
@@ -121,8 +124,7 @@ class Metadata:
             client.close()
             await peers.close()
             await host.stop()
-            await lanes.close()
-            await bulk.close()
+            await machine_resources.aclose()
             databases.close()
 
 
@@ -161,6 +163,24 @@ async def open_trail(
 def _heed_links(network: Network, host: Host) -> None:
     if network.routes.has_poor_links():
         host.note_poor_links()
+
+
+async def _prepare_machines(
+    node_context: NodeContext, databases: Databases
+) -> tuple[ThreadLanes, ThreadLanes, AsyncExitStack]:
+    """Starts the shard processes. Returns the lanes of state machines and of snapshots, and what stops them all."""
+    settings = node_context.settings
+    count = 0 if node_context.vfs else choose_shard_processes(settings)  # a custom VFS exists only in this process
+    async with AsyncExitStack() as stack:
+        if count:
+            pool = ShardProcesses(count, options_of(settings), settings.gateway, node_context.clock, databases.meter)
+            await stack.enter_async_context(pool.running())
+            databases.choose_process = pool.choose
+        lanes = (SeparateLanes if count else ThreadLanes)(threads=MACHINE_THREADS, name="dwd-group")
+        stack.push_async_callback(lanes.close)
+        bulk = ThreadLanes(threads=SNAPSHOT_THREADS, name="dwd-snapshot")
+        stack.push_async_callback(bulk.close)
+        return lanes, bulk, stack.pop_all()
 
 
 def _databases(node_context: NodeContext) -> Databases:

@@ -15,6 +15,7 @@ from dwd.api.rest.authentication import Authenticator, ControlTokens
 from dwd.api.rest.exchange import Endpoint
 from dwd.api.s3.server import S3Server
 from dwd.base.errors import DwError, NotFound
+from dwd.base.limits import SHARD_PROCESS_BYTES
 from dwd.features.audit.recording.context import AuditContext
 from dwd.features.context import FeatureContext, per_node
 from dwd.features.diagnosis.core.machine import Machine
@@ -113,7 +114,8 @@ def query_service(context: FeatureContext) -> QueryService:
         reporter=reporter,
         tasks=context.stack.push_async_exit(tasks),
         clock=clock,
-        spare_bytes=count_spare_bytes(installation.gateway_workers, installation.device_processes),
+        spare_bytes=count_spare_bytes(installation.gateway_workers, installation.device_processes)
+        - installation.shard_processes * SHARD_PROCESS_BYTES,
     )
     context.components.update({BUILT: queries, Usage: usage, InjectionReporter: reporter, WorkerPool: engine})
     for worker in workers(context):

@@ -15,7 +15,7 @@ from typing import Protocol
 import apsw
 
 from dwd.base.errors import InvariantViolation, Unavailable
-from dwd.base.ids import CONTROL_GROUP, ClusterId, GroupId, LogIndex, Stamp, Term, hex_id
+from dwd.base.ids import CONTROL_GROUP, ClusterId, GroupId, LogIndex, Stamp, Term, group_kind, hex_id
 from dwd.base.units import MIB
 from dwd.meta.core import versioning
 from dwd.meta.core.control.shard_map import Resharding
@@ -27,6 +27,7 @@ from dwd.meta.core.tx import At
 from dwd.meta.core.versions import KNOWN, OLDEST, Versions
 from dwd.meta.store import database
 from dwd.meta.store.database import SqliteTx, translated
+from dwd.meta.store.delegating_machine import ChooseProcess, DelegatingMachine
 from dwd.meta.store.generations import Generations
 from dwd.meta.store.machine import SqliteMachine
 from dwd.meta.store.meter import Meter
@@ -82,6 +83,8 @@ class Databases:
         self._vfs = vfs
         self._versions = versions
         self.meter = Meter()
+        self.choose_process: ChooseProcess | None = None
+        """Is set before any group opens, on a node with shard processes."""
         self._wal_bytes_max = math.inf
         self._lock = threading.Lock()
         self._machines: dict[GroupId, SqliteMachine] = {}
@@ -94,7 +97,8 @@ class Databases:
 
     def open(self, group: GroupId) -> StateMachine:
         """For `Host(machines=...)`. Raises Corrupt: the host has it discarded and seeds the group again."""
-        machine = SqliteMachine(
+        choose_process = self.choose_process if group_kind(group) == "shard" else None
+        machine = (DelegatingMachine if choose_process else SqliteMachine)(
             folder_of(self._root, group),
             cluster=self._cluster,
             group=group,
@@ -108,6 +112,8 @@ class Databases:
             just_made=group in self._just_made,
             started_unix_ms=0 if group in self._just_made or group in self._machines else self._started_unix_ms,
         )
+        if choose_process and isinstance(machine, DelegatingMachine):
+            machine.choose_process = choose_process
         with self._lock:
             self._just_made.discard(group)
             if (closed := self._machines.get(group)) is not None:
@@ -154,7 +160,9 @@ class Databases:
 
     def vacuum(self, group: GroupId, *, urgent: bool, spare_bytes: int) -> VacuumResult:
         """Takes a step of `dwd.meta.store.vacuum`. Call it on the group's work queue (`Host.examine`)."""
-        return vacuum(self._machine(group), urgent=urgent, spare_bytes=spare_bytes, vfs=self._vfs)
+        if isinstance(machine := self._machine(group), DelegatingMachine):
+            return machine.vacuum(urgent=urgent, spare_bytes=spare_bytes)
+        return vacuum(machine, urgent=urgent, spare_bytes=spare_bytes, vfs=self._vfs)
 
     def mirrors(self, group: GroupId) -> Mirrors:
         """Call it on the group's work queue (`Host.examine`). Raises Unavailable if the group is not on this node."""

@@ -123,9 +123,7 @@ class SqliteMachine:
         self._opened: _Open | None = None
         with translated("opening the database"):
             path = self._generations.live() or create_first(self._generations, cluster, group, versions.oldest, vfs)
-            self._generations.sweep()
-            self._generations.sweep_mirrors()
-            reload_wal(files, path)
+            self._recover_files(path)
             connection = database.connect(path, vfs=vfs)
             try:
                 database.check_identity(
@@ -173,8 +171,7 @@ class SqliteMachine:
                 self._opened.checkpointer.note_failure(error)
             raise
         self._position = position
-        if stamp_ms(entries[0].stamp) < self._started_unix_ms:
-            self.stopped_unix_ms = max(ms for one in entries if (ms := stamp_ms(one.stamp)) < self._started_unix_ms)
+        self._note_replay(entries)
         self._version = self._open.engine.version
         if self._meter is not None:
             self._meter.applied(self._group, self._batch, sum(len(e.payload) for e in entries), thread_time() - began)
@@ -300,10 +297,22 @@ class SqliteMachine:
     def _connection(self) -> apsw.Connection:
         return self._open.connection
 
+    def _recover_files(self, path: Path) -> None:
+        self._generations.sweep()
+        self._generations.sweep_mirrors()
+        reload_wal(self._files, path)
+
+    def _note_replay(self, entries: Sequence[Entry]) -> None:
+        if stamp_ms(entries[0].stamp) < self._started_unix_ms:
+            self.stopped_unix_ms = max(ms for entry in entries if (ms := stamp_ms(entry.stamp)) < self._started_unix_ms)
+
     def _load(self, connection: apsw.Connection, path: Path) -> None:
-        self._position = database.read_position(connection)
         self._live = Live(path=path, number=next(_numbers))
         self._quarantined = self._generations.quarantined()
+        self._load_state(connection)
+
+    def _load_state(self, connection: apsw.Connection) -> None:
+        self._position = database.read_position(connection)
         self._version = database.read_version(connection)
         self._hasher = StateHasher(connection, group=self._group)
         self._hasher.load(self._position, version=self._version)

@@ -42,6 +42,14 @@ def vacuum(machine: SqliteMachine, *, urgent: bool, spare_bytes: int, vfs: str =
     """
     if machine.quarantined() is not None:
         return VacuumResult()
+    if (result := vacuum_in_place(machine, urgent=urgent, spare_bytes=spare_bytes)) is not None:
+        return result
+    _rewrite(machine, vfs)
+    return VacuumResult()
+
+
+def vacuum_in_place(machine: SqliteMachine, *, urgent: bool, spare_bytes: int) -> VacuumResult | None:
+    """Takes one step as `vacuum` does, but returns None if the database should be rewritten."""
     with machine.writing("vacuuming the database") as (connection, checkpointer):
         size, free = database.size(connection), connection.pragma("freelist_count") * PAGE_BYTES
         excess = free - (0 if urgent else size * FREE_SHARE_KEPT)
@@ -58,8 +66,7 @@ def vacuum(machine: SqliteMachine, *, urgent: bool, spare_bytes: int, vfs: str =
             return VacuumResult(reusable_bytes=free, has_more=True)
     if size - free > min(free, spare_bytes, size if urgent else REWRITE_BYTES_MAX):
         return VacuumResult(reusable_bytes=free)
-    _rewrite(machine, vfs)
-    return VacuumResult()
+    return None
 
 
 def _rewrite(machine: SqliteMachine, vfs: str) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from math import ceil
 
 from dwd.api.config import Gateway
+from dwd.base.limits import SHARD_PROCESS_BYTES, SQL_BYTES_MIN
 from dwd.base.units import KIB, MIB
 from dwd.net.http.transfer import TRANSFER_BYTES
 from dwd.node.config.settings import Settings
@@ -58,6 +59,14 @@ def choose_worker_bytes(settings: Settings) -> int:
     device_processes = len(settings.devices) if settings.blocks.device_processes else 0
     share = resources.count_spare_bytes(0, device_processes) // workers
     return min(ceiling, max(resources.WORKER_BYTES_MIN, share))
+
+
+def choose_shard_processes(settings: Settings) -> int:
+    """Returns one for every two gateway workers, within the memory that all other processes and SQL leave."""
+    workers = settings.gateway.workers
+    device_processes = len(settings.devices) if settings.blocks.device_processes else 0
+    spare_bytes = max(0, resources.count_spare_bytes(workers, device_processes) - SQL_BYTES_MIN)
+    return min(ceil(workers / 2), spare_bytes // SHARD_PROCESS_BYTES, settings.raft.shard_processes_max)
 
 
 def divide_limit(total: int, processes: int, *, least: int) -> int:

@@ -23,3 +23,4 @@ class Installation:
     device_processes: int = 0
     fallbacks: Callable[[], tuple[str, ...]] = tuple
     """Returns the fallbacks of this process. It may block."""
+    shard_processes: int = 0

@@ -277,6 +277,15 @@ class Raft(Section):
         le=10_000,
         description="Maximum number of open metadata databases. The least recently used is closed first.",
     )
+    shard_processes_max: int = Field(
+        default=8,
+        ge=0,
+        le=8,
+        description=(
+            "Maximum number of processes that apply the log entries of shards. A node starts one for every two "
+            "gateway workers, if memory allows. The limits of [gateway] on a worker's memory and silence apply."
+        ),
+    )
     snapshot_entries: int = Field(
         default=10_000, ge=100, le=10_000_000, description="Number of applied entries after which the log is compacted."
     )

@@ -1,0 +1,196 @@
+"""A shard's state machine that has a shard process apply its entries, and applies them itself while there is none.
+
+Snapshot installs, splits and rewrites take the database back, and the next batch delegates it again.
+
+Invariants:
+* the database has one writer: this process opens it only after the other has closed it or has exited;
+* a commit outlives the process that made it, so the log is applied on from the position in the database;
+* outcomes that were lost with a process are returned empty, and their proposers get them from their sessions;
+* a database whose write or sync has failed is not opened again, by any process.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import Protocol
+
+import apsw
+
+from dwd.base import wire
+from dwd.base.errors import Busy, Corrupt, DwError, NoSpace, StorageFailed
+from dwd.base.ids import LogIndex
+from dwd.base.json_form import from_json, to_json
+from dwd.meta.store import database
+from dwd.meta.store.machine import SqliteMachine, _Open
+from dwd.meta.store.machine_server import APPLIED, ENTRY, HEAD, WAL_LIMIT, OpenRequest, Operation
+from dwd.meta.store.vacuum import VacuumResult, vacuum
+from dwd.raft.core.configuration_codec import decode_configuration
+from dwd.raft.core.types import Entry, EntryKind, SnapshotMeta
+from dwd.raft.ports import Scan, StateHash
+
+
+class MachineProcess(Protocol):
+    """One process with a `MachineServer`. `machines` are the numbers of those that are delegated to it."""
+
+    machines: set[int]
+
+    def call(self, request: Sequence[bytes]) -> list[bytes] | None:
+        """Blocks for the reply. Returns None only once the process has exited."""
+        ...
+
+
+ChooseProcess = Callable[[int], MachineProcess | None]
+"""Assigns the machine of that number to a process, if one serves."""
+
+
+class DelegatingMachine(SqliteMachine):
+    """Its owner sets `choose_process`. The results of a delegated batch are encoded outcomes."""
+
+    choose_process: ChooseProcess
+    _process: MachineProcess | None = None
+    _is_stale = False
+    """Another process may have written since this one loaded the database."""
+    _has_lost_reply = False
+    """The database may be a batch ahead of what `apply` has returned."""
+
+    def apply(self, entries: Sequence[Entry]) -> Sequence[object]:
+        self._require_sound()
+        if self._process is None and not self._has_lost_reply and not self.mirrors:
+            self._delegate()
+        if self._process is not None:
+            if (outcomes := self._apply_in_process(entries)) is not None:
+                return outcomes
+            self._has_lost_reply = True
+        self._take_back()
+        lost = sum(entry.index <= self._position.index for entry in entries) if self._has_lost_reply else 0
+        results = super().apply(entries[lost:]) if entries[lost:] else ()
+        self._has_lost_reply = False
+        return [*[b""] * lost, *results]
+
+    def checkpoint(self) -> LogIndex | None:
+        if self._has_lost_reply:
+            raise Busy("raft.checkpoint_held_up", "an interrupted batch has to be applied first", group=self._group)
+        if (reply := self._call(Operation.CHECKPOINT)) is None:
+            return super().checkpoint()
+        return self._position.index if int(reply[0]) else None
+
+    def state_hash(self, index: LogIndex | None = None) -> StateHash | None:
+        newest = super().state_hash()
+        if index is None or (newest is not None and newest.index == index):
+            return newest
+        if (reply := self._call(Operation.STATE_HASH, b"%d" % index)) is None:
+            return super().state_hash(index)
+        return from_json(StateHash, reply[0]) if reply[0] else None
+
+    def scan(self, rows_max: int) -> Scan:
+        reply = self._call(Operation.SCAN, b"%d" % rows_max)
+        return super().scan(rows_max) if reply is None else from_json(Scan, reply[0])
+
+    def vacuum(self, *, urgent: bool, spare_bytes: int) -> VacuumResult:
+        """Takes a step of `dwd.meta.store.vacuum`."""
+        if self._has_lost_reply:
+            return VacuumResult(is_postponed=True)
+        if self.quarantined() is None:
+            reply = self._call(Operation.VACUUM, b"%d" % urgent, b"%d" % spare_bytes)
+            if reply is not None and reply[0]:
+                return from_json(VacuumResult, reply[0])
+        return vacuum(self, urgent=urgent, spare_bytes=spare_bytes, vfs=self._vfs)
+
+    def install_snapshot(self, source: Path, expected: SnapshotMeta) -> None:
+        with suppress(Corrupt):
+            self._end_delegation()
+        super().install_snapshot(source, expected)
+        self._has_lost_reply = False
+
+    def rest(self) -> None:
+        _ = self._call(Operation.REST)
+        super().rest()
+
+    def close(self) -> None:
+        with suppress(DwError):
+            self._end_delegation()
+        super().close()
+
+    @property
+    def _open(self) -> _Open:
+        self._take_back()
+        return super()._open
+
+    def _apply_in_process(self, entries: Sequence[Entry]) -> list[bytes] | None:
+        heads = b"".join([ENTRY.pack(entry.index, entry.term, entry.stamp, entry.kind) for entry in entries])
+        payloads = [entry.payload for entry in entries]
+        if (reply := self._call(Operation.APPLY, WAL_LIMIT.pack(self._wal_bytes_max()), heads, *payloads)) is None:
+            return None
+        last, configuration = entries[-1], self._position.configuration
+        for entry in entries:
+            if entry.kind is EntryKind.CONFIGURATION:
+                configuration = decode_configuration(entry.payload)
+        self._position = SnapshotMeta(index=last.index, term=last.term, stamp=last.stamp, configuration=configuration)
+        self._version, self._walking_until_ms = APPLIED.unpack(reply[0])
+        if reply[1]:
+            self._hasher.newest = from_json(StateHash, reply[1])
+        self._note_replay(entries)
+        return reply[2:]
+
+    def _delegate(self) -> None:
+        if (process := self.choose_process(self._live.number)) is None:
+            return
+        self._process = process
+        try:
+            super().rest()
+            self._is_stale = True
+            request = OpenRequest(directory=self._live.path.parents[1], cluster=self._cluster, group=self._group)
+            _ = self._call(Operation.OPEN, to_json(request))
+        except DwError:
+            self._forget_process()
+            raise
+
+    def _take_back(self) -> None:
+        """Makes this process the writer. It can be tried again after Busy or NoSpace."""
+        if not self._is_stale:
+            return
+        self._end_delegation()
+        self._require_sound()
+        applied = self._position.index
+        with database.translated("opening the database"):
+            connection = database.connect(self._live.path, vfs=self._vfs)
+            try:
+                self._load_state(connection)
+            except BaseException:
+                connection.close()
+                raise
+        if self._position.index < applied:
+            self._damaged = StorageFailed(
+                "meta.database_failed", "the database has lost commits", hint="check the disk"
+            )
+            raise self._damaged
+
+    def _load_state(self, connection: apsw.Connection) -> None:
+        super()._load_state(connection)
+        self._is_stale = False
+
+    def _end_delegation(self) -> None:
+        try:
+            _ = self._call(Operation.CLOSE)
+        finally:
+            self._forget_process()
+
+    def _forget_process(self) -> None:
+        if self._process is not None:
+            self._process.machines.discard(self._live.number)
+            self._process = None
+
+    def _call(self, operation: Operation, *arguments: bytes) -> list[bytes] | None:
+        """Returns None if no process has the database, or no longer. Raises what the machine there raises."""
+        reply = self._process.call([HEAD.pack(operation, self._live.number), *arguments]) if self._process else None
+        if reply is None:
+            self._forget_process()
+            return None
+        if not reply[0]:
+            return reply[1:]
+        error = wire.decode(reply[0])
+        if isinstance(error, (Corrupt, StorageFailed)) and not isinstance(error, NoSpace):
+            self._damaged = error
+        raise error

@@ -1,0 +1,17 @@
+"""Runs a shard process. The daemon starts it: `python -m dwd.node.shard_processes BUILD DESCRIPTOR`.
+
+Hazard: a daemon of any release may start this file after an upgrade. The first argument and the exit code for another
+build must therefore never change.
+"""
+
+import sys
+
+from dwd.node.processes.build import join_daemon
+from dwd.runtime.importing import importing
+
+if __name__ == "__main__":
+    join_daemon(sys.argv[1])
+    with importing():
+        from dwd.node.shard_processes.process import run_process
+
+    run_process(int(sys.argv[2]))

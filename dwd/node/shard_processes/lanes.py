@@ -1,0 +1,24 @@
+"""Keeps a hung shard process, whose shards may occupy all threads, from stalling the control group and audit log."""
+
+from __future__ import annotations
+
+from dwd.base.ids import AUDIT_GROUP, CONTROL_GROUP
+from dwd.runtime.serial import ThreadLane, ThreadLanes
+
+_RESERVED_LANES = frozenset(f"group-{group}" for group in (CONTROL_GROUP, AUDIT_GROUP))
+"""As `dwd.raft.host.lifecycle` names them."""
+
+
+class SeparateLanes(ThreadLanes):
+    """Gives the groups that are not shards threads of their own."""
+
+    def __init__(self, *, threads: int, name: str) -> None:
+        super().__init__(threads=threads, name=name)
+        self._reserved = ThreadLanes(threads=len(_RESERVED_LANES), name=name)
+
+    def lane(self, name: str) -> ThreadLane:
+        return self._reserved.lane(name) if name in _RESERVED_LANES else super().lane(name)
+
+    async def close(self) -> None:
+        await self._reserved.close()
+        await super().close()

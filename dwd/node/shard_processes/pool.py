@@ -1,0 +1,154 @@
+"""Starts and supervises a node's shard processes, and gives each shard to the one that has the fewest."""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+import subprocess
+import threading
+from collections.abc import AsyncIterator, Sequence
+from contextlib import AsyncExitStack, ExitStack, asynccontextmanager
+from functools import partial
+from queue import LifoQueue
+
+from dwd.api.admin.gateway_workers import GatewayWorkerState
+from dwd.api.config import Gateway
+from dwd.base.clock import Clock
+from dwd.base.json_form import to_json
+from dwd.meta.store.delegating_machine import MachineProcess
+from dwd.meta.store.meter import Meter
+from dwd.node.interpreter import ProcessOptions
+from dwd.node.processes.build import build_on_disk
+from dwd.node.processes.calls import IpcClient, log_defect
+from dwd.node.processes.child import EXIT_SECONDS, ChildProcess, socket_pair, spawn
+from dwd.node.processes.methods import invoke
+from dwd.node.processes.supervisor import ProcessKind, WorkerProcess
+from dwd.node.shard_processes.connection import Connection
+from dwd.node.shard_processes.process import Reporter, ShardProcessConfig
+from dwd.runtime.observability import metrics
+from dwd.runtime.observability.metrics import Audience
+from dwd.runtime.tasks import Tasks
+
+CONNECTIONS = 4
+"""Requests that one process works on at a time, so that a shard's checkpoint does not hold up the others."""
+
+_REPLACED = metrics.counter(
+    "dwd.shards.processes.replaced",
+    "Shard processes that exited or were terminated",
+    "{process}",
+    needed_by=Audience.ON_CALL,
+)
+
+
+class _Child(ChildProcess):
+    """Implements `MachineProcess`."""
+
+    def __init__(
+        self,
+        process: subprocess.Popen[bytes],
+        line: IpcClient,
+        clock: Clock,
+        meter: Meter,
+        connections: list[Connection],
+    ) -> None:
+        super().__init__(process, line, clock, EXIT_SECONDS)
+        self.machines: set[int] = set()
+        self._meter = meter
+        self._idle: LifoQueue[Connection] = LifoQueue(CONNECTIONS)
+        for connection in connections:
+            self._idle.put(connection)
+
+    @property
+    def has_exited(self) -> bool:
+        return self._process.returncode is not None
+
+    async def heartbeat(self) -> None:
+        has_more = True
+        while has_more:
+            report = await invoke(self.line, Reporter.report)
+            self._meter.absorb(report.traffic)
+            self.leaving, has_more = report.leaving, report.has_more
+
+    def call(self, request: Sequence[bytes]) -> list[bytes] | None:
+        connection = self._idle.get()
+        try:
+            connection.send(request)
+            return connection.receive()
+        except (OSError, MemoryError):
+            self._process.kill()
+            _ = self._process.wait()
+            connection.close()
+            return None
+        finally:
+            self._idle.put(connection)
+
+    def disconnect(self) -> None:
+        """Kills the process, and closes each connection once no thread uses it. It blocks."""
+        self._process.kill()
+        for connection in [self._idle.get() for _ in range(CONNECTIONS)]:
+            connection.close()
+            self._idle.put(connection)
+
+
+class ShardProcesses:
+    """Has no processes outside of `running`. The writes that they apply are counted in `meter`."""
+
+    def __init__(self, count: int, options: ProcessOptions, limits: Gateway, clock: Clock, meter: Meter) -> None:
+        self._count, self._options, self._limits, self._clock, self._meter = count, options, limits, clock, meter
+        self._supervisors: dict[int, WorkerProcess] = {}
+        self._children: dict[int, _Child] = {}
+        self._choices: list[_Child] = []
+        self._lock = threading.Lock()
+
+    def choose(self, machine: int) -> MachineProcess | None:
+        """Implements `ChooseProcess`, on any thread."""
+        with self._lock:
+            if not self._choices or any(child.has_exited for child in self._choices):
+                return None
+            child = min(self._choices, key=lambda child: len(child.machines))
+            child.machines.add(machine)
+            return child
+
+    @asynccontextmanager
+    async def running(self) -> AsyncIterator[None]:
+        """Does not wait for the processes to start."""
+        build = await asyncio.to_thread(build_on_disk)
+        async with Tasks("shard processes", log_defect) as tasks:
+            for number in range(1, self._count + 1):
+                fields, start = {"shard_process": number}, partial(self._start, number, build)
+                kind = ProcessKind(name="shard process", fields=fields, count_replacement=lambda: _REPLACED.add(1))
+                self._supervisors[number] = WorkerProcess(
+                    number, start, self._limits, self._update_choices, clock=self._clock, tasks=tasks, kind=kind
+                )
+            runs = [tasks.spawn(supervisor.run(), name="supervisor") for supervisor in self._supervisors.values()]
+            try:
+                yield
+            finally:
+                for supervisor in self._supervisors.values():
+                    supervisor.stop()
+                _ = await asyncio.wait(runs)
+
+    def _update_choices(self) -> None:
+        """Offers none until all serve. Shards stay where they are, so a process that comes late would get none."""
+        is_complete = all(supervisor.state is GatewayWorkerState.SERVING for supervisor in self._supervisors.values())
+        with self._lock:
+            self._choices = list(self._children.values()) if is_complete else []
+
+    @asynccontextmanager
+    async def _start(self, number: int, build: str) -> AsyncIterator[_Child]:
+        async with AsyncExitStack() as stack:
+            tasks = await stack.enter_async_context(Tasks("shard process", log_defect))
+            heartbeats, its_heartbeats = await socket_pair(stack)
+            connections, inherited = list[Connection](), list[int]()
+            with its_heartbeats, ExitStack() as its_ends:
+                for _ in range(CONNECTIONS):
+                    own, other = socket.socketpair()
+                    inherited.append(its_ends.enter_context(other).fileno())
+                    connections.append(Connection(own))
+                    stack.callback(connections[-1].close)
+                await heartbeats.write(to_json(ShardProcessConfig(options=self._options, connections=tuple(inherited))))
+                process = spawn(stack, ("dwd.node.shard_processes",), build, its_heartbeats.fileno(), *inherited)
+            line = IpcClient(heartbeats, self._clock, tasks)
+            child = self._children[number] = _Child(process, line, self._clock, self._meter, connections)
+            stack.push_async_callback(asyncio.to_thread, child.disconnect)
+            yield child

@@ -1,0 +1,107 @@
+"""Runs a shard process until its daemon disconnects.
+
+It exits without closing its databases, because nobody would hear of a sync that fails then.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import gc
+import os
+import signal
+import socket
+from contextlib import suppress
+from threading import Thread
+
+import uvloop
+
+from dwd.base.frozen import frozen
+from dwd.base.ids import GroupId
+from dwd.base.json_form import from_json
+from dwd.meta.core.load_sketch import Traffic
+from dwd.meta.store.machine_server import MachineServer
+from dwd.meta.store.meter import Meter
+from dwd.net.rpc.exchange.socket_carrier import SocketCarrier
+from dwd.node.interpreter import GC_THRESHOLDS, ProcessOptions, prepare_process
+from dwd.node.processes.calls import IpcCall, Verb, answer_calls, log_defect
+from dwd.node.processes.methods import handlers_of
+from dwd.node.shard_processes.connection import Connection
+from dwd.runtime.allocator import TrimWorker
+from dwd.runtime.clock import SystemClock, SystemRng
+from dwd.runtime.os_files import OsFiles
+from dwd.runtime.processes import exit_without_memory
+from dwd.runtime.tasks import Tasks
+from dwd.runtime.workers import WorkerRunner
+
+KEY_CHARACTERS_MAX = 200_000
+"""Limits the size of a heartbeat reply."""
+
+
+@frozen
+class ShardProcessConfig:
+    """The first frame that the process reads. `connections` are descriptors that it has inherited."""
+
+    options: ProcessOptions
+    connections: tuple[int, ...]
+
+
+@frozen
+class ShardReport:
+    """The writes since the last heartbeat. `leaving` says that the process got SIGTERM."""
+
+    traffic: dict[GroupId, Traffic]
+    has_more: bool
+    leaving: bool
+
+
+class Reporter:
+    """Answers the daemon's heartbeats."""
+
+    def __init__(self, meter: Meter) -> None:
+        self._meter = meter
+        self.leaving = False
+
+    async def report(self) -> ShardReport:
+        exit_without_memory()
+        traffic = self._meter.take(KEY_CHARACTERS_MAX)
+        return ShardReport(traffic=traffic, has_more=self._meter.has_more(), leaving=self.leaving)
+
+
+def run_process(descriptor: int) -> None:
+    """Reads the `ShardProcessConfig` from the socket, and serves until the socket is closed."""
+    with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
+        runner.run(_serve(descriptor))
+    os._exit(os.EX_OK)
+
+
+async def _serve(descriptor: int) -> None:
+    heartbeats, clock = await SocketCarrier.over(socket.socket(fileno=descriptor)), SystemClock()
+    config = from_json(ShardProcessConfig, bytes(await heartbeats.read() or b""))
+    prepare_process(config.options)
+    server = MachineServer(OsFiles())
+    reporter = Reporter(server.meter)
+    asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, setattr, reporter, "leaving", True)
+    for inherited in config.connections:
+        connection = Connection(socket.socket(fileno=inherited))
+        Thread(target=_serve_connection, args=(server, connection), name="dwd-shard", daemon=True).start()
+    gc.freeze()
+    gc.set_threshold(*GC_THRESHOLDS)
+    async with Tasks("shard process", log_defect) as tasks:
+        WorkerRunner(tasks, clock, SystemRng()).add(TrimWorker())
+        await answer_calls(heartbeats, {**handlers_of(reporter), Verb.DRAIN: _drain}, clock, tasks)
+
+
+async def _drain(_: IpcCall) -> bytes:
+    """Waits for nothing, because the daemon goes on from wherever the databases stand."""
+    return b""
+
+
+def _serve_connection(server: MachineServer, connection: Connection) -> None:
+    try:
+        with suppress(ConnectionError):
+            while True:
+                connection.send(server.handle(connection.receive()))
+    except Exception as error:  # noqa: BLE001 - the daemon repeats the work, and stops only the group that fails
+        log_defect("applying", error)
+    finally:
+        os._exit(os.EX_SOFTWARE)

@@ -1,0 +1,140 @@
+"""A shard that is delegated to a process, which dies at the worst moments, against one that is applied in place."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from dwd.base import wire
+from dwd.base.errors import Busy, DwError, NoSpace, StorageFailed
+from dwd.base.ids import GroupId
+from dwd.meta.core.apply import Checkpoint
+from dwd.meta.core.outcome import decode_outcome, encode_outcome
+from dwd.meta.core.shard.commands import PutObject
+from dwd.meta.core.shard.queries import GetObject
+from dwd.meta.store import database
+from dwd.meta.store.delegating_machine import DelegatingMachine
+from dwd.meta.store.machine_server import MachineServer
+from dwd.meta.store.row_hash import DEFINITION
+from dwd.runtime.os_files import OsFiles
+from tests.fakes.meta_group import CLUSTER, SHARD, Group
+
+
+class Process:
+    def __init__(self) -> None:
+        self.server, self.machines = MachineServer(OsFiles()), set[int]()
+        self.dies = ""
+        self.error: DwError | None = None
+
+    def call(self, request: Sequence[bytes]) -> list[bytes] | None:
+        if self.error is not None:
+            return [wire.encode(self.error)]
+        reply = None if self.dies == "before" else self.server.handle(request)
+        while self.dies and self.server._machines:
+            self.server._machines.popitem()[1].close()
+        return None if self.dies else reply
+
+
+class Shard(Group):
+    def __init__(self, directory: Path) -> None:
+        super().__init__(directory)
+        self.machine.close()
+        self.process = Process()
+        self.machine: Any = DelegatingMachine(directory, cluster=CLUSTER, group=SHARD, files=OsFiles())
+        self.machine.choose_process = lambda _: None if self.process.dies else self.process
+
+    def is_delegated(self) -> bool:
+        assert not (self.process.server._machines and self.machine._opened), "two writers"
+        return bool(self.process.server._machines)
+
+
+def put(key: str) -> PutObject:
+    return PutObject(bucket="b", key=key, bucket_epoch=1, size=1, etag="e", inline=b"x")
+
+
+@pytest.fixture
+def shard(tmp_path: Path) -> Iterator[Shard]:
+    shard = Shard(tmp_path / "shard")
+    shard.outcome(put("first"))
+    assert shard.is_delegated()
+    yield shard
+    shard.machine.close()
+    shard.reader.close()
+
+
+@pytest.mark.parametrize("dies", ["", "before", "after"])
+def test_state_is_that_of_a_plain_machine_whenever_the_process_dies(shard: Shard, tmp_path: Path, dies: str) -> None:
+    plain = Group(tmp_path / "plain")
+    plain.send(put("first"))
+    shard.process.dies = dies
+    receipt = plain.send(put("k"))
+    assert shard.outcome(put("k")) == {"": encode_outcome(receipt), "before": receipt, "after": b""}[dies]
+    shard.process.dies = ""
+    assert decode_outcome(shard.outcome(put("k"), sequence=2)) == plain.outcome(put("k"), sequence=2) == receipt
+    for group in (shard, plain) * 2:
+        group.outcome(Checkpoint(definition=DEFINITION))
+    index = plain.machine.position().index
+    assert shard.machine.position() == plain.machine.position()
+    assert shard.machine.state_hash() == plain.machine.state_hash() is not None
+    assert shard.machine.state_hash(index - 1) == plain.machine.state_hash(index - 1) is not None
+    assert shard.machine.checkpoint() == index
+    shard.machine.rest()
+    assert not shard.machine.vacuum(urgent=True, spare_bytes=0).has_more
+    while not (scan := shard.machine.scan(100)).finished:
+        assert shard.is_delegated()
+    assert scan.found is None
+    plain.machine.close()
+
+
+def test_longer_batch_skips_what_a_dead_process_committed(shard: Shard, monkeypatch: pytest.MonkeyPatch) -> None:
+    def refuse(*_: object, **__: object) -> None:
+        raise Busy("test.descriptors", "none is left")
+
+    entries = [shard.entry(put(f"k{number}"), after=number, sequence=2 + number) for number in range(2)]
+    shard.process.dies = "after"
+    monkeypatch.setattr(database, "connect", refuse)
+    with pytest.raises(Busy):
+        shard.machine.apply(entries[:1])
+    monkeypatch.undo()
+    shard.process.dies = ""
+    with pytest.raises(Busy):
+        shard.machine.checkpoint()
+    lost, receipt = shard.machine.apply(entries)
+    assert (lost, receipt.index) == (b"", entries[1].index)
+
+
+def test_split_takes_the_database_back_until_its_copy_is_finished(shard: Shard) -> None:
+    assert shard.machine.mirrors.advance([GroupId(2)])
+    receipt = shard.send(put("during"))
+    assert not shard.is_delegated()
+    copy = shard.machine.mirrors.finish(GroupId(2))
+    shard.outcome(put("later"))
+    assert shard.is_delegated()
+    assert database.applied_in(copy, "") == receipt.index
+
+
+def test_installed_snapshot_is_delegated_again(shard: Shard, tmp_path: Path) -> None:
+    position = shard.machine.copy_snapshot(tmp_path / "copy")
+    shard.outcome(put("replaced"))
+    shard.machine.install_snapshot(tmp_path / "copy", position)
+    assert not shard.is_delegated()
+    shard.outcome(put("later"))
+    assert shard.is_delegated()
+    assert shard.ask(GetObject(bucket="b", key="replaced")).object is None
+    assert shard.ask(GetObject(bucket="b", key="later")).inline == b"x"
+
+
+@pytest.mark.parametrize("kind", [NoSpace, StorageFailed])
+def test_database_is_reopened_after_a_full_disk_but_not_after_a_failed_sync(shard: Shard, kind: type[DwError]) -> None:
+    shard.process.error = kind("test.disk", "the disk refuses")
+    with pytest.raises(kind):
+        shard.machine.checkpoint()
+    shard.process.error, shard.process.dies = None, "before"
+    if kind is NoSpace:
+        assert shard.machine.checkpoint() == 2
+    else:
+        with pytest.raises(StorageFailed):
+            shard.machine.checkpoint()
