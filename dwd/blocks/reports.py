@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterable
 from dwd.base.blocks import Owner, StoredBlock
 from dwd.base.frozen import frozen
 from dwd.base.ids import BlockId
+from dwd.runtime import changes
 from dwd.runtime.observability import metrics
 from dwd.runtime.observability.metrics import Audience
 
@@ -53,6 +54,7 @@ class Reports:
             return
         indexes = (known.indexes if known else frozenset()) | {index}
         self._reports[block.block] = Report(block=block, owner=owner, indexes=indexes, cause=cause)
+        changes.notify()
         if self.on_report is not None:
             self.on_report()
 

@@ -15,6 +15,7 @@ from dwd.base.former_keywords import accept_former_keywords
 from dwd.base.frozen import frozen
 from dwd.base.ids import DeviceId
 from dwd.blocks.devices.volumes.fragment import FragmentKey
+from dwd.runtime import changes
 
 LEFTOVERS_MAX = 10_000
 
@@ -73,6 +74,7 @@ class Leftovers:
 
     def add(self, device: DeviceId, key: FragmentKey) -> None:
         self._queue.append((device, key))
+        changes.notify()
 
     def take(self, limit: int) -> list[tuple[DeviceId, FragmentKey]]:
         return [self._queue.popleft() for _ in range(min(limit, len(self._queue)))]

@@ -6,7 +6,7 @@ changes the group's applied index, which this node knows locally.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 
 from dwd.base.ids import GroupId, LogIndex
 
@@ -27,6 +27,11 @@ class IdleGroups:
     def note(self, group: GroupId, index: LogIndex, *, until: float = ALWAYS) -> None:
         """Records that there was no work at `index`, which was read before the check. This expires at `until`."""
         self._known[group] = (index, until)
+
+    def seconds_left(self, groups: Iterable[GroupId], position: Callable[[GroupId], LogIndex], now: float) -> float:
+        """Returns how long all these groups stay idle unless they change."""
+        ends = (self._known[group][1] if self.holds(group, position(group), now) else now for group in groups)
+        return min(ends, default=ALWAYS) - now
 
     def holds(self, group: GroupId, index: LogIndex, now: float) -> bool:
         known = self._known.get(group)

@@ -16,6 +16,7 @@ from dwd.base.ids import GroupId, LogIndex, NodeId, ReplicaId, hex_id
 from dwd.meta.core.divergence import StateReport
 from dwd.raft.core.types import NO_REPLICA
 from dwd.raft.host.host import Host
+from dwd.runtime import changes
 from dwd.runtime.observability.metrics import Audience, counter
 
 ROT = counter(
@@ -75,9 +76,11 @@ class StateChecker:
         if self._rot.pop(group, None) is None:
             self._tell_wrong(group, reason[:REASON_CHARACTERS_MAX])
         self.to_rescan.add(group)  # the quarantine may be over before anybody looks
+        changes.notify()
 
     def suspect(self, group: GroupId, replica: ReplicaId, reason: str) -> None:
         """Marks a replica as suspect, in a group that this node may lead. NO_REPLICA means all replicas."""
+        changes.notify()
         if replica == NO_REPLICA and group in self._host.groups():
             self.to_rescan.add(group)
             self.scan_first.add(group)
@@ -105,6 +108,7 @@ class StateChecker:
             _log.error("scan found corrupt metadata rows", group=group, replica=replica, found=found)
             self._tell_wrong(group, found)
         self._rot[group] = (replica, found)
+        changes.notify()
 
     def _tell_wrong(self, group: GroupId, why: str) -> None:
         for listener in self.on_wrong:

@@ -11,7 +11,7 @@ import structlog
 
 from dwd.api.admin.context import SurvivalContext
 from dwd.base.frozen import frozen
-from dwd.base.ids import CONTROL_GROUP, NodeId
+from dwd.base.ids import NodeId
 from dwd.blocks.devices.fragments import FragmentRouter
 from dwd.blocks.devices.purges import PurgeRouter
 from dwd.blocks.devices.volume_workers import CompactionWorker
@@ -69,6 +69,7 @@ from dwd.node.object_workers import lifecycle_workers, notification_workers
 from dwd.node.objects import block_store, open_objects
 from dwd.node.regions import NodeRegions
 from dwd.node.sharding import shard_context
+from dwd.node.steady_state import SteadyState, hears_leader
 from dwd.node.storage import Storage
 from dwd.node.survival import failover_context, survival_context
 from dwd.objects.context import Context
@@ -86,8 +87,6 @@ from dwd.runtime.worker import Worker
 from dwd.runtime.workers import WorkerRunner
 
 _log = structlog.get_logger("dwd.node")
-LEADER_SILENCE_SECONDS = 3.0
-"""A leader that has been silent this long may have moved, or may not know this node's address."""
 
 
 @frozen
@@ -205,6 +204,9 @@ class Background:
         unwatch = view.watch(begin)
         begin()
         self.regions.start(self.jobs)
+        self.workers.quiet.require(SteadyState(self.metadata.host, view, self.storage.devices.slots).holds)
+        self.workers.quiet.require(self.healing.queue.is_idle)
+        _ = self.tasks.spawn(self.workers.quiet.run(), name="quiet")
 
     def _run(self, *workers: Worker | None, pace: float = PACE_DEFAULT, wakes_on: Iterable[Part] = ()) -> None:
         """Starts workers, and wakes them whenever one of these parts of the control group changes.
@@ -370,13 +372,8 @@ class Background:
 
 def discovery_worker(node_context: NodeContext, network: Network, host: Host) -> Finder:
     """Builds the worker that discovers other nodes while this one has no contact with the control group's leader."""
-
-    def has_leader() -> bool:
-        leader = host.leader_node(CONTROL_GROUP)
-        return leader != 0 and host.last_contact(leader) <= LEADER_SILENCE_SECONDS
-
     seeds = map(str, node_context.settings.cluster.seeds)
-    return Finder(network.whereabouts, network.telling, seeds=seeds, has_leader=has_leader)
+    return Finder(network.whereabouts, network.telling, seeds=seeds, has_leader=partial(hears_leader, host))
 
 
 def _block_reports(

@@ -17,7 +17,7 @@ from dwd.meta.jobs.runner import JobRunner
 from dwd.meta.view import WATCHED
 from dwd.runtime import lazy
 from dwd.runtime.tasks import Tasks
-from dwd.runtime.worker import Progress, Worker
+from dwd.runtime.worker import UNTIL_CHANGE, Progress, Worker, read_quiet_seconds
 
 UNUSED_SECONDS = 30.0
 """A worker that is not in use tests its condition this often, and whenever the control group changes."""
@@ -91,6 +91,10 @@ class LazyWorker:
     async def load(self) -> None:
         if self.is_due():
             self._worker = await _built(self.spec, self._context)
+
+    @property
+    def quiet_seconds(self) -> float:
+        return UNTIL_CHANGE if self._worker is None else read_quiet_seconds(self._worker)
 
     async def work(self) -> Progress:
         await self.load()

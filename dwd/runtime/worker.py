@@ -2,6 +2,9 @@
 
 A worker does a little when asked and says whether there is more. Its runner owns pace, errors and shutdown, so no
 worker sleeps, loops or catches on its own. Seen and tuned through `dwctl worker list`.
+
+On a quiet node (`dwd.runtime.quiet`) a worker that has the attribute `quiet_seconds` sleeps instead of polling. It is
+read after IDLE, and tells how long nothing falls due unless something changes: UNTIL_CHANGE, a due time, or 0 to poll.
 """
 
 from __future__ import annotations
@@ -10,6 +13,8 @@ from contextvars import ContextVar
 from enum import Enum
 from typing import Protocol
 
+UNTIL_CHANGE = 300.0
+"""The longest sleep, in seconds. A change that nobody announced is noticed after this long."""
 CURRENT_PACE = ContextVar("pace", default=0.0)
 """The pace of the running worker. Work that outlasts a call of `work` has to apply it itself."""
 
@@ -41,3 +46,8 @@ class Worker(Protocol):
     async def work(self) -> Progress:
         """Do one bounded piece. Cancellation-safe. DwError is recorded and retried with back-off."""
         ...
+
+
+def read_quiet_seconds(worker: Worker) -> float:
+    """Returns how long an idle worker may sleep on a quiet node."""
+    return min(UNTIL_CHANGE, getattr(worker, "quiet_seconds", 0.0))

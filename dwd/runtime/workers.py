@@ -3,12 +3,15 @@
 Invariants:
 * a worker's `work` never runs twice at once;
 * a wake-up is never lost: one that comes while the worker works makes it run again;
-* waking ends an idle rest only. The pauses of pace, throttling and back-off are kept, however often somebody wakes it.
+* waking ends an idle rest only. The pauses of pace, throttling and back-off are kept, however often somebody wakes it;
+* a worker sleeps only if the node has been quiet since before its last run. A change cuts the sleep back to
+  `idle_seconds`, so the worker reacts no later than by polling, and runs no more often.
 """
 
 from __future__ import annotations
 
 import asyncio
+from contextlib import suppress
 from dataclasses import dataclass, field
 from enum import Enum
 
@@ -19,11 +22,13 @@ from dwd.base.clock import Clock, Rng
 from dwd.base.errors import DeadlineExceeded, DwError, InvariantViolation, NotFound, OutcomeUnknown, Unavailable
 from dwd.base.former_paths import offer_moved_names
 from dwd.base.frozen import frozen
+from dwd.runtime import changes
 from dwd.runtime.observability import metrics
 from dwd.runtime.observability.metrics import Audience
 from dwd.runtime.pacing import PACE_DEFAULT, Pacer
+from dwd.runtime.quiet import QuietWatch
 from dwd.runtime.tasks import Tasks
-from dwd.runtime.worker import CURRENT_PACE, Progress, Worker
+from dwd.runtime.worker import CURRENT_PACE, Progress, Worker, read_quiet_seconds
 
 TIMER_GRAIN_SECONDS = 0.0015
 """uvloop counts whole milliseconds, so a timer may fire this much early. A worker would then spin through the rest."""
@@ -99,6 +104,9 @@ class WorkerRunner:
         self._rng = rng
         self._started = clock.monotonic()
         self._runs: dict[str, _Run] = {}
+        self._failing: set[str] = set()
+        self.quiet = QuietWatch(clock, self._end_sleeps)
+        self.quiet.require(lambda: not self._failing)
 
     def add(self, worker: Worker, *, pace: float = PACE_DEFAULT) -> None:
         """Start running `worker`. Raises InvariantViolation when the name is taken."""
@@ -118,6 +126,7 @@ class WorkerRunner:
         if (task := self._run(name).task) is not None:
             task.cancel()
             await asyncio.wait({task})
+        self._failing.discard(name)
 
     def wake(self, name: str) -> None:
         """There may be something to do. Raises NotFound."""
@@ -129,12 +138,14 @@ class WorkerRunner:
         """No further piece of work until `resume`; the one under way ends normally. Raises NotFound."""
         run = self._run(name)
         run.paused = True
+        changes.notify()
         run.signal.set()
 
     def resume(self, name: str) -> None:
         """Undo `pause`; works at once. Raises NotFound."""
         run = self._run(name)
         run.paused = False
+        changes.notify()
         run.signal.set()
 
     def set_pace(self, name: str, pace: float) -> None:
@@ -153,15 +164,23 @@ class WorkerRunner:
             )
         return run
 
+    def _end_sleeps(self) -> None:
+        for run in self._runs.values():
+            run.signal.set()
+
     async def _loop(self, run: _Run) -> None:
         while True:
             await self._hold_while_paused(run)
-            run.woken = False
+            run.woken, run.quiet_period = False, self.quiet.period
             _ = CURRENT_PACE.set(run.pacer.pace)
             began = self._clock.monotonic()
             progress = await self._work_once(run)
             seconds = self._clock.monotonic() - began
             _SECONDS.record(seconds, worker=run.worker.name)
+            if progress is None:
+                self._failing.add(run.worker.name)
+            else:
+                self._failing.discard(run.worker.name)
             match progress:
                 case None:
                     await self._rest(run, WorkerState.BACKING_OFF, self._backoff_seconds(run.failures_in_row))
@@ -211,12 +230,13 @@ class WorkerRunner:
     async def _rest(self, run: _Run, state: WorkerState, seconds: float) -> None:
         """Until `seconds` are over, the worker is paused, or (when idle) woken. Yields to the loop in any case."""
         run.state = state
-        until = self._clock.monotonic() + seconds
-        if state is WorkerState.IDLE and seconds >= SLACK_FROM_SECONDS:
-            until += round((self._started - until) % SLACK_SECONDS, 6) % SLACK_SECONDS
+        until = quiet_until = self._find_end(state, seconds)
+        if state is WorkerState.IDLE and self.quiet.has_lasted(run.quiet_period):
+            with suppress(DwError):  # a worker that cannot tell keeps polling
+                quiet_until = max(until, self._find_end(state, read_quiet_seconds(run.worker)))
         rested = False
         while not run.paused and not (run.woken and state is WorkerState.IDLE):
-            left = until - self._clock.monotonic()
+            left = (quiet_until if self.quiet.has_lasted(run.quiet_period) else until) - self._clock.monotonic()
             if left <= (TIMER_GRAIN_SECONDS if rested and state is WorkerState.IDLE else 0):
                 break
             run.signal.clear()
@@ -227,6 +247,12 @@ class WorkerRunner:
                 timer.cancel()
         if not rested:
             await asyncio.sleep(0)
+
+    def _find_end(self, state: WorkerState, seconds: float) -> float:
+        until = self._clock.monotonic() + seconds
+        if state is WorkerState.IDLE and seconds >= SLACK_FROM_SECONDS:
+            until += round((self._started - until) % SLACK_SECONDS, 6) % SLACK_SECONDS
+        return until
 
 
 def _passes(error: DwError) -> bool:
@@ -245,6 +271,8 @@ class _Run:
     state: WorkerState = WorkerState.WAITING
     paused: bool = False
     woken: bool = False
+    quiet_period: object | None = None
+    """The quiet period in which the last run began."""
     runs: int = 0
     failures: int = 0
     failures_in_row: int = 0

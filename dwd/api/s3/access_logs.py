@@ -29,9 +29,10 @@ from dwd.objects.access.facts import RequestFacts
 from dwd.objects.bodies import GivenBody
 from dwd.objects.ports import Objects
 from dwd.objects.values import Caller, ObjectHeaders
+from dwd.runtime import changes
 from dwd.runtime.observability import metrics
 from dwd.runtime.observability.metrics import Audience
-from dwd.runtime.worker import Progress
+from dwd.runtime.worker import UNTIL_CHANGE, Progress
 
 KEPT_BYTES_MAX = 16 * MIB
 """Of all buckets; older lines of the busiest give way. As much again may be on its way into objects."""
@@ -116,12 +117,17 @@ class AccessLogs:
         self._due.setdefault(bucket, self._clock.monotonic() + self._keep_seconds)
         self._kept += len(found)
         self._sizes[bucket] += len(found)
+        changes.notify()
         while self._kept > KEPT_BYTES_MAX:
             ((largest, _),) = self._sizes.most_common(1)
             size = len(self._lines[largest].popleft())
             self._sizes[largest] -= size
             self._kept -= size
             _LOST.add(1)
+
+    @property
+    def quiet_seconds(self) -> float:
+        return 0.0 if self._due else UNTIL_CHANGE
 
     async def work(self) -> Progress:
         """Delivers what has waited long enough, and everything before room runs out."""

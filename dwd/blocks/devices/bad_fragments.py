@@ -10,6 +10,7 @@ from collections.abc import Sequence
 from dwd.base.frozen import frozen
 from dwd.base.ids import DeviceId
 from dwd.blocks.devices.volumes.fragment import FragmentKey
+from dwd.runtime import changes
 from dwd.runtime.observability import metrics
 from dwd.runtime.observability.metrics import Audience
 
@@ -54,6 +55,7 @@ class BadFragments:
             _DROPPED.add(1)
             return
         self._waiting[finding.device, finding.key] = finding
+        changes.notify()
 
     def first(self, limit: int) -> list[BadFragment]:
         return [self._waiting[at] for at in list(self._waiting)[:limit]]

@@ -9,6 +9,7 @@ from collections.abc import Callable, Collection
 
 from dwd.base.clock import Clock
 from dwd.base.ids import DeviceId
+from dwd.base.units import DAY_SECONDS
 from dwd.blocks.devices.bad_fragments import BadFragments
 from dwd.blocks.devices.core.scrub_schedule import ScrubState, rate_of
 from dwd.blocks.devices.device import Device
@@ -26,6 +27,11 @@ CREDIT_SECONDS_MAX = 60.0
 _READ = metrics.counter(
     "dwd.blocks.scrubbed", "Bytes read and verified by scrubbing", "By", needed_by=Audience.PLANNERS
 )
+
+
+def choose_quiet_seconds(period_days: float) -> float:
+    """Without clients, a scrub reads more at a time. It sleeps too briefly to lose credit, or to end a pass late."""
+    return min(CREDIT_SECONDS_MAX / 2, period_days * DAY_SECONDS / 1_000)
 
 
 class ScrubWorker:
@@ -53,6 +59,10 @@ class ScrubWorker:
     @property
     def period_days(self) -> float:
         return self._period_days()
+
+    @property
+    def quiet_seconds(self) -> float:
+        return choose_quiet_seconds(self.period_days)
 
     async def work(self) -> Progress:
         devices = self._local.devices()

@@ -25,7 +25,7 @@ from dwd.meta.core.shard.queries import FindBlocks
 from dwd.meta.core.shard.rows import OwnedBlock
 from dwd.runtime.isolated_steps import IsolatedSteps
 from dwd.runtime.tasks import Tasks
-from dwd.runtime.worker import Progress
+from dwd.runtime.worker import UNTIL_CHANGE, Progress
 
 PAGE = 256
 ASK_SECONDS = 30.0
@@ -38,6 +38,7 @@ class BadFragmentWorker:
 
     name = "blocks.findings"
     idle_seconds = 2.0
+    quiet_seconds = UNTIL_CHANGE
 
     def __init__(
         self,

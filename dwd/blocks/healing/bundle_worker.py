@@ -67,6 +67,11 @@ class BundleWorker:
         self._none = IdleGroups()
         self._trouble: DwError | None = None
 
+    @property
+    def quiet_seconds(self) -> float:
+        led = filter(self._meta.leads, self._meta.shards())
+        return self._none.seconds_left(led, self._meta.position, self._clock.monotonic())
+
     async def work(self) -> Progress:
         """Takes one bundle of each shard led here. Raises the last failure once all others have had their turn."""
         meta = self._meta

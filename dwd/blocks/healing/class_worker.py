@@ -40,6 +40,10 @@ class ClassWorker:
         self._after: dict[GroupId, BlockId] = {}
         self._none = IdleGroups()
 
+    @property
+    def quiet_seconds(self) -> float:
+        return self._none.seconds_left(self._catalogue.groups(), self._catalogue.position, self._clock.monotonic())
+
     async def work(self) -> Progress:
         """One page of each shard led here. Raises the first failure once no other shard has more to do."""
         groups = self._catalogue.groups()

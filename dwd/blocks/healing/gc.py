@@ -35,7 +35,7 @@ from dwd.runtime.observability import metrics
 from dwd.runtime.observability.metrics import Audience
 from dwd.runtime.pacing import TokenBucket
 from dwd.runtime.tasks import Tasks
-from dwd.runtime.worker import Progress
+from dwd.runtime.worker import UNTIL_CHANGE, Progress
 
 WAITING_MAX = 100_000
 """Blocks remembered as done but for devices that are away; one forgotten is deleted again, which does no harm."""
@@ -105,6 +105,10 @@ class GcWorker:
     def idle_seconds(self) -> float:
         """Longer each time while nothing can be done but wait for devices."""
         return self._idle_seconds
+
+    @property
+    def quiet_seconds(self) -> float:
+        return self._empty.seconds_left(self._catalogue.groups(), self._catalogue.position, self._clock.monotonic())
 
     async def work(self) -> Progress:
         busy, now = False, self._clock.monotonic()
@@ -248,6 +252,10 @@ class LeftoverWorker:
         self._deletes = IsolatedSteps[DeviceId](tasks)
         self._leftovers, self._fragments, self._clock = leftovers, fragments, clock
         self._again: deque[tuple[float, Mapping[DeviceId, Sequence[FragmentKey]]]] = deque(maxlen=ROUNDS_REMEMBERED_MAX)
+
+    @property
+    def quiet_seconds(self) -> float:
+        return 0.0 if self._again else UNTIL_CHANGE
 
     async def work(self) -> Progress:
         while self._again and self._again[0][0] <= self._clock.monotonic():

@@ -68,6 +68,9 @@ class Inventory:
         self._readings = {group: reading for group, reading in self._readings.items() if group in groups}
         self._exempt = {group: exempt for group, exempt in self._exempt.items() if group in groups}
 
+    def is_current(self, group: GroupId) -> bool:
+        return group in self._readings and self._readings[group].position == self._meta.position(group)
+
     async def refresh(self, group: GroupId) -> None:
         """Reads the counters if the shard has changed. Raises Unavailable, DeadlineExceeded."""
         last, position, now = self._readings.get(group), self._meta.position(group), self._clock.monotonic()

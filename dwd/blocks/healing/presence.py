@@ -10,6 +10,7 @@ Only presence is asked, from the devices' indexes: a walk reads fragments only t
 
 from __future__ import annotations
 
+import math
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 
@@ -70,6 +71,13 @@ class Presence:
             and not known(view.device, view.changed_ms)
             and self._again_at.get(view.device, now) <= now
         }
+
+    def seconds_to_retry(self) -> float:
+        """Returns how long it is until a device that did not answer is asked again."""
+        now = self._clock.monotonic()
+        if any(map(self.due, self._asked)):
+            return 0.0
+        return min((due_at - now for due_at in self._again_at.values() if due_at > now), default=math.inf)
 
     def asked(self, group: GroupId, devices: Mapping[DeviceId, int], *, age_seconds: float = 0.0) -> None:
         """Records that all rows of the group were checked with these devices, this long ago."""

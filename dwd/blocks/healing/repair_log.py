@@ -26,9 +26,10 @@ from dwd.base.errors import DwError, StorageFailed
 from dwd.base.frozen import frozen
 from dwd.base.ids import BlockId, DeviceId, GroupId, hex_id, parse_hex_id
 from dwd.base.units import DAY_MS, HOUR_MS
+from dwd.runtime import changes
 from dwd.runtime.sqlite_errors import short_of
 from dwd.runtime.system_errors import shortage
-from dwd.runtime.worker import Progress
+from dwd.runtime.worker import UNTIL_CHANGE, Progress
 
 SCHEMA_VERSION = 1
 APPLICATION_ID = 0x64776868
@@ -113,6 +114,7 @@ class RepairLog:
         if len(self._waiting) >= WAITING_MAX:
             del self._waiting[0]
         self._waiting.append(entry)
+        changes.notify()
 
     @property
     def waiting(self) -> int:
@@ -265,6 +267,7 @@ class RepairLogWorker:
 
     name = "blocks.ledger"
     idle_seconds = 1.0
+    quiet_seconds = UNTIL_CHANGE
 
     def __init__(self, ledger: RepairLog, clock: Clock) -> None:
         self._repair_log, self._clock = ledger, clock

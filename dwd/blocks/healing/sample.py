@@ -6,6 +6,7 @@ Scrubbing proves that each device holds what it was given; this proves that toge
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
@@ -82,6 +83,10 @@ class SampleWorker:
         self._reports, self._period_days, self._clock, self._rng = reports, period_days, clock, rng
         self._memory = memory
         self._next_at: dict[GroupId, float] = {}
+
+    @property
+    def quiet_seconds(self) -> float:
+        return min(self._next_at.values(), default=math.inf) - self._clock.monotonic()
 
     async def work(self) -> Progress:
         now = self._clock.monotonic()

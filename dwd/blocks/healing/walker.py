@@ -189,6 +189,14 @@ class Walker:
         """Returns what a walk would find for one block now, or None if its layout is unknown here."""
         return self._scanner.assess(row, self._world())
 
+    @property
+    def quiet_seconds(self) -> float:
+        for shard in self._shards.values():
+            is_counted = shard.counted is not None and shard.counted.position == self._catalogue.position(shard.group)
+            if not is_counted or (self._inventory is not None and not self._inventory.is_current(shard.group)):
+                return 0.0
+        return self._presence.seconds_to_retry()
+
     async def work(self) -> Progress:
         world, groups = self._world(), self._catalogue.groups()
         self._keep(groups)

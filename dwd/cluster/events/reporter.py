@@ -18,7 +18,7 @@ from dwd.base.ids import NodeId
 from dwd.meta.core.control.events.commands import RecordEvent
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.events import Proposing, record
-from dwd.runtime.worker import Progress
+from dwd.runtime.worker import UNTIL_CHANGE, Progress
 
 EVENTS_PER_SECOND = 20
 PAUSE_SECONDS_MIN = 1.0
@@ -41,6 +41,7 @@ class Reporter:
     """Worker "events.report"."""
 
     name = "events.report"
+    quiet_seconds = UNTIL_CHANGE
 
     def __init__(
         self, *, sources: Iterable[Source], meta: Proposing, topology: Callable[[], Topology], clock: Clock

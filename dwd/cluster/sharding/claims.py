@@ -20,7 +20,7 @@ from dwd.meta.core.shard.queries import FROM_THE_START
 from dwd.meta.core.shard.resharding import commands
 from dwd.meta.core.shard.resharding.bounds import TRIMMING
 from dwd.meta.idle_groups import IdleGroups
-from dwd.runtime.worker import Progress
+from dwd.runtime.worker import UNTIL_CHANGE, Progress
 
 
 class ClaimsWorker:
@@ -33,6 +33,13 @@ class ClaimsWorker:
         self._meta, self._clock = meta, clock
         self._after: dict[GroupId, BlockId] = {}
         self._none = IdleGroups()
+
+    @property
+    def quiet_seconds(self) -> float:
+        if not self._meta.view.topology().shard_map.last_group:
+            return UNTIL_CHANGE
+        led = filter(self._meta.leads, self._meta.shards())
+        return self._none.seconds_left(led, self._meta.position, self._clock.monotonic())
 
     async def work(self) -> Progress:
         if not self._meta.view.topology().shard_map.last_group:  # no shard was ever split

@@ -23,7 +23,7 @@ from dwd.meta.core.control.rows import NodeRow
 from dwd.meta.events import record
 from dwd.meta.jobs.ports import JobMeta
 from dwd.meta.jobs.store import JobStore
-from dwd.runtime.worker import Progress
+from dwd.runtime.worker import UNTIL_CHANGE, Progress
 
 ASKER = "autopilot"
 SETTLE_SECONDS = 300.0
@@ -41,6 +41,7 @@ class Autopilot:
 
     name = "survival.autopilot"
     idle_seconds = 5.0
+    quiet_seconds = UNTIL_CHANGE
 
     def __init__(self, *, meta: JobMeta, jobs: JobStore, clock: Clock, now_ms: Callable[[], int]) -> None:
         """`now_ms` is the time of the log. A leader whose own clock jumps a day ahead leads on for a moment."""

@@ -21,7 +21,7 @@ from dwd.meta.core.control.queries import GetTopology
 from dwd.meta.core.control.rows import Liveness, NodeRow
 from dwd.meta.events import record
 from dwd.meta.jobs.ports import JobMeta
-from dwd.runtime.worker import Progress
+from dwd.runtime.worker import UNTIL_CHANGE, Progress
 
 SECONDS_MAX = 7 * DAY_SECONDS
 BEGAN, ENDED = "maintenance.began", "maintenance.ended"
@@ -32,6 +32,7 @@ class Maintenance:
 
     name = "survival.maintenance"
     idle_seconds = 5.0
+    quiet_seconds = UNTIL_CHANGE
 
     def __init__(self, meta: JobMeta, clock: Clock, *, now_ms: Callable[[], int]) -> None:
         """`now_ms` is the time of the log, so that a clock that jumps clears nothing away."""

@@ -41,6 +41,9 @@ class LockoutFilter:
         self._next_end_ms = min((one.until_ms for one in held), default=math.inf)
         self.on_follow(self.suspects)
 
+    def seconds_to_lapse(self) -> float:
+        return (self._next_end_ms - self._clock.unix_ms()) / 1000
+
     def has_lapsed(self) -> bool:
         """Returns whether a lockout has expired since `follow`. It no longer applies, but its key stays a suspect."""
         return self._next_end_ms <= self._clock.unix_ms()

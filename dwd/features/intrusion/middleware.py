@@ -13,6 +13,7 @@ from dwd.features.intrusion.core.directory import Directory
 from dwd.features.intrusion.lockout_filter import LOCKED_OUT, SLOWED, LockoutFilter
 from dwd.net.middleware.chain import Middleware
 from dwd.net.middleware.request import Effect, Request
+from dwd.runtime import changes
 from dwd.runtime.observability.metrics import Audience, counter
 
 UNKNOWN_KEY = "s3.invalid_access_key"
@@ -94,6 +95,7 @@ class IntrusionMiddleware:
                     effect is _DELETE,
                     request.action in REGRANTS or (request.action, request.target) == _SETS_ACL,
                 )
+        changes.notify()
         harmful = deleted or regranted or scrambled > 0
         use = self.activity.use(who, who and request.credential, request.address, bucket, request.presigned, harmful)
         if request.whole is None or request.whole.effect is Effect.QUERY:  # its parts stand for requests
@@ -110,3 +112,4 @@ class IntrusionMiddleware:
         if request.code in GUESSES and (address := cidrs_of(request.address)[0]):
             exists = request.code != UNKNOWN_KEY and self._directory.credential(request.credential) is not None
             self.activity.fail(address, request.credential, exists=exists)
+            changes.notify()

@@ -31,6 +31,7 @@ from dwd.features.intrusion.store import IntrusionStore
 from dwd.meta.client import MetaClient
 from dwd.meta.core.audit.commands import VERSION
 from dwd.net.middleware.request import Request
+from dwd.runtime import changes
 from dwd.runtime.observability.metrics import Audience, counter
 from dwd.runtime.turns import in_turns
 from dwd.runtime.worker import Progress
@@ -85,6 +86,10 @@ class IntrusionWorker:
             # Below that version some node has no monitor, and a lockout would not hold there.
             self.intrusion.watching = self.policy.watching and self._meta.version(CONTROL_GROUP) >= VERSION
 
+    @property
+    def quiet_seconds(self) -> float:
+        return 0.0 if self._unsent is not None or self.intrusion.activity else self._filter.seconds_to_lapse()
+
     async def work(self) -> Progress:
         if self._filter.has_lapsed():
             self.follow()
@@ -106,6 +111,7 @@ class IntrusionWorker:
         if sum(len(one.uses) + len(one.failures) for one in self._inbox) >= INBOX_ROWS_MAX:
             raise Busy("security.inbox_full", "attack detection has not processed the earlier reports yet")
         self._inbox.append(report)
+        changes.notify()
 
     async def failing(self, *, ask: bool) -> list[tuple[str, int]]:
         """Returns the addresses with the most failed sign-ins. Only with `ask` does it turn to the leader for them."""

@@ -33,7 +33,7 @@ from dwd.runtime.observability import metrics
 from dwd.runtime.observability.metrics import Audience
 from dwd.runtime.silence import ProgressWatch, watch_progress
 from dwd.runtime.tasks import Tasks
-from dwd.runtime.worker import Progress
+from dwd.runtime.worker import UNTIL_CHANGE, Progress
 
 GIVE_BACK_SECONDS = 2.0
 HOLD_SECONDS = 5.0
@@ -88,6 +88,7 @@ class JobRunner:
 
     name = "jobs.runner"
     idle_seconds = 1.0
+    quiet_seconds = UNTIL_CHANGE
 
     def __init__(
         self,

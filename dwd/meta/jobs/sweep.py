@@ -8,7 +8,7 @@ from dwd.meta.core.control.queries import ListJobs
 from dwd.meta.core.shard.commands import SweepFences
 from dwd.meta.core.shard.queries import GetFences
 from dwd.meta.jobs.ports import JobMeta
-from dwd.runtime.worker import Progress
+from dwd.runtime.worker import UNTIL_CHANGE, Progress
 
 ASK_SECONDS = 10.0
 
@@ -18,6 +18,7 @@ class FenceSweeper:
 
     name = "jobs.sweep"
     idle_seconds = 20.0
+    quiet_seconds = UNTIL_CHANGE
 
     def __init__(self, *, meta: JobMeta, clock: Clock) -> None:
         self._meta = meta

@@ -7,6 +7,7 @@ when enough has changed, or when somebody is suspected, asks every member for wh
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable
 from dataclasses import dataclass
 
@@ -91,6 +92,18 @@ class CheckpointWorker:
         self._clock = clock
         self._rescan = rescan
         self._watched: dict[GroupId, _Watch] = {}
+
+    @property
+    def quiet_seconds(self) -> float:
+        host, due_at = self._host, math.inf
+        if self._checker.to_rescan or any(map(self._checker.rot_of, host.groups())):
+            return 0.0
+        for group, watch in self._watched.items():
+            if host.serves(group) and (watch.open or not host.leads(group)):
+                return 0.0
+            if host.applied(group) > watch.index:
+                due_at = min(due_at, watch.at + CHECKPOINT_SECONDS)
+        return due_at - self._clock.monotonic()
 
     async def work(self) -> Progress:
         """One group's trouble keeps no other waiting."""

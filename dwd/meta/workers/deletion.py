@@ -6,7 +6,7 @@ from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, DwError, NotFound
 from dwd.base.ids import CONTROL_GROUP
 from dwd.meta.client import MetaClient
-from dwd.runtime.worker import Progress
+from dwd.runtime.worker import UNTIL_CHANGE, Progress
 
 DELETE_SECONDS = 30.0
 
@@ -21,6 +21,10 @@ class DeletionWorker:
         self._client = client
         self._clock = clock
         self._seen: set[tuple[str, int]] = set()
+
+    @property
+    def quiet_seconds(self) -> float:
+        return 0.0 if self._seen else UNTIL_CHANGE
 
     async def work(self) -> Progress:
         if not self._client.leads(CONTROL_GROUP):

@@ -8,6 +8,7 @@ while: nodes that come and go do not pull leaderships to and fro.
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import Callable, Mapping
 
 import structlog
@@ -23,7 +24,7 @@ from dwd.meta.leaderships import Leaderships
 from dwd.runtime.concurrency import fan_out
 from dwd.runtime.observability import metrics
 from dwd.runtime.observability.metrics import Audience
-from dwd.runtime.worker import Progress
+from dwd.runtime.worker import UNTIL_CHANGE, Progress
 
 SETTLE_SECONDS = 10.0
 """How long a new control group leader waits before any move, and a new node before it gets a leadership."""
@@ -64,11 +65,20 @@ class LeadershipWorker:
         self._leading_since: float | None = None
         self._resting: dict[GroupId, float] = {}
         """Until when; bounded by the groups there are."""
+        self._is_even = False
 
     @property
     def idle_seconds(self) -> float:
         topology = self._client.view.topology_or_none()
         return max(IDLE_SECONDS, IDLE_SECONDS_PER_NODE * (0 if topology is None else len(topology.nodes)))
+
+    @property
+    def quiet_seconds(self) -> float:
+        return (
+            0.0
+            if self._leading_since is not None and (self._resting or not self._is_even or self._loads())
+            else UNTIL_CHANGE
+        )
 
     async def work(self) -> Progress:
         now = self._clock.monotonic()
@@ -83,6 +93,8 @@ class LeadershipWorker:
             return Progress.IDLE  # that job moves leaderships itself, and measures each move
         self._resting = {group: until for group, until in self._resting.items() if until > now}
         led = await self._ask()
+        counts = [len(led[row.node].groups) if row.node in led else math.inf for row in self._settled_nodes()]
+        self._is_even = bool(counts) and max(counts) - min(counts) <= 1
         moves = plan_moves(
             led, takers=self._takers(), resting=self._resting, loads=self._loads(), moves_max=MOVES_AT_ONCE
         )

@@ -8,7 +8,7 @@ from dwd.meta.client import MetaClient
 from dwd.meta.core.control.commands import SetNodeLiveness
 from dwd.meta.core.control.rows import Liveness
 from dwd.meta.local import Consensus
-from dwd.runtime.worker import Progress
+from dwd.runtime.worker import UNTIL_CHANGE, Progress
 
 DOWN_SECONDS = 5.0
 """Silence after which a node is DOWN; a new leader waits so long before it judges anyone."""
@@ -28,6 +28,14 @@ class LivenessWorker:
         self._host = host
         self._clock = clock
         self._leading_since: float | None = None
+
+    @property
+    def quiet_seconds(self) -> float:
+        """The leader sleeps until the most silent node could count as down."""
+        if self._leading_since is None:
+            return UNTIL_CHANGE
+        nodes = self._client.view.topology().nodes
+        return DOWN_SECONDS - max((self._host.last_contact(row.node) for row in nodes), default=0.0)
 
     async def work(self) -> Progress:
         now = self._clock.monotonic()

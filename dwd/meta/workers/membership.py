@@ -23,7 +23,7 @@ from dwd.meta.view import ControlView
 from dwd.raft.core.types import ChangeKind, Configuration, ConfigurationChange, JointChange, Member, MemberRole
 from dwd.raft.status import GroupStatus
 from dwd.raft.transport import Absence
-from dwd.runtime.worker import Progress
+from dwd.runtime.worker import UNTIL_CHANGE, Progress
 
 STEP_SECONDS = 10.0
 REACHABLE_SECONDS = 3.0
@@ -98,9 +98,16 @@ class MembershipWorker:
         self._idle_groups: dict[GroupId, Topology] = {}
         """Groups that needed nothing under that topology. While they rest nothing else about them changes."""
         self._leaving: dict[tuple[NodeId, GroupId, ReplicaId], None] = {}
+        self._is_waiting = False
+        """Some group waits for what no change announces, such as a member that is catching up."""
+
+    @property
+    def quiet_seconds(self) -> float:
+        return 0.0 if self._is_waiting or self._leaving else UNTIL_CHANGE
 
     async def work(self) -> Progress:
         """A step for each group, some side by side: a step is mostly waiting for commits and for other nodes."""
+        self._is_waiting = False
         led = [group for group in self._host.groups() if self._needs_a_look(group)]
         groups, steps, trouble = iter(led), list[GroupId](), list[DwError]()
 
@@ -137,9 +144,13 @@ class MembershipWorker:
             return False
         topology = self._view.topology()
         step = self._decide(status) if topology.nodes else None  # a new cluster has yet to record its first node
+        is_refused = any(self._refusals.lasts(node.node) for node in topology.nodes)
+        peers = (peer for peer in status.members if peer.member.node != self._node)
+        is_lagging = any(not peer.caught_up or peer.last_contact_seconds > REACHABLE_SECONDS for peer in peers)
+        self._is_waiting |= step is not None or is_refused or is_lagging
         if step is not None:
             return await self._take(status, step)
-        if not any(self._refusals.lasts(node.node) for node in topology.nodes):
+        if not is_refused:
             self._idle_groups[group] = topology
         return False
 

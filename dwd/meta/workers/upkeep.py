@@ -59,6 +59,14 @@ class UpkeepWorker:
         self._swept = IdleGroups()
         self._swept_at: dict[GroupId, float] = {}
 
+    @property
+    def quiet_seconds(self) -> float:
+        client, now = self._client, self._clock.monotonic()
+        led = set(filter(client.leads, client.shards()))
+        if client.view.topology().shard_map.last_group and led - self._trimmed:
+            return 0.0
+        return min(idle.seconds_left(led, client.position, now) for idle in (self._drained, self._swept))
+
     async def work(self) -> Progress:
         more = False
         led = [group for group in self._client.shards() if self._client.leads(group)]

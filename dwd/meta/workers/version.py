@@ -24,7 +24,7 @@ from dwd.meta.core.migrations.commands import VERSION_ACTIVE, GetLedger
 from dwd.meta.core.versions import AUTOMATIC, KNOWN, NEWEST
 from dwd.meta.local import Consensus
 from dwd.meta.settings import VERSION_MAX
-from dwd.runtime.worker import Progress
+from dwd.runtime.worker import UNTIL_CHANGE, Progress
 
 _log = structlog.get_logger("dwd.meta")
 
@@ -34,6 +34,7 @@ class VersionWorker:
 
     name = "meta.version"
     idle_seconds = 5.0
+    quiet_seconds = UNTIL_CHANGE
 
     def __init__(
         self,

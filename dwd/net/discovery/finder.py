@@ -17,7 +17,7 @@ from dwd.base.ids import NodeId, hex_id
 from dwd.net.discovery.core.hints import Candidate, Hint, places, turn
 from dwd.net.discovery.ports import Gossip, GossipReply
 from dwd.net.discovery.table import AddressTable
-from dwd.runtime.worker import Progress
+from dwd.runtime.worker import UNTIL_CHANGE, Progress
 
 TELL_SECONDS = 2.0
 IDLE_SECONDS = 5.0
@@ -52,6 +52,10 @@ class Finder:
     @property
     def idle_seconds(self) -> float:
         return LOST_SECONDS[min(self._fruitless, len(LOST_SECONDS) - 1)] if self._lost else IDLE_SECONDS
+
+    @property
+    def quiet_seconds(self) -> float:
+        return 0.0 if self._lost or self._table.hints.disputed() or self.moved() else UNTIL_CHANGE
 
     async def work(self) -> Progress:
         here, hints = self._table, self._table.hints

@@ -23,7 +23,7 @@ from dwd.meta.core.control.rows import DeviceRow, DeviceState, Liveness, NodeSta
 from dwd.node.blocks.device_monitor import DeviceMonitor
 from dwd.node.blocks.device_opener import REMOVE_COPY
 from dwd.node.blocks.devices import Content, DeviceDir, OwnDevice
-from dwd.runtime.worker import Progress
+from dwd.runtime.worker import UNTIL_CHANGE, Progress
 
 CALL_SECONDS = 5.0
 START_SECONDS = 15.0
@@ -67,6 +67,10 @@ class DeviceMembership:
             return "this node is checking its device directories"
         self._decide_by = -math.inf
         return ""
+
+    @property
+    def quiet_seconds(self) -> float:
+        return 0.0 if any(entry.displaced for entry in self._opener.known.entries.values()) else UNTIL_CHANGE
 
     async def work(self) -> Progress:
         """Raises the first error of any directory, after it has dealt with all the others."""

@@ -30,7 +30,7 @@ from dwd.meta.core.control.commands import ApplyLayout, DropStagedLayout, Retire
 from dwd.meta.core.shard.commands import FenceLayouts
 from dwd.meta.core.shard.queries import GetCounts
 from dwd.runtime.isolated_steps import IsolatedSteps
-from dwd.runtime.worker import Progress
+from dwd.runtime.worker import UNTIL_CHANGE, Progress
 
 IDLE_SECONDS = 2.0
 PROPOSE_SECONDS = 5.0
@@ -59,6 +59,10 @@ class LayoutWorker:
     def idle_seconds(self) -> float:
         """Return how long to rest: less while members settle."""
         return IDLE_SECONDS if self._seen is None else min(IDLE_SECONDS, max(0.1, self._settle_seconds / 2))
+
+    @property
+    def quiet_seconds(self) -> float:
+        return 0.0 if self._seen else UNTIL_CHANGE
 
     async def work(self) -> Progress:
         if not self._meta.leads(CONTROL_GROUP):
@@ -134,6 +138,15 @@ class RetireWorker:
         self._clock = clock
         self._after_ms = int(after_seconds * 1000)
 
+    @property
+    def quiet_seconds(self) -> float:
+        return (
+            0.0
+            if self._meta.leads(CONTROL_GROUP)
+            and sum(not row.retired for row in self._meta.view.topology().layouts) > 1
+            else UNTIL_CHANGE
+        )
+
     async def work(self) -> Progress:
         if not self._meta.leads(CONTROL_GROUP):
             return Progress.IDLE
@@ -187,6 +200,7 @@ class FenceWorker:
 
     name = "blocks.fence"
     idle_seconds = 10.0
+    quiet_seconds = UNTIL_CHANGE
 
     def __init__(self, *, local: DeviceService, meta: MetaClient) -> None:
         self._local = local

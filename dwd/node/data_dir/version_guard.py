@@ -20,7 +20,7 @@ from dwd.node.data_dir.data_marker import read_marker, write_marker
 from dwd.node.metadata import Metadata
 from dwd.runtime.config.paths import Paths
 from dwd.runtime.files import Files
-from dwd.runtime.worker import Progress
+from dwd.runtime.worker import UNTIL_CHANGE, Progress
 
 _OUTRUN = "meta.version_newer"
 _log = structlog.get_logger("dwd.node")
@@ -31,6 +31,7 @@ class VersionGuard:
 
     name = "node.window"
     idle_seconds = 5.0
+    quiet_seconds = UNTIL_CHANGE
 
     def __init__(
         self,

@@ -18,7 +18,7 @@ from dwd.meta.core.control.nodes import FINAL_STATES
 from dwd.meta.core.control.queries import Topology as ControlState
 from dwd.meta.core.control.rows import DeviceRow, DeviceState, Domain, NodeAddresses
 from dwd.meta.core.versions import NEWEST
-from dwd.runtime.worker import Progress
+from dwd.runtime.worker import UNTIL_CHANGE, Progress
 
 IDLE_SECONDS = 2.0
 PROPOSE_SECONDS = 5.0
@@ -60,6 +60,7 @@ class AnnounceWorker:
 
     name = "node.announce"
     idle_seconds = IDLE_SECONDS
+    quiet_seconds = UNTIL_CHANGE
 
     def __init__(
         self,

@@ -22,7 +22,7 @@ from dwd.meta.core.control.queries import Topology
 from dwd.net.pki.identity import Identity
 from dwd.runtime.config.paths import Paths
 from dwd.runtime.files import Files
-from dwd.runtime.worker import Progress
+from dwd.runtime.worker import UNTIL_CHANGE, Progress
 
 FORMAT = 1
 REMOVED = "node.removed"
@@ -38,6 +38,7 @@ class RemovalWorker:
 
     name = "node.removal"
     idle_seconds = 2.0
+    quiet_seconds = UNTIL_CHANGE
 
     def __init__(
         self,

@@ -30,7 +30,7 @@ from dwd.raft.host.host import Host
 from dwd.raft.log.store import RaftLog
 from dwd.runtime.config.sections import MetadataCopyMode
 from dwd.runtime.tasks import Tasks
-from dwd.runtime.worker import Progress
+from dwd.runtime.worker import UNTIL_CHANGE, Progress
 
 COPIES = 2
 TICK_SECONDS = 1.0
@@ -89,6 +89,12 @@ class MetadataCopy:
                     unwatch()
                     await worker.flush(STOP_SECONDS)
                     worker._is_closed = True
+
+    @property
+    def quiet_seconds(self) -> float:
+        """A copy that is in use proves every second that it is current."""
+        is_unneeded = all(target.scope is not None and not target.is_active for target in self._known.values())
+        return UNTIL_CHANGE if is_unneeded and self.idle_seconds == UNNEEDED_TICK_SECONDS else 0.0
 
     async def work(self) -> Progress:
         self._advance()

@@ -31,7 +31,7 @@ from dwd.objects.old_disks import require_caught_up
 from dwd.runtime.observability import metrics
 from dwd.runtime.observability.metrics import Audience
 from dwd.runtime.turns import in_turns
-from dwd.runtime.worker import Progress
+from dwd.runtime.worker import UNTIL_CHANGE, Progress
 
 CURSOR = "lifecycle"
 IDLE_SECONDS = 10.0
@@ -83,6 +83,10 @@ class LifecycleWorker:
         """Shorter where a day is."""
         day_ms = self._calendar().day_ms
         return IDLE_SECONDS if day_ms == DAY_MS else min(IDLE_SECONDS, day_ms / 1_000 / PASSES_A_DAY / 2)
+
+    @property
+    def quiet_seconds(self) -> float:
+        return 0.0 if self._meta.view.buckets_with(LIFECYCLE) else UNTIL_CHANGE
 
     async def work(self) -> Progress:
         """The next pages of what is due. Raises the first failure once all had their turn, and Unavailable while this

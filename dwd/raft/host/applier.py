@@ -29,6 +29,7 @@ from dwd.base.ids import CONTROL_GROUP, GroupId, LogIndex
 from dwd.raft.core.types import Entry, SnapshotMeta
 from dwd.raft.ports import CostlyEntries, StateMachine
 from dwd.raft.telemetry import APPLY_BATCH, APPLY_SECONDS, COMMITS
+from dwd.runtime import changes
 from dwd.runtime.serial import Lane
 
 SPACE_RETRY_SECONDS = 0.5
@@ -115,6 +116,7 @@ class Applier:
         while self._queue and self._queue[0].index <= meta.index:
             self._queue.popleft()
         self.applied = max(self.applied, meta.index)
+        changes.notify()
         self.go_on()
 
     def halt(self) -> None:
@@ -201,6 +203,7 @@ class Applier:
         APPLY_BATCH.record(len(batch), group=self._group)
         COMMITS.add(len(batch), group=self._group)
         self.applied = max(self.applied, batch[-1].index)
+        changes.notify()
         self._on_applied(batch, done.result())
         self._consider()
 

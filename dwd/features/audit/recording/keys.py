@@ -30,7 +30,7 @@ from dwd.meta.core.audit.commands import RENEWAL_VERSION, CutRoot, ListRoots, Si
 from dwd.meta.core.command_versions import too_early
 from dwd.meta.records import Kept, Records
 from dwd.net.keys.keyring import Keyring
-from dwd.runtime.worker import Progress
+from dwd.runtime.worker import UNTIL_CHANGE, Progress
 
 FORMER_KEYS_MAX = 100
 _KEY_BYTES = 32
@@ -134,6 +134,10 @@ class RootSigner:
 
     def leads(self) -> bool:
         return self._meta.leads(AUDIT_GROUP) and self._meta.has_trail()
+
+    @property
+    def quiet_seconds(self) -> float:
+        return (self._due_ms - self._clock.unix_ms()) / 1000 if self.leads() else UNTIL_CHANGE
 
     async def work(self) -> Progress:
         if self.leads() and any(one.last_root is None for one in self._keys.known().former):

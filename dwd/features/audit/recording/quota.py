@@ -23,6 +23,7 @@ from dwd.meta.store.databases import Readable
 from dwd.runtime.worker import Progress
 
 KIND = "audit.shortage"
+QUIET_SECONDS = 10.0
 
 
 def shortages(meta: MetaClient, clock: Clock) -> dict[str, Shortage]:
@@ -53,6 +54,11 @@ class Quota:
     def limit(self) -> Limit:
         """Answers from memory."""
         return self._limit
+
+    @property
+    def quiet_seconds(self) -> float:
+        """A quiet node has no request to refuse, and the first one wakes this worker."""
+        return 0.0 if self._limit else QUIET_SECONDS
 
     async def work(self) -> Progress:
         topology = self._meta.view.topology_or_none()

@@ -16,7 +16,7 @@ from dwd.meta.client import MetaClient
 from dwd.meta.core.control.events.commands import EventRow, ListEvents
 from dwd.meta.core.control.protections.stored import ENDED
 from dwd.meta.records import Records
-from dwd.runtime.worker import Progress
+from dwd.runtime.worker import UNTIL_CHANGE, Progress
 
 KIND = "compliance.ends"
 ACTION = "compliance:ProtectionEnded"
@@ -36,6 +36,7 @@ class EndedProtections:
 
     name = "compliance.ends"
     idle_seconds = 10.0
+    quiet_seconds = UNTIL_CHANGE
 
     def __init__(self, *, meta: MetaClient, clock: Clock, audit: AuditLog) -> None:
         self._meta, self._audit = meta, audit

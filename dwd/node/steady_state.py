@@ -1,0 +1,68 @@
+"""Checks that nothing is broken or under way. Otherwise timeouts are running, and every worker has to keep polling."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+
+from dwd.base.ids import CONTROL_GROUP, GroupId
+from dwd.blocks.devices import device_facts
+from dwd.meta.core.absences import AbsenceKind, absences
+from dwd.meta.core.control.nodes import FINAL_STATES
+from dwd.meta.core.control.queries import Topology
+from dwd.meta.core.control.rows import DeviceState, Liveness, NodeStanding
+from dwd.meta.view import ControlView
+from dwd.node.blocks.devices import DeviceDir
+from dwd.raft.host.host_view import HostView
+from dwd.runtime import changes
+
+LEADER_SILENCE_SECONDS = 3.0
+"""A leader that has been silent this long may have moved, or may not know this node's address."""
+
+
+class SteadyState:
+    """Also announces every election in the groups that it has checked as a change."""
+
+    def __init__(self, host: HostView, view: ControlView, directories: Sequence[DeviceDir]) -> None:
+        self._host, self._view, self._directories = host, view, directories
+        self._unwatch: dict[GroupId, Callable[[], None]] = {}
+        self._steady_topology: Topology | None = None
+
+    def holds(self) -> bool:
+        """Raises Unavailable without a copy of the control group."""
+        topology = self._view.topology()
+        if topology is not self._steady_topology and not _is_steady(topology):
+            return False
+        self._steady_topology = topology
+        return not self._view.live_jobs() and all(map(_is_open, self._directories)) and self._are_groups_steady()
+
+    def _are_groups_steady(self) -> bool:
+        host, groups = self._host, self._host.groups()
+        for group in self._unwatch.keys() ^ groups:
+            if group in self._unwatch:
+                self._unwatch.pop(group)()
+            else:
+                self._unwatch[group] = host.watch(group, lambda *_: changes.notify())
+        if not hears_leader(host) or host.full() is not None:
+            return False
+        return all(host.leader_node(group) and (host.hibernates(group) or not host.missing(group)) for group in groups)
+
+
+def hears_leader(host: HostView) -> bool:
+    """Returns whether this node is in contact with the control group's leader."""
+    leader = host.leader_node(CONTROL_GROUP)
+    return leader != 0 and host.last_contact(leader) <= LEADER_SILENCE_SECONDS
+
+
+def _is_steady(topology: Topology) -> bool:
+    return (
+        all(row.liveness is Liveness.UP and row.standing is NodeStanding.ACTIVE for row in topology.nodes)
+        and all(row.state is DeviceState.ACTIVE or row.state in FINAL_STATES for row in topology.devices)
+        and not topology.shard_map.reshardings
+        and not any(absences(topology, kind) for kind in AbsenceKind)
+    )
+
+
+def _is_open(directory: DeviceDir) -> bool:
+    if directory.device is None or directory.is_hung or directory.suspect or directory.rejected:
+        return False
+    return directory.device.state is device_facts.DeviceState.OPEN

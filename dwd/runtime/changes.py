@@ -1,0 +1,31 @@
+"""Announces that something in this process has changed which may give a background worker work.
+
+There is one signal for the whole process. A needless notification only costs some polling (`dwd.runtime.quiet`).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import suppress
+
+_waiters: set[Callable[[], object]] = set()
+
+
+def notify() -> None:
+    """Call it after the change, on any thread. It is cheap enough for every request."""
+    while _waiters:
+        try:
+            waiter = _waiters.pop()
+        except KeyError:  # another thread took it
+            return
+        with suppress(RuntimeError):  # its event loop is closed
+            waiter()
+
+
+def watch_next(waiter: Callable[[], object]) -> None:
+    """Calls `waiter` once, on the thread of the next change."""
+    _waiters.add(waiter)
+
+
+def unwatch(waiter: Callable[[], object]) -> None:
+    _waiters.discard(waiter)

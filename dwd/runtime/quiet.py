@@ -1,0 +1,80 @@
+"""Decides when a node is quiet, which lets its workers sleep instead of polling.
+
+A node is quiet once it has passed all checks and seen no change (`dwd.runtime.changes`) for SETTLE_SECONDS.
+
+Invariants:
+* a change ends a quiet period at once, and a failed check within CHECK_SECONDS;
+* changes wake the event loop at most once per quiet period, however many there are.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from collections.abc import Callable
+
+from dwd.base.clock import Clock
+from dwd.base.errors import DwError
+from dwd.runtime import changes
+
+SETTLE_SECONDS = 15.0
+"""Longer than workers wait after a change before they act on it, unless their `quiet_seconds` says so."""
+CHECK_SECONDS = 2.0
+
+
+class QuietWatch:
+    """The node is never quiet unless `run` is running. `on_end` is called when a quiet period ends."""
+
+    def __init__(self, clock: Clock, on_end: Callable[[], None]) -> None:
+        self._clock, self._on_end = clock, on_end
+        self._checks: list[Callable[[], bool]] = []
+        self._has_changed = True
+        self._period: object | None = None
+        self.confirmed_at = -math.inf
+        """The monotonic time at which the node was last found quiet."""
+
+    @property
+    def period(self) -> object | None:
+        """The same object throughout one quiet period, and None outside of one."""
+        return None if self._has_changed else self._period
+
+    def has_lasted(self, period: object | None) -> bool:
+        """Returns whether the node has been quiet ever since `period` was read."""
+        return period is not None and period is self.period
+
+    def require(self, check: Callable[[], bool]) -> None:
+        """Adds a condition whose end nobody announces, such as contact with a peer. It must read memory only."""
+        self._checks.append(check)
+
+    async def run(self) -> None:
+        loop = asyncio.get_running_loop()
+
+        def note_change() -> None:
+            self._has_changed = True
+            if self._period is not None:
+                _ = loop.call_soon_threadsafe(self._end_period)
+
+        disturbed_at = loop.time()
+        try:
+            while True:
+                if self._has_changed or not self._passes_checks():
+                    self._end_period()
+                    disturbed_at, self._has_changed = loop.time(), False
+                    changes.watch_next(note_change)
+                elif loop.time() - disturbed_at >= SETTLE_SECONDS:
+                    self._period, self.confirmed_at = self._period or object(), self._clock.monotonic()
+                await asyncio.sleep(CHECK_SECONDS)
+        finally:
+            changes.unwatch(note_change)
+            self._end_period()
+
+    def _passes_checks(self) -> bool:
+        try:
+            return all(check() for check in self._checks)
+        except DwError:
+            return False
+
+    def _end_period(self) -> None:
+        if self._period is not None:
+            self._period = None
+            self._on_end()
