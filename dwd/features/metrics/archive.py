@@ -1,6 +1,6 @@
 """The history on disk: one SQLite file of bounded size. One thread at a time uses it.
 
-Each sample is appended to `journal`. When a stretch closes, its chunks go to `chunks` and its samples are deleted.
+Samples are appended to `journal`. When a stretch closes, its chunks go to `chunks` and its samples are deleted.
 Samples that a process left behind become chunks at the next start.
 
 Invariants:
@@ -79,6 +79,8 @@ class Archive:
         self.saved_until = 0
         """The stretches of this process that end by then are in the file."""
         self.used_bytes = 0
+        self.is_folding = False
+        """More coarse chunks are due than the last sample had time to make."""
         self._on_evicted = on_evicted
         self._path = path
         self._vfs = vfs
@@ -118,11 +120,15 @@ class Archive:
 
     def append(self, at: int, samples: Mapping[str, Sample], ahead: float) -> None:
         """Keeps a sample. Then it does a bounded piece of folding and expiring."""
+        self.extend([(at, samples)], at, ahead)
+
+    def extend(self, slots: Iterable[tuple[int, Mapping[str, Sample]]], at: int, ahead: float) -> None:
+        """Does as `append` for several samples, in one transaction. The newest is that of `at`."""
         with self._using() as db:
-            packed = pack_samples(samples)
-            self._make_room(db, len(packed))
+            rows = [(start, pack_samples(samples)) for start, samples in slots]
+            self._make_room(db, sum(len(packed) for _, packed in rows))
             with _transaction(db):
-                db.execute("INSERT INTO journal VALUES (?, ?)", (at, packed))
+                db.executemany("INSERT INTO journal VALUES (?, ?)", rows)
                 db.execute("REPLACE INTO timeline VALUES (1, ?, ?)", (at, ahead))
             if self._fold(db, at):
                 _expire(db)
@@ -190,7 +196,8 @@ class Archive:
                     db.execute(f"UPDATE chunks SET folded = 1 {_UNFOLDED}", inside)
                     db.execute(_INSERT, made)
             left -= len(due)
-            if not left:
+            self.is_folding = not left
+            if self.is_folding:
                 return False
         return left < FOLDS_A_ROUND or now % FINEST.stretch == 0
 

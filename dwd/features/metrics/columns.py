@@ -68,6 +68,13 @@ class Chunk:
                 else:
                     column[slot] += value
 
+    def repeat(self, sample: Sample, times: int) -> None:
+        """Fills so many more slots with the sample that was put last."""
+        self.slots += times
+        for labels, values in sample.items():
+            for part, value in values.items():
+                self.series[labels][part].extend((value,) * times)
+
 
 def gaps(slots: int) -> Column:
     return array("d", (GAP,)) * slots

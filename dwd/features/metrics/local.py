@@ -2,6 +2,9 @@
 
 The event loop owns what is in memory, and works on it in pieces. One thread owns the file. Nothing waits for that
 thread while it fails or hangs: samples then stay in memory alone, and answers have gaps before them.
+
+Hazard: while a node is quiet, its samples reach the disk only with their stretch, or with the first sample after a
+change. So a crash loses up to ten minutes in which nothing happened.
 """
 
 from __future__ import annotations
@@ -18,7 +21,7 @@ from dwd.base.clock import Clock
 from dwd.base.errors import Busy, DeadlineExceeded, StorageFailed
 from dwd.base.work import Work
 from dwd.features.metrics.archive import Archive
-from dwd.features.metrics.columns import Chunk
+from dwd.features.metrics.columns import Chunk, Sample
 from dwd.features.metrics.evaluation import VALUES_MAX, Evaluation, Held, Partial, size, too_large
 from dwd.features.metrics.recent import Recent, Sampler, gauge_sample
 from dwd.features.metrics.resolutions import FINEST, resolution_for
@@ -103,6 +106,8 @@ class LocalHistory:
         self._reads = 0
         self._ranges = asyncio.Semaphore(RANGES_AT_ONCE)
         self._drop_after: int | None = None
+        self._unwritten: list[tuple[int, dict[str, Sample]]] = []
+        """The samples of the open stretch that the journal lacks."""
 
     @property
     def trouble(self) -> str:
@@ -118,9 +123,9 @@ class LocalHistory:
                 self._timeline.resume(*await self._thread(self._archive.timeline))
         await self._write(self._archive.recover)
 
-    async def sample(self) -> None:
+    async def sample(self, *, is_quiet: bool = False) -> None:
         """Records the slot that has just ended."""
-        await self._record(last=False)
+        await self._record(last=False, is_quiet=is_quiet)
 
     async def end(self) -> None:
         """Records the slot that has begun, so that a stop loses nothing."""
@@ -161,21 +166,31 @@ class LocalHistory:
         since = [(saved_until or 0) if number in old else 0 for number in range(len(queries))]
         return await self._turns(self._finish(evaluations, since, span))
 
-    async def _record(self, *, last: bool) -> None:
+    async def _record(self, *, last: bool, is_quiet: bool = False) -> None:
         samples = await self._turns(self.sampler.take())
         at = (int(self._timeline.now()) // STEP - (not last)) * STEP
         if self._timeline.has_returned():
-            self._recent, self._drop_after = Recent(), at
+            self._recent, self._drop_after, self._unwritten = Recent(), at, []
         at = max(at, self._recent.end - STEP)
         await self._turns(self._recent.put(at, samples))
+        samples = self._recent.newest()
+        if last:
+            await self._turns(self._recent.flush())
         stretches, ahead = self._recent.stretches(), self._timeline.ahead
+        is_new_stretch = at == stretches[-1].start
+        unwritten = [*(() if is_new_stretch else self._unwritten), (at, samples)]
+        is_disk_idle = not self._failure and self._writing_since is None and not self._archive.is_folding
+        if is_quiet and is_disk_idle and not is_new_stretch:
+            self._unwritten = unwritten
+            return
+        self._unwritten = []
 
         def save() -> None:
             if self._drop_after is not None:
                 self._archive.drop_after(self._drop_after)
                 self._drop_after = None
             self._archive.keep(stretches[:-1])
-            self._archive.append(at, samples, ahead)
+            self._archive.extend(unwritten, at, ahead)
             if last:  # the journal lacks the samples that the disk refused
                 self._archive.keep(stretches)
 

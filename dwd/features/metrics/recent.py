@@ -43,6 +43,8 @@ class Sampler:
                 effort = 0
                 yield
         room, self.left_out = SERIES_MAX, 0
+        if sum(map(len, found.values())) <= room:
+            return found
         for done, name in enumerate(sorted(found, key=lambda name: len(found[name]))):
             share = room // (len(found) - done)
             if len(found[name]) > share:
@@ -59,23 +61,23 @@ class Sampler:
         return gauge_sample(one) if isinstance(one, metrics.Gauge) else {}
 
     def _counter(self, counter: metrics.Counter) -> Sample:
-        before, sample = self._sums.get(counter.name, {}), Sample()
-        self._sums[counter.name] = counter.values()
-        for key, value in self._sums[counter.name].items():
-            gained = value - before.get(key, 0)
-            # A series that fell has ended and begun anew, as those of buckets do.
-            sample[_labels(key)] = {COUNT: gained if gained > 0 else value} if gained else _NOTHING
+        before = self._sums.get(counter.name, {})
+        sums = self._sums[counter.name] = counter.values()
+        sample = _create_empty_sample(sums)
+        for key, value in () if sums == before else sums.items():
+            if gained := value - before.get(key, 0):
+                # A series that fell has ended and begun anew, as those of buckets do.
+                sample[_labels(key)] = {COUNT: gained if gained > 0 else value}
         return sample
 
     def _histogram(self, histogram: metrics.Histogram) -> Sample:
-        before, sample = self._shapes.get(histogram.name, {}), Sample()
-        self._shapes[histogram.name] = histogram.values()
-        buckets = bucket_parts(histogram.bounds)
-        for key, shape in self._shapes[histogram.name].items():
-            counts, total, old = shape.counts, shape.total, before.get(key)
-            if old is not None and old.counts == counts:
-                sample[_labels(key)] = _NOTHING
+        before = self._shapes.get(histogram.name, {})
+        shapes = self._shapes[histogram.name] = histogram.values_since(before)
+        sample = _create_empty_sample(shapes)
+        for key, shape in shapes.items():
+            if (old := before.get(key)) is shape:
                 continue
+            counts, total, buckets = shape.counts, shape.total, bucket_parts(histogram.bounds)
             if old is not None and min(gains := [a - b for a, b in zip(counts, old.counts, strict=True)]) >= 0:
                 counts, total = gains, total - old.total
             used = {part: count for part, count in zip(buckets, counts, strict=True) if count}
@@ -86,6 +88,10 @@ class Sampler:
 def gauge_sample(gauge: metrics.Gauge) -> Sample:
     """Reads the gauge now. Call it on the event loop."""
     return {_labels(key): {MEAN: value} for value, key in gauge.readings() if math.isfinite(value)}
+
+
+def _create_empty_sample(keys: Iterable[metrics.Key]) -> Sample:
+    return cast("Sample", dict.fromkeys(keys, _NOTHING))
 
 
 def _labels(key: metrics.Key) -> Labels:
@@ -122,6 +128,8 @@ class Recent:
         self.end = 0
         """When the newest slot ends."""
         self._stretches: deque[Stretch] = deque(maxlen=CLOSED_STRETCHES + 1)
+        self._last: dict[str, tuple[Sample, int]] = {}
+        """Each metric's newest sample, and how many more slots it has filled that its chunk does not show yet."""
 
     @property
     def start(self) -> float:
@@ -129,19 +137,52 @@ class Recent:
 
     def put(self, at: int, samples: Mapping[str, Sample]) -> Work[None]:
         """Fills the slot that begins at `at`, which is not before the newest."""
+        if at != self.end or not self._stretches or at >= self._stretches[-1].end:
+            yield from self.flush()
         if not self._stretches or at >= self._stretches[-1].end:
             if self._stretches:
                 yield from _share_columns(self._stretches[-1])
             self._stretches.append(Stretch(start=at))
-        yield from self._stretches[-1].put(at, samples)
+        changed = {}
+        for metric in self._last.keys() - samples.keys():
+            self._write_repeats(metric)
+            del self._last[metric]
+        for metric, sample in samples.items():
+            last = self._last.get(metric)
+            if last is not None and last[0] == sample:
+                self._last[metric] = last[0], last[1] + 1
+            else:
+                self._write_repeats(metric)
+                changed[metric], self._last[metric] = sample, (sample, 0)
+        yield from self._stretches[-1].put(at, changed)
         self.end = at + FINEST.step
 
+    def newest(self) -> dict[str, Sample]:
+        """Returns the samples that were put last. Those that repeat are shared, so keeping many costs little."""
+        return {metric: sample for metric, (sample, _) in self._last.items()}
+
+    def flush(self) -> Work[None]:
+        """Completes the chunks of the open stretch."""
+        effort = 0
+        for metric in list(self._last):
+            self._write_repeats(metric)
+            if (effort := effort + len(self._last.pop(metric)[0])) >= SERIES_A_PIECE:
+                effort = 0
+                yield
+
+    def _write_repeats(self, metric: str) -> None:
+        sample, repeats = self._last.get(metric) or ({}, 0)
+        if repeats:
+            self._stretches[-1].chunks[metric].repeat(sample, repeats)
+            self._last[metric] = sample, 0
+
     def stretches(self) -> list[Stretch]:
-        """Returns them, the oldest first. All but the last are closed."""
+        """Returns them, the oldest first. All but the last are closed, and that one needs a `flush`."""
         return list(self._stretches)
 
     def chunks(self, metric: str, since: float) -> list[Chunk]:
         """Returns the metric's chunks that begin at `since` or later, the oldest first."""
+        self._write_repeats(metric)
         return [one.chunks[metric] for one in self._stretches if one.start >= since and metric in one.chunks]
 
 

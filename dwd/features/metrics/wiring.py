@@ -13,6 +13,7 @@ from dwd.features.metrics.archive import Archive
 from dwd.features.metrics.local import DISK_SECONDS, LocalHistory
 from dwd.runtime.observability import increments, metrics
 from dwd.runtime.observability.metrics import Audience
+from dwd.runtime.quiet import QuietWatch
 from dwd.runtime.serial import ThreadLanes
 from dwd.runtime.turns import in_turns
 from dwd.runtime.worker import Progress
@@ -42,9 +43,9 @@ class HistoryWorker:
 
     name = "metrics.history"
 
-    def __init__(self, local: LocalHistory) -> None:
+    def __init__(self, local: LocalHistory, quiet: QuietWatch | None = None) -> None:
         self.begun = False
-        self._local = local
+        self._local, self._quiet = local, quiet
 
     @property
     def idle_seconds(self) -> float:
@@ -53,7 +54,7 @@ class HistoryWorker:
     async def work(self) -> Progress:
         if self.begun:
             await increments.gather()
-            await self._local.sample()
+            await self._local.sample(is_quiet=self._quiet is not None and self._quiet.period is not None)
         else:
             await self._local.begin()
             self.begun = True
@@ -73,7 +74,7 @@ def cluster_history(context: FeatureContext) -> ClusterHistory:
     lanes = ThreadLanes(threads=1, name="dwd-history")
     lane = lanes.lane("history")
     local = LocalHistory(archive, clock=clock, thread=lane.submit, turns=in_turns)
-    worker = HistoryWorker(local)
+    worker = HistoryWorker(local, context.workers.quiet)
 
     async def close() -> None:
         await context.workers.stop(worker.name)

@@ -180,7 +180,7 @@ class Counter(Cumulative[_Sum]):
         """Returns the sums by sorted label set."""
         with self._lock:
             found = {key: cell.total for key, cell in self._cells.items()}
-        for total, key in _read(self.name, self._followed):
+        for total, key in () if self._followed is tuple else _read(self.name, self._followed):
             found[key] = found.get(key, 0) + total
         return found
 
@@ -212,13 +212,19 @@ class Histogram(Cumulative[Distribution]):
         cell.total += more.total
         cell.exemplars.update(more.exemplars)
 
-    def values(self) -> dict[Key, Distribution]:
-        """Returns a copy of the distributions by sorted label set."""
+    def values_since(self, before: Mapping[Key, Distribution]) -> dict[Key, Distribution]:
+        """Does as `values`, but reuses the distributions of `before` whose counts have not changed."""
         with self._lock:
             return {
-                key: Distribution(cell.counts.copy(), cell.total, cell.exemplars.copy())
+                key: old
+                if (old := before.get(key)) is not None and old.counts == cell.counts
+                else Distribution(cell.counts.copy(), cell.total, cell.exemplars.copy())
                 for key, cell in self._cells.items()
             }
+
+    def values(self) -> dict[Key, Distribution]:
+        """Returns a copy of the distributions by sorted label set."""
+        return self.values_since({})
 
 
 class Gauge(Instrument):

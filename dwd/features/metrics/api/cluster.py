@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from enum import StrEnum
+from functools import lru_cache
 from typing import TypeVar
 
 from dwd.base.clock import Clock
@@ -36,6 +37,8 @@ from dwd.runtime.turns import in_turns
 SPAN_SECONDS = 8.0
 PROBE_SECONDS = 0.5
 """A node that failed last time gets so long to show that it is back, before it is asked and waited for."""
+QUERIES_CACHED = 256
+"""Alert rules ask the same queries every few seconds."""
 MERGE_SECONDS = 0.1
 """Nodes must answer so long before the deadline."""
 
@@ -94,7 +97,11 @@ class ClusterHistory:
     async def tell(self, request: pb.TellMetricsRequest, deadline: float) -> pb.TellMetricsReply:
         """Answers another node. Raises DwError."""
         require_modest(request.asked)
-        queries, span = [query_of(one) for one in request.asked.queries], span_of(request.asked)
+        request.DiscardUnknownFields()  # they would make the cache's keys unbounded
+        queries, span = (
+            [_decode_query(one.SerializeToString()) for one in request.asked.queries],
+            span_of(request.asked),
+        )
         name = self._names()[self._node]
         return partials_message(await self._local.tell(name, queries, span, request.now_unix_ms, deadline))
 
@@ -129,7 +136,7 @@ def _merged(queries: Sequence[Query], answers: list[list[Partial]]) -> Work[tupl
 
 def request_message(queries: Sequence[Query], span: Span) -> pb.QueryMetricsRequest:
     return pb.QueryMetricsRequest(
-        queries=map(query_message, queries),
+        queries=map(_encode_query, queries),
         seconds=span.seconds,
         step_seconds=span.step_seconds,
         end_unix_ms=span.end_unix_ms,
@@ -146,6 +153,14 @@ def query_message(query: Query) -> pb.MetricQuery:
         by=query.by,
         combine=query.combine,
     )
+
+
+_encode_query = lru_cache(maxsize=QUERIES_CACHED)(query_message)
+
+
+@lru_cache(maxsize=QUERIES_CACHED)
+def _decode_query(encoded: bytes) -> Query:
+    return query_of(pb.MetricQuery.FromString(encoded))
 
 
 def query_of(message: pb.MetricQuery, usual: Read = Read.VALUE) -> Query:
