@@ -84,6 +84,9 @@ class SloMeter:
             if seconds > bound:
                 count.miss(bucket, operation)
 
+    def has_counts(self) -> bool:
+        return any(count.total for count in self._counts.values())
+
     def take(self) -> list[Count]:
         """Returns what was counted since the last call."""
         taken = []

@@ -9,7 +9,7 @@ import asyncio
 import math
 from collections import defaultdict
 from collections.abc import Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import Protocol
 
 import structlog
@@ -41,6 +41,17 @@ class EvaluatorPort(Protocol):
         ...
 
 
+@dataclass(slots=True)
+class _LastResult:
+    """A rule's schedule and needs, and its last result with the inputs that it followed from."""
+
+    rule: Rule
+    period_seconds: int
+    needs: tuple[Need, ...]
+    inputs: object = None
+    result: RuleResult | None = None
+
+
 class Evaluator:
     """Implements `EvaluatorPort`. The leader of control calls it every few seconds."""
 
@@ -49,23 +60,42 @@ class Evaluator:
         self._clock = clock
         self._judged: dict[str, float] = {}
         self._called = self._since = -math.inf
+        self._last: dict[str, _LastResult] = {}
 
     async def evaluate(self, rules: Sequence[Rule]) -> list[RuleResult]:
         now = self._clock.monotonic()
         if now - self._called > PAUSE_SECONDS:
             self._since, self._judged = now, {}
         self._called = now
-        due = [rule for rule in rules if _is_due(rule, self._judged.get(rule.name), now)]
+        due = [rule for rule in rules if self._is_due(rule, now)]
         if not due:
             return []
         readings, failures = await self._read(due, now)
         self._judged.update((rule.name, now) for rule in due)
-        return [RuleResult(rule=rule, findings=await _judge(rule, readings, failures)) for rule in due]
+        return [await self._judge_if_changed(self._last[rule.name], readings, failures) for rule in due]
+
+    def _is_due(self, rule: Rule, now: float) -> bool:
+        """Periods begin at multiples of their length, so that rules fall due together and share a call."""
+        last, judged = self._last.get(rule.name), self._judged.get(rule.name)
+        if last is None or last.rule is not rule:
+            last = self._last[rule.name] = _LastResult(rule, _choose_period(rule), rule.condition.needs())
+        return judged is None or now // last.period_seconds != judged // last.period_seconds
+
+    async def _judge_if_changed(self, last: _LastResult, readings: Readings, failures: dict[Span, str]) -> RuleResult:
+        """Conditions over a span also depend on the time, so they are always judged."""
+        inputs = None
+        if not failures and all(need.span is NOW for need in last.needs):
+            series = [readings.series[need] for need in last.needs]
+            inputs = series, readings.silent, readings.down, readings.unready, readings.leader_unready
+        if last.result is None or inputs is None or inputs != last.inputs:
+            last.result = RuleResult(rule=last.rule, findings=await _judge(last.rule, readings, failures))
+            last.inputs = inputs
+        return last.result
 
     async def _read(self, rules: Sequence[Rule], now: float) -> tuple[Readings, dict[Span, str]]:
         """Returns what was read, and why a span could not be."""
         needs: dict[Span, list[Need]] = defaultdict(list)
-        wanted = (need for rule in rules for need in rule.condition.needs())
+        wanted = (need for rule in rules for need in self._last[rule.name].needs)
         for need in dict.fromkeys((UPTIME.need(), LEADERLESS.need(), MEMBER_DOWN.need(), *wanted)):
             needs[need.span].append(need)
         series: dict[Need, tuple[Series, ...]] = {}
@@ -87,11 +117,9 @@ class Evaluator:
         return _with_nodes(readings, new_leader=now - self._since < SETTLE_SECONDS), failures
 
 
-def _is_due(rule: Rule, judged: float | None, now: float) -> bool:
-    """Periods begin at multiples of their length, so that rules fall due together and share a call."""
+def _choose_period(rule: Rule) -> int:
     least = rule.condition.every_seconds
-    every = least * max(1, min(rule.for_seconds, rule.clear_seconds) // (JUDGEMENTS_IN_WAIT * least))
-    return judged is None or now // every != judged // every
+    return least * max(1, min(rule.for_seconds, rule.clear_seconds) // (JUDGEMENTS_IN_WAIT * least))
 
 
 def _with_nodes(readings: Readings, *, new_leader: bool) -> Readings:

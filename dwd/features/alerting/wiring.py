@@ -84,6 +84,7 @@ def alert_service(context: FeatureContext) -> AlertService:
         quorum=quorum,
         why_unwritable=evaluation.why_unwritable,
         outage_file=outage_file,
+        quiet_at=lambda: workers.quiet.confirmed_at,
         config=config,
         clock=clock,
         rng=rng,

@@ -23,6 +23,7 @@ from dwd.features.slo.spool import Spool
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.lookup import node_name
 from dwd.meta.core.control.slo_counters.table import VERSION
+from dwd.runtime import changes
 from dwd.runtime.worker import Progress
 
 TICK_SECONDS = 2.0
@@ -44,7 +45,10 @@ class Sampler(Protocol):
 
 
 class Collector:
-    """Worker "slo.count". `on_sealed` is called whenever the spool has got a batch."""
+    """Worker "slo.count". `on_sealed` is called whenever the spool has got a batch.
+
+    `quiet_at` returns when the node was last found quiet. What a sample finds is not charged to the time before that.
+    """
 
     name = "slo.count"
     idle_seconds = TICK_SECONDS
@@ -60,6 +64,7 @@ class Collector:
         maintenance: Callable[[], Iterable[Exclusion]],
         meter: SloMeter | None = None,
         on_sealed: Callable[[], None] = lambda: None,
+        quiet_at: Callable[[], float] = lambda: -math.inf,
     ) -> None:
         self._node, self._view, self._clock, self._spool = node, meta.view, clock, spool
         self._catalogue, self._sample, self._maintenance = Catalogue(meta, clock), sample, maintenance
@@ -67,12 +72,20 @@ class Collector:
         self._ticked_at = clock.monotonic()
         self._sealed_at = -math.inf
         self.meter = meter or SloMeter()
-        self._on_sealed = on_sealed
+        self._on_sealed, self._quiet_at = on_sealed, quiet_at
+
+    @property
+    def quiet_seconds(self) -> float:
+        """Replication lag and maintenance windows change with time alone."""
+        must_poll = self._batch.telling or self._view.federation() is not None or any(self._maintenance())
+        return 0.0 if must_poll else SAMPLE_SECONDS_MAX - TICK_SECONDS
 
     async def work(self) -> Progress:
         if (topology := self._view.topology_or_none()) is None:
             return Progress.IDLE
         news = self._gather(node_name(topology, self._node))
+        if news:
+            changes.notify()
         self.meter.follow(self._catalogue.known())
         if self._batch and self._is_due(len(topology.nodes)):
             await self._spool.seal(self._batch.cells())
@@ -100,6 +113,9 @@ class Collector:
         now, ticked_at = self._clock.unix_ms() // 1000, self._clock.monotonic()
         # The length is monotonic time: a wall clock that jumps must not make up seconds.
         length = min(max(1, math.ceil(ticked_at - self._ticked_at)), SAMPLE_SECONDS_MAX)
+        first = first_charged = now - length + 1
+        if self._ticked_at < self._quiet_at() and ticked_at - self._ticked_at > TICK_SECONDS + 1:
+            first_charged = max(first, now - int(ticked_at - self._quiet_at()))
         self._ticked_at = ticked_at
         windows = tuple(self._maintenance())
 
@@ -113,8 +129,9 @@ class Collector:
         news = bool(counts)
         for objective in self.meter.objectives if sampling else ():
             if objective.unit is Unit.SECONDS and (sample := self._sample(objective)) is not None:
-                self._batch.add_time(objective.series, sample, range(now - length + 1, now + 1), excluded=excluded)
-                for inside, seconds in groupby(range(now - sample.late_seconds + 1, now - length + 1), is_excluded):
+                self._batch.add_time(objective.series, Sample(), range(first, first_charged), excluded=excluded)
+                self._batch.add_time(objective.series, sample, range(first_charged, now + 1), excluded=excluded)
+                for inside, seconds in groupby(range(now - sample.late_seconds + 1, first_charged), is_excluded):
                     self._batch.add_time(objective.series, sample, seconds, excluded=inside)
                 news |= bool(sample.codes)
         return news

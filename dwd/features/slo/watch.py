@@ -68,6 +68,11 @@ class BudgetWatch:
         self._reader, self._admission = SloReader(meta, clock), Admission(meta, clock)
         self._exported: tuple[BudgetStatus, ...] = ()
 
+    @property
+    def quiet_seconds(self) -> float:
+        """Without new counts, the windows move only on the minute."""
+        return 0.0 if self._maintenance() else 60 - self._reader.now % 60
+
     async def work(self) -> Progress:
         if self._meta.view.topology_or_none() is None:
             return Progress.IDLE

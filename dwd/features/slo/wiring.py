@@ -32,8 +32,10 @@ async def start(context: FeatureContext) -> None:
         sample=Samplers(meta=meta, host=host, clock=clock, blocks=walker.counting, lag=lag, uncounted=walker.uncounted),
         maintenance=lambda: exclusions(meta.view).values(),
         on_sealed=partial(workers.wake, Sender.name),
+        quiet_at=lambda: workers.quiet.confirmed_at,
     )
     collector.begin()
+    workers.quiet.require(lambda: not collector.meter.has_counts())
     sender = Sender(meta=meta, clock=clock, spool=spool, led=lambda: bool(host.leader_node(CONTROL_GROUP)))
     watch = BudgetWatch(
         meta=meta, clock=clock, maintenance=partial(exclusions, meta.view), hold=partial(_hold_moves, context)

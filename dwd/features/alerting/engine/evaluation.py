@@ -13,6 +13,7 @@ from dataclasses import replace
 from dwd.base.clock import Clock, Rng
 from dwd.base.errors import DwError
 from dwd.base.work import Work
+from dwd.features.alerting.core.conditions.signal import LIVE_SECONDS
 from dwd.features.alerting.core.rule_result import RuleResult
 from dwd.features.alerting.engine.core import rounds
 from dwd.features.alerting.engine.core.engine_state import Draft, Tenure
@@ -22,7 +23,7 @@ from dwd.features.alerting.engine.core.outbox import FAILED_RULE
 from dwd.features.alerting.engine.core.overrides import in_force
 from dwd.features.alerting.engine.store import EngineStore
 from dwd.features.alerting.evaluator import EvaluatorPort
-from dwd.runtime.worker import Progress
+from dwd.runtime.worker import UNTIL_CHANGE, Progress
 
 ROUND_SECONDS = 2.0
 FOLLOWER_SECONDS = 30.0
@@ -77,6 +78,15 @@ class Evaluation:
         """Returns the last error if this node leads a control that is unwritable, or else an empty string."""
         return self._write_error if self._write_error and self._leads() else ""
 
+    @property
+    def quiet_seconds(self) -> float:
+        """Skips the rounds in which no rule falls due, unless an alert may have to be sent."""
+        if self._tenure is None:
+            return UNTIL_CHANGE
+        if self._store.last.alerts or self._store.last.incidents:
+            return 0.0
+        return (self._evaluated_at // LIVE_SECONDS + 1) * LIVE_SECONDS - self._clock.monotonic()
+
     async def work(self) -> Progress:
         if not self._leads():
             self._tenure, self._unfinished, self.unjudged = None, (), {}
@@ -102,7 +112,8 @@ class Evaluation:
             self._tenure = None
             return Progress.THROTTLED
         self._played, self._unfinished = self._clock.monotonic(), () if finished else results
-        self._on_round()
+        if self._store.last.deliveries:
+            self._on_round()
         return Progress.IDLE if finished else Progress.BUSY
 
     @contextmanager

@@ -9,6 +9,7 @@ A leader that cannot write to the group sends the same alert to every channel, b
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
@@ -29,7 +30,7 @@ from dwd.features.alerting.engine.core.silences import Muter
 from dwd.features.alerting.engine.dispatcher import send
 from dwd.features.alerting.engine.store import EngineStore
 from dwd.runtime.tasks import Tasks
-from dwd.runtime.worker import Progress
+from dwd.runtime.worker import UNTIL_CHANGE, Progress
 
 START_SECONDS = 60.0
 """How long a node that has just started waits for the others."""
@@ -98,21 +99,28 @@ class QuorumLossNotifier:
         config: Callable[[], AlertContext],
         clock: Clock,
         rng: Rng,
+        quiet_at: Callable[[], float] = lambda: -math.inf,
     ) -> None:
+        """`quiet_at` returns when the node was last found quiet, which it only is with a leader."""
         self._store, self._channels, self._tasks, self._quorum = store, channels, tasks, quorum
         self._outage_file, self._config, self._clock, self._rng = outage_file, config, clock, rng
-        self._why_unwritable = why_unwritable
+        self._why_unwritable, self._quiet_at = why_unwritable, quiet_at
         self._led_at = self._looked_at = clock.monotonic()
         self._was_led = self._loaded = False
         self._sending = _Sending()
         self._under_way: set[asyncio.Task[None]] = set()
         self.outage: Outage | None = None
 
+    @property
+    def quiet_seconds(self) -> float:
+        return 0.0 if self.outage is not None else UNTIL_CHANGE
+
     async def work(self) -> Progress:
         if not self._loaded:
             self._loaded = True
             self.outage = await self._outage_file.load()
-        looked_at, self._looked_at = self._looked_at, self._clock.monotonic()
+        self._led_at = max(self._led_at, self._quiet_at())
+        looked_at, self._looked_at = max(self._looked_at, self._quiet_at()), self._clock.monotonic()
         if self._looked_at - looked_at > STILL_SECONDS:
             self._led_at += self._looked_at - looked_at
         if (write_error := self._why_unwritable()) or not self._quorum.is_led():

@@ -24,6 +24,8 @@ from dwd.runtime.worker import Progress
 SAVE_SECONDS = 1.0
 SILENT_SECONDS = 60.0
 """After so long, a shard that no node reports counts as dead, although a silent node may hold it."""
+QUIET_SECONDS = 30.0
+"""On a quiet node only the devices can change unannounced. The other gauges are refreshed this often."""
 STALE_SECONDS = 60.0
 """What is older is not reported: a worker that was paused must not go on saying that all is well."""
 
@@ -43,6 +45,8 @@ class StateWatch:
         self._once_paused: set[str] = set()
         self._seen: Mapping[Gauge, list[tuple[float, Mapping[str, Label]]]] = {}
         self._seen_at = 0.0
+        self._quiet_period: object | None = None
+        self._device_states: object = None
 
     @contextmanager
     def exported(self) -> Iterator[None]:
@@ -54,11 +58,15 @@ class StateWatch:
 
     async def work(self) -> Progress:
         context, seen = self._context, defaultdict(list)
-        devices = await context.blocks.devices(recount=False)
+        devices = list(node.of_devices(await context.blocks.devices(recount=False)))
+        period, is_recent = context.workers.quiet.period, context.clock.monotonic() - self._seen_at < QUIET_SECONDS
+        if is_recent and devices == self._device_states and period is not None and period is self._quiet_period:
+            return Progress.IDLE
+        self._quiet_period, self._device_states = period, devices
         topology, walker = context.meta.view.topology_or_none(), context.healing.walker
         down = {row.node for row in topology.nodes if row.liveness is Liveness.DOWN} if topology else set()
         groups = await in_turns(node.of_groups(context.host, down, len(walker.uncounted()), self._dead_shards))
-        for instrument, value, labels in (*groups, *node.of_devices(devices), *self._others(topology)):
+        for instrument, value, labels in (*groups, *devices, *self._others(topology)):
             seen[instrument].append((float(value), labels))
         self._seen, self._seen_at = dict(seen), context.clock.monotonic()
         if topology is not None and context.host.leads(CONTROL_GROUP):  # last, so that no gauge waits for others

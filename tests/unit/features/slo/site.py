@@ -47,6 +47,7 @@ class Site:
         self.led, self.exposure = True, Sample()
         self.windows: list[Exclusion] = []
         self._boots = count()
+        self.quiet_at = 0.0
 
     def go_to(self, text: str) -> None:
         self.clock.set_unix_ms(at(text) * 1000)
@@ -61,6 +62,7 @@ class Site:
             spool=self.spool,
             sample=self._sample,
             maintenance=lambda: self.windows,
+            quiet_at=lambda: self.quiet_at,
         )
         self.collector.begin()
         self.sender = Sender(meta=self.meta, clock=self.clock, spool=self.spool, led=lambda: self.led)

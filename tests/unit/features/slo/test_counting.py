@@ -141,3 +141,11 @@ async def test_maintenance_consumes_no_budget_and_is_told(site: Site) -> None:
     counts = (await site.standing()).counts
     assert (counts.total, counts.bad, counts.excluded_total, counts.excluded_bad) == (20, 2, 10, 1)
     assert site.reader.maintenance(site.reader.rolling()) == tuple(site.windows)
+
+
+async def test_exposure_that_ends_a_sleep_is_not_charged_to_the_quiet_time(site: Site) -> None:
+    await site.tick()
+    total, _ = await site.counts("exposure")
+    site.quiet_at, site.exposure = site.clock.monotonic() + 6.5, Sample(codes=("blocks.degraded",))
+    await site.tick(8)
+    assert await site.counts("exposure") == (total + 8, 2)

@@ -27,7 +27,7 @@ async def context(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncItera
     """A leader with a real control, and no replica of any shard."""
     monkeypatch.setattr(node, "of_certificate", lambda *_: ())
     async with object_node(tmp_path) as real:
-        yield MagicMock(meta=real.meta, clock=CLOCK, blocks=AsyncMock())
+        yield MagicMock(meta=real.meta, clock=CLOCK, blocks=AsyncMock(), **{"workers.quiet.period": None})
 
 
 async def reported(watch: StateWatch, gauge: Any) -> float:
