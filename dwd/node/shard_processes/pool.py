@@ -54,6 +54,7 @@ class _Child(ChildProcess):
         super().__init__(process, line, clock, EXIT_SECONDS)
         self.machines: set[int] = set()
         self._meter = meter
+        self._has_worked = False
         self._idle: LifoQueue[Connection] = LifoQueue(CONNECTIONS)
         for connection in connections:
             self._idle.put(connection)
@@ -62,8 +63,11 @@ class _Child(ChildProcess):
     def has_exited(self) -> bool:
         return self._process.returncode is not None
 
+    def is_resting(self) -> bool:
+        return not self._has_worked and self._idle.full()
+
     async def heartbeat(self) -> None:
-        has_more = True
+        self._has_worked, has_more = False, True
         while has_more:
             report = await invoke(self.line, Reporter.report)
             self._meter.absorb(report.traffic)
@@ -80,6 +84,7 @@ class _Child(ChildProcess):
             connection.close()
             return None
         finally:
+            self._has_worked = True
             self._idle.put(connection)
 
     def disconnect(self) -> None:
