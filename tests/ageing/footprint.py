@@ -68,8 +68,9 @@ def settle_and_measure(store: Store) -> Footprint:
         assert len(children) > len(host.disks), "a gateway worker or a device process is not running"
         memory["daemons"] += KIB * _read_status(daemon, "RssAnon")
         for pid in children:
-            is_device = b"device_processes" in Path(f"/proc/{pid}/cmdline").read_bytes()
-            memory["device processes" if is_device else "gateway workers"] += KIB * _read_status(pid, "RssAnon")
+            module = Path(f"/proc/{pid}/cmdline").read_text()
+            kind = next((name for name in ("device_processes", "shard_processes") if name in module), "gateway_workers")
+            memory[kind.replace("_", " ")] += KIB * _read_status(pid, "RssAnon")
         files += _measure_directory(host.data) + _measure_directory(host.identity)
         for disk in host.disks:
             sizes = _measure_directory(disk.path)
