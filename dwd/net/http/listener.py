@@ -130,7 +130,6 @@ class Listener:
             _open.watch(lambda: [(self._gate.count, labels)]),
             _head_bytes.watch(lambda: [(self._gate.head_bytes, labels)]),
         ]
-        self._sweep_later()
 
     def take(self, sockets: Sequence[socket.socket]) -> None:
         """Accept on these listening sockets too. `close` closes them."""
@@ -171,9 +170,16 @@ class Listener:
         self._sockets.clear()
 
     def _sweep_later(self) -> None:
+        if self._sweep is None:
+            self._sweep = asyncio.get_running_loop().call_later(SWEEP_SECONDS, self._sweep_now)
+
+    def _sweep_now(self) -> None:
+        """Repeats only while there are connections."""
+        self._sweep = None
         self._gate.sweep()
         self._slots.evict_silent()
-        self._sweep = asyncio.get_running_loop().call_later(SWEEP_SECONDS, self._sweep_later)
+        if self._gate.count or self._slots.connections:
+            self._sweep_later()
 
     def _accept_batch(self, listening: socket.socket) -> None:
         """Accepts few connections a turn of the loop, since each brings work, and requests take a dozen turns."""
@@ -231,6 +237,7 @@ class Listener:
         return True
 
     def _admit(self, accepted: socket.socket, address: str) -> None:
+        self._sweep_later()
         accepted.setblocking(False)
         connecting = _Connecting(accepted)
         proxies = self._proxies if self._proxies is not None and self._proxies.trusts(address) else None
