@@ -22,11 +22,16 @@ from dwd.base.errors import DwError, NotFound, Unavailable
 from dwd.base.ids import CONTROL_GROUP
 from dwd.meta.local import Consensus
 from dwd.raft.status import GroupStatus
+from dwd.runtime.pulse import get_pulse
 
 FRESHNESS_SECONDS = 5.0
 """What was revoked longer ago is honoured by no node."""
 CONFIRM_SECONDS = 1.0
 """Between the beginnings of two confirmations, unless somebody waits for one."""
+QUIET_PULSES = 2
+"""Between two confirmations in a quiet cluster, where they share their frames with its pulse."""
+RETRY_SECONDS = 0.25
+"""After a failed confirmation, while the copy is still fresh."""
 ANSWER_SECONDS = 4.0
 """How long one confirmation may take. A late one of a busy leader still counts."""
 AGAIN_SECONDS = 0.05
@@ -60,9 +65,14 @@ class Freshness:
 
     async def run(self) -> None:
         """Keep the copy confirmed until cancelled. A node that starts is of no use before: it asks again soon."""
+        pulse = get_pulse(self._host)
         while True:
             due = self._clock.monotonic() + CONFIRM_SECONDS
-            await self._confirm(ANSWER_SECONDS)
+            if not await self._confirm(ANSWER_SECONDS):
+                due -= CONFIRM_SECONDS - RETRY_SECONDS if self.is_fresh() else 0
+            elif pulse.is_quiet:
+                await pulse.wait(QUIET_PULSES)
+                continue
             await asyncio.sleep(max(AGAIN_SECONDS, 0 if self._confirmed is None else due - self._clock.monotonic()))
 
     def require(self) -> None:

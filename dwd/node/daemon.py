@@ -95,6 +95,7 @@ class Daemon:
         storage = await stack.enter_async_context(Storage.open(node_context))
         _require_current_metadata(node_context, storage)
         metadata = await stack.enter_async_context(Metadata.open(node_context, network, storage.log))
+        lag.pulse = metadata.host.pulse
         window = await stack.enter_async_context(guard_version(node_context, metadata))
         audit_recovery(node_context.files, node_context.paths, node_context.identity.credential, metadata.trail)
         collector = await stack.enter_async_context(tracing_to_collector(self._settings, metadata.client.view))

@@ -56,6 +56,16 @@ class NapReply:
     agreed: bool
 
 
+class Activity(IntEnum):
+    """Whether a node needs ticks (`dwd.raft.host.quiet`)."""
+
+    ACTIVE = 0
+    IDLE = 1
+    """It ticks, but could stop."""
+    QUIET = 2
+    """It has stopped ticking."""
+
+
 @frozen
 class Beat:
     """A node lives: sent for all groups that rest, to every node with a member of one. In the group `NODES`."""
@@ -64,6 +74,9 @@ class Beat:
     """A random id of the sender's run. A new one shows that it has restarted and leads nothing."""
     resting: int
     """Digest of the groups that the sender leads, that rest, and that have a member on the receiver."""
+    activity: Activity = Activity.ACTIVE
+    late: tuple[NodeId, ...] = ()
+    """The nodes whose silence made the sender tick again."""
     source: ReplicaId = NO_REPLICA
     target: ReplicaId = NO_REPLICA
 

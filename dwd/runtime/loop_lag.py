@@ -14,8 +14,11 @@ import structlog
 from dwd.base.clock import Clock
 from dwd.runtime.observability import metrics
 from dwd.runtime.observability.metrics import Audience
+from dwd.runtime.pulse import Pulse
 
 PROBE_SECONDS = 0.25
+QUIET_SKIPPED_PROBES = 3
+"""A quiet node skips so many probes after each one."""
 RECENT_PROBES = 20
 """What `LoopLag.seconds` looks back on: five seconds."""
 BLOCKED_SECONDS = 1.0
@@ -31,6 +34,7 @@ class LoopLag:
     """Measures the loop that `run` runs on."""
 
     def __init__(self, clock: Clock, *, probe_seconds: float = PROBE_SECONDS) -> None:
+        self.pulse = Pulse()
         self._clock = clock
         self._probe_seconds = probe_seconds
         self._recent: deque[float] = deque(maxlen=RECENT_PROBES)
@@ -46,10 +50,12 @@ class LoopLag:
     async def run(self) -> None:
         """Measure until cancelled."""
         while True:
-            due = self._clock.monotonic() + self._probe_seconds
-            await asyncio.sleep(self._probe_seconds)
+            skipped = QUIET_SKIPPED_PROBES * self.pulse.is_quiet
+            seconds = (1 + skipped) * self._probe_seconds
+            due = self._clock.monotonic() + seconds
+            await asyncio.sleep(seconds)
             lag = max(self._clock.monotonic() - due, 0.0)
-            self._recent.append(lag)
+            self._recent.extend([0.0] * skipped + [lag])
             _LAG.record(lag)
             if lag >= BLOCKED_SECONDS:
                 _log.warning("event loop was blocked", lag_seconds=round(lag, 3))

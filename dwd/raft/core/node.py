@@ -241,6 +241,14 @@ class Node:
         """Tell that `tick` was not called for a while and is again (`dwd.raft.core.quiescence`)."""
         quiescence.woken(self._state, silent_ticks=silent_ticks, alive=alive)
 
+    def is_steady(self) -> bool:
+        """Returns whether ticks are needed only for heartbeats and reads."""
+        return quiescence.is_steady(self._state)
+
+    def count_silence(self, ticks: int) -> None:
+        """Tells a follower that was not ticked that its leader has been silent for at least so long."""
+        quiescence.count_silence(self._state, ticks)
+
     def forget_entries(self) -> None:
         """Give back the memory of entries that are durable and applied."""
         quiescence.forget_entries(self._state)

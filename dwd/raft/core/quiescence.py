@@ -18,7 +18,7 @@ from dwd.raft.core.elect import reset_election_timer
 from dwd.raft.core.quorum import holds_majority
 from dwd.raft.core.state import State
 from dwd.raft.core.status import ProgressState
-from dwd.raft.core.types import Role
+from dwd.raft.core.types import NO_REPLICA, Role
 
 
 def may_quiesce(state: State, away: Collection[ReplicaId]) -> bool:
@@ -61,6 +61,20 @@ def may_quiesce_behind(state: State, leader: ReplicaId, term: Term, index: LogIn
     )
 
 
+def is_steady(state: State) -> bool:
+    """Returns whether this replica needs ticks only for heartbeats and reads: its group is led, whole and in step."""
+    last, silence_max = state.log.last_index, 2 * state.options.heartbeat_ticks
+    if not state.commit == state.applied == state.log.stable == last or not state.may_lead:
+        return False
+    if state.doubt is not None or state.offer is not None or state.tree is not None or state.in_tree:
+        return False
+    if state.role is not Role.LEADER:
+        return state.leader != NO_REPLICA and state.timers.election <= silence_max
+    return state.transfer is None and all(
+        progress.match == last and progress.silent_ticks <= silence_max for progress in state.progress.values()
+    )
+
+
 def _settled(state: State) -> bool:
     """Returns whether the whole log is durable, committed and applied, and no work is pending."""
     last = state.log.last_index
@@ -90,6 +104,11 @@ def woken(state: State, *, silent_ticks: int, alive: Collection[ReplicaId]) -> N
         return
     reset_election_timer(state)
     timers.election = silent_ticks
+
+
+def count_silence(state: State, ticks: int) -> None:
+    if state.role is Role.FOLLOWER:
+        state.timers.election = max(state.timers.election, ticks)
 
 
 def forget_entries(state: State) -> None:

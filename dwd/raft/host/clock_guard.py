@@ -32,6 +32,8 @@ SAMPLE_SECONDS = 10.0
 """An answer older than this tells nothing any more."""
 RENEW_SECONDS = 5.0
 """While this node's clock is right, an answer is good for so long before its node is asked again."""
+QUIET_SECONDS = 55.0
+"""Both last so much longer in a quiet cluster. A node whose clock jumps notices that by itself, and ends the quiet."""
 ERROR_MS_MAX = 200.0
 """Half the round trip: slower answers tell too little."""
 RIGHT_SECONDS = 3.0
@@ -67,6 +69,7 @@ class ClockGuard:
 
     def __init__(self, clock: Clock) -> None:
         self.off = False
+        self.is_quiet = False
         self._off_since = 0.0
         self._clock = clock
         self._on_doubt: Callable[[], None] = lambda: None
@@ -109,7 +112,8 @@ class ClockGuard:
         """Says whether to ask the node now: always, unless the local clock is trusted and the answer recent."""
         sample = self._samples.get(node)
         sure = not self.off and self._jumped_at is None and self._opinion is not None and self._opinion.right
-        return not sure or sample is None or self._clock.monotonic() - sample.asked_at >= RENEW_SECONDS
+        renew_seconds = RENEW_SECONDS + QUIET_SECONDS * self.is_quiet
+        return not sure or sample is None or self._clock.monotonic() - sample.asked_at >= renew_seconds
 
     def heard(self, node: NodeId, unix_ms: int, *, asked_at: float, answered_at: float) -> None:
         """A node's clock said `unix_ms` at some moment between the two (seconds, monotonic)."""
@@ -122,7 +126,8 @@ class ClockGuard:
         """Look again. `peers`: the nodes, without this one, that vote in any group of this node."""
         now, ahead = self._clock.monotonic(), self._look()
         self._peers = frozenset(peers)
-        since = now - SAMPLE_SECONDS if self._jumped_at is None else max(self._jumped_at, now - SAMPLE_SECONDS)
+        oldest = now - SAMPLE_SECONDS - QUIET_SECONDS * self.is_quiet
+        since = oldest if self._jumped_at is None else max(self._jumped_at, oldest)
         self._samples = {
             node: sample for node, sample in self._samples.items() if node in self._peers and sample.asked_at >= since
         }

@@ -63,22 +63,30 @@ class ClockProbe:
 
     async def run(self) -> None:
         """Until cancelled."""
-        self._guard.on_suspicion(self._hurry.set)
+        self._guard.on_suspicion(self._suspect)
         while True:
             self._hurry.clear()
             nodes = self._voters()
             self._judge(nodes)
+            self._guard.is_quiet = self._engine.pulse.is_quiet
             if wanted := [node for node in nodes if self._guard.wants(node)]:
                 async with asyncio.TaskGroup() as asking:
                     for node in wanted:
                         _ = asking.create_task(self._ask(node))
                 self._judge(nodes)
+            if self._engine.pulse.is_quiet:
+                await self._engine.pulse.wait()
+                continue
             haste = bool(nodes) and self._guard.status().offset_seconds is None
             try:
                 async with asyncio.timeout(HASTE_SECONDS if haste else PROBE_SECONDS):
                     _ = await self._hurry.wait()
             except TimeoutError:
                 continue
+
+    def _suspect(self) -> None:
+        self._engine.quiet.resume()
+        self._hurry.set()
 
     def _voters(self) -> list[NodeId]:
         """Of all groups of this node, but this node; in a relay tree, neighbours stand in for them."""
@@ -99,6 +107,7 @@ class ClockProbe:
         was_off = self._guard.off
         self._guard.judge(nodes)
         if self._guard.off and not was_off:
+            self._engine.quiet.resume()
             now = self._clock.monotonic()
             for group, replica in self._engine.replicas.items():
                 replica.heed_clock(now)

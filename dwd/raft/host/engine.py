@@ -2,7 +2,7 @@
 
 It sleeps until something happens and never waits for disk or network: those tell it when they are done. A tick that
 comes late is one tick: a pause of this process must not make its followers stand. Its leaders are told how many were
-missed: what they heard before says nothing any more.
+missed: what they heard before says nothing any more. In an idle cluster, pulses replace ticks (`dwd.raft.host.quiet`).
 
 Invariant: an error in one group's turn stops that group here and no other; only a failed log stops the node.
 """
@@ -13,6 +13,7 @@ import asyncio
 from collections import deque
 from collections.abc import Callable, Coroutine, Sequence
 from functools import partial
+from math import inf
 from typing import Any
 
 import structlog
@@ -21,17 +22,19 @@ from dwd.base.clock import Clock
 from dwd.base.errors import Busy, DwError, InvariantViolation, StorageFailed, Unavailable
 from dwd.base.former_keywords import accept_former_keywords
 from dwd.base.frozen import frozen
-from dwd.base.ids import GroupId, NodeId, ReplicaId
+from dwd.base.ids import CONTROL_GROUP, GroupId, NodeId, ReplicaId
 from dwd.raft.core.status import NodeStatus
+from dwd.raft.core.types import Role
 from dwd.raft.host.context import NO_REPLICA_HERE, RejectionLog
 from dwd.raft.host.disk_latency import DiskLatency
 from dwd.raft.host.hibernation import Hibernation
 from dwd.raft.host.persister import Persister
+from dwd.raft.host.quiet import QuietMode
 from dwd.raft.host.relays import vouched_for
 from dwd.raft.host.replica import Replica
 from dwd.raft.options import HostOptions
 from dwd.raft.telemetry import DROPPED, LOOP_LAG_SECONDS
-from dwd.raft.transport import NODES, Absence, Absent, Beat, Nap, NapReply, Pace, Parcel, Transport
+from dwd.raft.transport import NODES, Absence, Absent, Activity, Beat, Nap, NapReply, Pace, Parcel, Transport
 from dwd.runtime.tasks import Tasks
 
 _log = structlog.get_logger("dwd.raft")
@@ -88,6 +91,11 @@ class Engine:
         self.hibernation = Hibernation(
             node=node, boot=boot, replicas=self.replicas, options=options, transport=transport, stir=self.stir
         )
+        self.quiet = QuietMode(node, self.replicas, self.hibernation, options)
+        self.pulse = self.quiet.pulse
+        self._timer: asyncio.TimerHandle | None = None
+        self._timer_at = inf
+        self._expired_at = -inf
 
     # -- what others tell the loop ------------------------------------------------------------------------------
 
@@ -99,6 +107,8 @@ class Engine:
             return
         self._inbox_size += len(parcels)
         self._inbox.append((node, group, parcels))
+        if group == NODES and any(self._is_pulse(node, parcel) for parcel in parcels):
+            self.pulse.fire()  # before the turn, so that what its tasks send shares a frame with the answer
         self._wake.set()
 
     def unreachable(self, node: NodeId) -> None:
@@ -114,9 +124,15 @@ class Engine:
 
     def wake(self, group: GroupId) -> None:
         """Somebody is about to want something of the group."""
+        self.quiet.resume()
         replica = self.replicas.get(group)
         if replica is not None:
             self.hibernation.wake(replica)
+
+    def stand_back(self, *, wanted: bool) -> None:
+        if wanted != self.standing_back:
+            self.standing_back = wanted
+            self.quiet.resume()
 
     def stir(self, group: GroupId) -> None:
         self._stirred.add(group)
@@ -142,6 +158,7 @@ class Engine:
 
     def close_replica(self, replica: Replica, error: DwError) -> None:
         replica.closed = True
+        self.quiet.resume()
         replica.log_work.close()
         self.hibernation.gone(replica)
         replica.proposals.close(error)
@@ -155,11 +172,15 @@ class Engine:
 
     async def run(self, persister: Persister) -> None:
         """Until cancelled."""
-        while True:
-            await self._wake.wait()
-            self._wake.clear()
-            self._turn()
-            persister.flush()
+        try:
+            while True:
+                await self._wake.wait()
+                self._wake.clear()
+                self._turn()
+                persister.flush()
+                self._set_timer(self.quiet.deadline() if self.pulse.is_quiet else inf)
+        finally:
+            self._set_timer(inf)
 
     async def run_ticks(self) -> None:
         """Until cancelled. Missed ticks are counted, not made up for."""
@@ -167,6 +188,10 @@ class Engine:
         due = self._clock.monotonic() + period
         while True:
             await asyncio.sleep(max(0.0, due - self._clock.monotonic()))
+            if self.pulse.is_quiet:
+                await self.pulse.wait_until_active()
+                due = self._clock.monotonic() + period
+                continue
             now = self._clock.monotonic()
             lag = max(0.0, now - due)
             LOOP_LAG_SECONDS.record(lag)
@@ -175,7 +200,29 @@ class Engine:
             self._tick_due = True
             self._wake.set()
 
+    def _set_timer(self, at: float) -> None:
+        if at != self._timer_at:
+            if self._timer is not None:
+                self._timer.cancel()
+            self._timer_at = at
+            if at != inf:
+                self._timer = asyncio.get_running_loop().call_later(at - self._clock.monotonic(), self._expire)
+
+    def _expire(self) -> None:
+        LOOP_LAG_SECONDS.record(max(0.0, self._clock.monotonic() - self._timer_at))
+        self._expired_at, self._timer_at = self._timer_at, inf
+        self.pulse.fire()
+        self._wake.set()
+
+    def _is_pulse(self, node: NodeId, parcel: Parcel) -> bool:
+        control = self.replicas.get(CONTROL_GROUP)
+        is_quiet = isinstance(parcel, Beat) and parcel.activity is Activity.QUIET
+        return is_quiet and control is not None and control.leadership.node == node
+
     def _turn(self) -> None:
+        if self.pulse.is_quiet:
+            lag = max(0.0, self._clock.monotonic() - self.quiet.deadline())
+            self._missed = int(lag * 1000 / self._options.tick_ms)
         inbox, self._inbox, self._inbox_size = self._inbox, deque(), 0
         for node, group, parcels in inbox:
             replica = self.replicas.get(group)
@@ -190,8 +237,7 @@ class Engine:
                     self.contacts.update(dict.fromkeys(vouched_for(replica, parcels), self._clock.monotonic()))
         if self._unreachable:
             self._report_unreachable()
-        if self._tick_due:
-            self._tick()
+        self._advance_time()
         stirred, self._stirred = self._stirred, set()
         for group in stirred:
             replica = self.replicas.get(group)
@@ -203,26 +249,57 @@ class Engine:
         if replica.dormant and replica.waits():
             self.hibernation.wake(replica)
         replica.pump()
+        if self.pulse.is_quiet:
+            self.quiet.inspect(replica, self._clock.monotonic())
 
     def _take_word(self, node: NodeId, parcels: Sequence[Parcel]) -> None:
         for parcel in parcels:
             if isinstance(parcel, Beat):
                 self.hibernation.beat(node, parcel)
+                self.quiet.receive(node, parcel)
             elif isinstance(parcel, Pace):
                 self.pace.heard(node, parcel.sync_us / 1_000_000, self._clock.monotonic())
+
+    def _advance_time(self) -> None:
+        if self.pulse.is_quiet:
+            self._pulse_if_due()
+        elif self._tick_due:
+            self._tick()
 
     def _tick(self) -> None:
         self._tick_due = False
         now = self._clock.monotonic()
         self.hibernation.tick(now)
         awake = [replica for replica in self.replicas.values() if not replica.dormant]
+        self.quiet.tick(now, awake)
         missed, self._missed = self._missed, 0
         for replica in awake:
             self._guard(replica, partial(replica.tick, now, missed))
             self._stirred.add(replica.group)
         self._on_tick(now)
 
+    def _pulse_if_due(self) -> None:
+        """Lets a heartbeat interval pass for leaders, and at most a tick for the others."""
+        self._tick_due = False
+        now = self._clock.monotonic()
+        if not self.quiet.is_pulse_due(max(now, self._expired_at)):  # timers may fire a little early
+            return
+        ticks = self.quiet.send_pulse(now)
+        for node in self.hibernation.peers() - self.quiet.partners:  # the control leader vouches for them
+            self.contacts[node] = now
+            self.hibernation.heard(node)
+        if not ticks:
+            return
+        self.hibernation.tick(now, is_pulse=True)
+        for replica in [replica for replica in self.replicas.values() if not replica.dormant]:
+            for _ in range(self._options.heartbeat_ticks if replica.soft.role is Role.LEADER else 1):
+                self._guard(replica, partial(replica.tick, now, 0))
+            self._stirred.add(replica.group)
+        for _ in range(ticks):
+            self._on_tick(now)
+
     def _report_unreachable(self) -> None:
+        self.quiet.resume()
         nodes, self._unreachable = self._unreachable, set()
         for node in nodes:
             self.hibernation.unreachable(node)

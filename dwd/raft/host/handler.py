@@ -19,6 +19,7 @@ class PeerHandler:
 
     def __init__(self, engine: Engine, copies: Copies, lifecycle: Lifecycle) -> None:
         self._engine = engine
+        self.pulse = engine.pulse
         self._copies = copies
         self._lifecycle = lifecycle
 

@@ -2,7 +2,7 @@
 
     leader                      members                       every node that has a member of a resting group
       │── Nap(term, index) ──────►│  stands exactly there?        │── Beat(boot, digest) ──► the others,
-      │◄── NapReply(agreed) ──────│  rests from now on            │   every heartbeat interval
+      │◄── NapReply(agreed) ──────│  rests from now on            │   every heartbeat interval, unless all are quiet
       rests once all have agreed
 
 A member rests only where it lacks nothing, and the leader only when everybody agreed who is not known to be dead; while
@@ -26,7 +26,7 @@ Source: CockroachDB, "quiescent ranges" (pkg/kv/kvserver/replica_raft_quiesce.go
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
 
 import structlog
@@ -37,7 +37,7 @@ from dwd.raft.core.types import Configuration, Role
 from dwd.raft.host.replica import Replica
 from dwd.raft.options import HostOptions
 from dwd.raft.telemetry import HIBERNATIONS
-from dwd.raft.transport import NODES, Beat, Nap, NapReply, Transport
+from dwd.raft.transport import NODES, Activity, Beat, Nap, NapReply, Transport
 
 LOOK_TICKS = 5
 """Between looks for groups that nobody uses."""
@@ -113,6 +113,17 @@ class Hibernation:
     def rests(self, group: GroupId) -> bool:
         return group in self._resting
 
+    def peers(self) -> set[NodeId]:
+        """Returns the nodes that expect Beats for the sake of hibernating groups."""
+        return set(self._peers)
+
+    def hears_all_within(self, nodes: set[NodeId]) -> bool:
+        """Returns whether all peers are among `nodes`, were heard lately, and agree on which groups hibernate."""
+        silence_max = 3 * self._options.heartbeat_ticks  # the transport may skip every other Beat
+        return all(
+            node in nodes and self._silence(node) <= silence_max and node not in self._disagreed for node in self._peers
+        )
+
     def __len__(self) -> int:
         """How many groups rest here."""
         return len(self._resting)
@@ -125,6 +136,11 @@ class Hibernation:
         if node in self._silent:
             self._silent.discard(node)
             self._wake_where(lambda rest: not rest.leader and node in rest.away)
+
+    def count_silence(self, nodes: Collection[NodeId], ticks: int) -> None:
+        """Takes the nodes as silent for at least so long."""
+        for node in self._heard.keys() & nodes:
+            self._heard[node] = min(self._heard[node], self._ticks - ticks)
 
     def beat(self, node: NodeId, beat: Beat) -> None:
         known, self._boots[node] = self._boots.get(node), beat.boot
@@ -189,20 +205,24 @@ class Hibernation:
 
     # -- ticks --------------------------------------------------------------------------------------------------
 
-    def tick(self, now: float) -> None:
+    def tick(self, now: float, *, is_pulse: bool = False) -> None:
         self._ticks += 1
         self._note_silence()
-        if self._ticks % self._options.heartbeat_ticks == 0:
-            for node in self._peers:
-                beat = Beat(boot=self._boot, resting=self._led.get(node, 0))
-                self._transport.send(node, NODES, [beat])
         for group in [group for group, asking in self._asking.items() if asking.until <= self._ticks]:
             self.wake(self._replicas[group])
-        if self._options.hibernate_seconds and self._ticks % LOOK_TICKS == 0:
+        if self._options.hibernate_seconds and (is_pulse or self._ticks % LOOK_TICKS == 0):
             since = now - self._options.hibernate_seconds
             for replica in tuple(self._replicas.values()):
                 if not replica.dormant and replica.soft.role is Role.LEADER and replica.used_at <= since:
                     self._ask(replica)
+
+    def are_beats_due(self) -> bool:
+        return self._ticks % self._options.heartbeat_ticks == 0
+
+    def send_beats(self, nodes: Collection[NodeId], activity: Activity, late: Collection[NodeId] = ()) -> None:
+        for node in nodes:
+            beat = Beat(boot=self._boot, resting=self._led.get(node, 0), activity=activity, late=tuple(late))
+            self._transport.send(node, NODES, [beat])
 
     def _note_silence(self) -> None:
         patience = self._options.election_ticks

@@ -338,7 +338,7 @@ class Host(HostView):
 
     def stand_back(self, *, wanted: bool) -> None:
         """Lets the replicas here refuse handovers and stand last in elections. They still win where nobody else can."""
-        self._engine.standing_back = wanted
+        self._engine.stand_back(wanted=wanted)
 
     def note_poor_links(self) -> None:
         """Has this node give away what it leads, and stand back for a while."""

@@ -22,6 +22,7 @@ from dwd.raft.status import GroupStatus
 from dwd.raft.telemetry import APPLY_LAG, FOLLOWER_LAG, GROUPS, TERM
 from dwd.raft.transport import Absence
 from dwd.runtime.observability.metrics import Reading
+from dwd.runtime.pulse import Pulse
 
 
 class HostView:
@@ -77,6 +78,11 @@ class HostView:
     def hibernates(self, group: GroupId) -> bool:
         """Whether the group rests here: nobody uses it."""
         return self._engine.hibernation.rests(group)
+
+    @property
+    def pulse(self) -> Pulse:
+        """Tells periodic tasks whether the cluster is quiet, and wakes them together while it is."""
+        return self._engine.pulse
 
     def leader_node(self, group: GroupId) -> NodeId:
         """Where the leader is as far as the local replica knows; 0 if it does not, or is not here."""

@@ -29,6 +29,7 @@ Transfer = Callable[[GroupId, float], Awaitable[NodeId]]
 
 async def hand_over_all(engine: Engine, transfer: Transfer, clock: Clock, *, seconds: float) -> None:
     """Returns once every group led here is led elsewhere, or cannot be, or `seconds` are over."""
+    engine.quiet.resume()
     led = [
         group
         for group, replica in engine.replicas.items()

@@ -16,6 +16,7 @@ from dwd.raft.snapshots.pages import Extent
 from dwd.raft.transport import (
     Absence,
     Absent,
+    Activity,
     Beat,
     Nap,
     NapReply,
@@ -234,7 +235,8 @@ def _nap_reply(source: ReplicaId, target: ReplicaId, term: Term, body: pb.NapRep
 
 
 def _beat(source: ReplicaId, target: ReplicaId, _: Term, body: pb.Beat) -> Beat:
-    return Beat(source=source, target=target, boot=body.boot, resting=body.resting)
+    activity, late = Activity(body.activity), tuple(map(NodeId, body.late))
+    return Beat(source=source, target=target, boot=body.boot, resting=body.resting, activity=activity, late=late)
 
 
 def _pace(source: ReplicaId, target: ReplicaId, _: Term, body: pb.Pace) -> Pace:

@@ -57,6 +57,8 @@ class Encoder:
                 continue
             if isinstance(parcel, Beat):
                 out.beat.boot, out.beat.resting = parcel.boot, parcel.resting
+                out.beat.activity = parcel.activity
+                out.beat.late.extend(parcel.late)
                 out.beat.SetInParent()
                 continue
             if isinstance(parcel, Pace):

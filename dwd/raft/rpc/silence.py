@@ -7,6 +7,7 @@ from collections import deque
 from collections.abc import Callable, Iterable
 
 from dwd.base.ids import NodeId
+from dwd.runtime.pulse import Pulse
 
 LOOK_SECONDS = 0.25
 STEADY_LOOKS = 3
@@ -29,6 +30,7 @@ class SilenceDetector:
         self._changed = changed
         self._missed: set[NodeId] = set()
         self.gaps = Gaps()
+        self.pulse = Pulse()
         self.heard: set[NodeId] = set()
         """The nodes that have sent a frame since the last poll."""
         self._looks: dict[NodeId, tuple[int, int]] = {}
@@ -42,6 +44,10 @@ class SilenceDetector:
         while True:
             due = loop.time() + LOOK_SECONDS
             await asyncio.sleep(LOOK_SECONDS)
+            if self.pulse.is_quiet:
+                self.gaps.reset()
+                await self.pulse.wait_until_active()
+                continue
             await self.gaps.measure(loop.time() - due)
             self.look()
 
@@ -79,6 +85,11 @@ class Gaps:
         """What the last frame of each peer asked for."""
         self._overloaded: dict[NodeId, int] = {}
         self._heard: deque[frozenset[NodeId]] = deque(maxlen=HEARD_LOOKS)
+
+    def reset(self) -> None:
+        """Forgets all overload."""
+        self.own_ms = 0
+        self._overloaded.clear()
 
     def seconds_for(self, node: NodeId) -> float:
         """Returns the pause after a frame to the node."""

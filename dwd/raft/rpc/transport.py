@@ -32,7 +32,8 @@ from dwd.raft.rpc.encode import Encoder
 from dwd.raft.rpc.service import RaftService
 from dwd.raft.rpc.silence import SilenceDetector
 from dwd.raft.telemetry import DROPPED
-from dwd.raft.transport import NODES, Beat, Parcel, SnapshotItem, SnapshotRequest, TransportHandler
+from dwd.raft.transport import NODES, Activity, Beat, Parcel, SnapshotItem, SnapshotRequest, TransportHandler
+from dwd.runtime.pulse import get_pulse
 from dwd.runtime.tasks import Tasks
 
 _log = structlog.get_logger("dwd.raft")
@@ -80,6 +81,7 @@ class GrpcTransport:
 
     async def start(self, handler: TransportHandler) -> None:
         self._handler = handler
+        self._silence.pulse = get_pulse(handler)
         self._service.open(handler)
         _ = self._tasks.spawn(self._silence.run(), name="hearing")
 
@@ -153,7 +155,7 @@ class PeerStream:
     waits `NEWS_SECONDS` for one of them to replace it. Under load this saves half of the messages of a commit.
 
     Any frame shows that this node is alive. So a Beat that follows other messages waits to share a frame with the next
-    ones. If none come, the next Beat is sent instead.
+    ones. If none come, the next Beat is sent instead. A pulse, or a change of activity, never waits.
 
     Calls `on_broken` whenever the stream breaks or cannot be opened. The owner runs `run` as a task.
     """
@@ -185,6 +187,7 @@ class PeerStream:
         )
         self._news: dict[GroupId, Append] = {}
         self._beat: Beat | None = None
+        self._activity = Activity.ACTIVE
         self._spoke = False
         """Other parcels were sent since the last Beat."""
 
@@ -196,7 +199,8 @@ class PeerStream:
         for parcel in parcels:
             size = PARCEL_BYTES
             if isinstance(parcel, Beat):
-                self._beat, self._spoke = parcel if self._spoke else None, False
+                may_wait = self._spoke and parcel.activity is self._activity is not Activity.QUIET and not parcel.late
+                self._beat, self._spoke, self._activity = parcel if may_wait else None, False, parcel.activity
                 if self._beat is None:
                     self._tell(group, parcel, size)
                 continue

@@ -26,6 +26,7 @@ from dwd.pb.rpc.v1 import routes_pb2 as pb
 from dwd.raft.core.messages import Append
 from dwd.raft.rpc.silence import SilenceDetector
 from dwd.raft.transport import Parcel
+from dwd.runtime.pulse import get_pulse
 from tests.fakes.meta_group import CLUSTER
 from tests.fakes.virtual_time import VirtualClock
 from tests.sim.network import Endpoint, Network, unanswered
@@ -193,7 +194,9 @@ class RoutedNetwork(Network):
             self.loop.call_soon(source.listening().broken, target)
 
     def _deliver(self, endpoint: Endpoint, source: NodeId, group: GroupId, parcels: Sequence[Parcel]) -> None:
-        self.routes[endpoint.node].silence.heard.add(source)
+        silence = self.routes[endpoint.node].silence
+        silence.pulse = get_pulse(endpoint.handler)
+        silence.heard.add(source)
         super()._deliver(endpoint, source, group, parcels)
 
     def connected(self, one: NodeId, other: NodeId) -> bool:

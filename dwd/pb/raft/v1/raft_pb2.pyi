@@ -244,18 +244,28 @@ class Beat(_message.Message):
 
     BOOT_FIELD_NUMBER: _builtins.int
     RESTING_FIELD_NUMBER: _builtins.int
+    ACTIVITY_FIELD_NUMBER: _builtins.int
+    LATE_FIELD_NUMBER: _builtins.int
     boot: _builtins.int
     resting: _builtins.int
     """digest of the resting groups led there with a member on the receiver"""
+    activity: _builtins.int
+    """0: active, 1: idle, 2: has stopped ticking"""
+    @_builtins.property
+    def late(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """the nodes whose silence made the sender tick again"""
+
     def __init__(
         self,
         *,
         boot: _builtins.int = ...,
         resting: _builtins.int = ...,
+        activity: _builtins.int = ...,
+        late: _abc.Iterable[_builtins.int] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["boot", b"boot", "resting", b"resting"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["activity", b"activity", "boot", b"boot", "late", b"late", "resting", b"resting"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

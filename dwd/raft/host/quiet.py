@@ -1,0 +1,166 @@
+"""Decides when the whole cluster stops ticking, and when it resumes.
+
+    control leader                 every other node
+      │◄── Beat(IDLE) ───────────────│  nothing has happened here for an election timeout
+      │─── Beat(QUIET), heartbeats ─►│  all are idle: this pulse replaces the ticks, once a second
+      │◄── Beat(QUIET), replies ─────│
+      │◄── Beat(ACTIVE) ─────────────│  a request, a fault or a missed pulse: everybody ticks again
+
+The control leader watches all nodes, so hibernating groups need no Beats between other pairs. Releases before 1.3
+always report ACTIVE, which keeps their cluster ticking. So does a node that is down, and a relay tree.
+
+Invariants:
+* Pulses affect only timeouts. With lease reads, a follower's timers never run faster than with ticks.
+* A node stays quiet only while pulses, or all answers to them, keep arriving. A lost Beat therefore resumes ticks.
+* A late node gets two more heartbeat intervals to answer before any election, since the pause may have been local.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from math import inf
+
+from dwd.base.ids import CONTROL_GROUP, GroupId, NodeId
+from dwd.raft.host.hibernation import Hibernation
+from dwd.raft.host.leadership import NO_NODE
+from dwd.raft.host.replica import Replica
+from dwd.raft.options import HostOptions
+from dwd.raft.transport import Activity, Beat
+from dwd.runtime.pulse import Pulse
+
+PULSE_SECONDS_MAX = 1.0
+"""Readers of `Host.last_contact` expect to hear a live node so often."""
+GRACE_HEARTBEATS = 2
+"""A pulse, its answer or a read of the control group may be late by so many heartbeat intervals."""
+
+
+class QuietMode:
+    """The engine reports events, and calls `is_pulse_due` in each quiet turn and at `deadline`. Times are monotonic."""
+
+    def __init__(
+        self, node: NodeId, replicas: Mapping[GroupId, Replica], hibernation: Hibernation, options: HostOptions
+    ) -> None:
+        self.pulse = Pulse()
+        self._node, self._replicas, self._hibernation, self._options = node, replicas, hibernation, options
+        self._tick_seconds = options.tick_ms / 1000
+        self._pulse_seconds = min(PULSE_SECONDS_MAX, options.election_ticks * self._tick_seconds)
+        self._grace_seconds = GRACE_HEARTBEATS * options.heartbeat_ticks * self._tick_seconds
+        self._is_enabled = options.hibernate_seconds > 0 and self._grace_seconds < self._pulse_seconds
+        self._idle_ticks = 0
+        self._idle_nodes: set[NodeId] = set()
+        """The nodes that have reported no activity since the last pulse, or since this one became idle."""
+        self._leader = NO_NODE
+        self.partners: set[NodeId] = set()
+        """The control leader, or on that node all others."""
+        self._is_pulse_received = False
+        self._ticked_at = -inf
+        self._reading_since = inf
+
+    def resume(self, late: Collection[NodeId] = ()) -> None:
+        """Has the cluster tick for at least an election timeout. `late` are the nodes that missed a pulse."""
+        was_idle, self._idle_ticks = self._is_idle(), 0
+        if was_idle:
+            self._idle_nodes.clear()
+            self._is_pulse_received = self.pulse.is_quiet = False
+            self._reading_since = inf
+            self._hibernation.send_beats(self.partners | self._hibernation.peers(), Activity.ACTIVE, late)
+            self.pulse.fire()
+
+    def tick(self, now: float, awake: Collection[Replica]) -> None:
+        """Counts an ordinary tick, and sends the Beats that are due."""
+        if self._is_enabled and all(map(self._is_steady, awake)) and self._find_partners():
+            self._idle_ticks += 1
+        else:
+            self.resume()
+        self._ticked_at = now
+        is_idle = self._is_idle()
+        if is_idle and self._leader == self._node and self.partners <= self._idle_nodes:
+            self.pulse.is_quiet = True
+            _ = self.send_pulse(now)
+        elif self._hibernation.are_beats_due():
+            nodes = self._hibernation.peers() | (self.partners if is_idle else set())
+            self._hibernation.send_beats(nodes, Activity.IDLE if is_idle else Activity.ACTIVE)
+
+    def receive(self, node: NodeId, beat: Beat) -> None:
+        is_pulse = beat.activity is Activity.QUIET and node == self._leader
+        if is_pulse and not self.pulse.is_quiet and not all(map(self._is_steady, self._replicas.values())):
+            self.resume()
+        if is_pulse and self._is_idle():
+            self._is_pulse_received = self.pulse.is_quiet = True
+        elif is_pulse:
+            self._hibernation.send_beats({node}, Activity.ACTIVE)
+        elif beat.activity is Activity.ACTIVE or node == self._leader:
+            self._idle_nodes.discard(node)
+            if self.pulse.is_quiet:
+                self.resume(beat.late)
+                self._count_silence(beat.late)
+        elif self._is_idle():
+            self._idle_nodes.add(node)
+
+    def inspect(self, replica: Replica, now: float) -> None:
+        """Resumes ticks if a replica that has just worked needs them. Reads of the control group go on at rest."""
+        if not self._is_steady(replica):
+            self.resume()
+        elif replica.group == CONTROL_GROUP:
+            self._reading_since = min(self._reading_since, now) if len(replica.reads) else inf
+
+    def deadline(self) -> float:
+        return min(self._pulse_deadline(), self._reading_since + self._grace_seconds)
+
+    def is_pulse_due(self, now: float) -> bool:
+        """Resumes ticks instead if something is overdue."""
+        if self._is_pulse_received:
+            return True
+        if now < self.deadline():
+            return False
+        if not self._pulse_deadline() <= now < self.deadline() + self._grace_seconds:  # a slow read, or a local pause
+            self.resume()
+        elif late := self.partners - self._idle_nodes:
+            self.resume(late)
+            self._count_silence(late)
+        return self.pulse.is_quiet
+
+    def send_pulse(self, now: float) -> int:
+        """Sends the pulse, or the answer to it. Returns the number of ticks that it replaces."""
+        ticks = int(min(now - self._ticked_at, self._pulse_seconds) / self._tick_seconds)
+        self._ticked_at, self._is_pulse_received = now, False
+        self._idle_nodes.clear()
+        self._hibernation.send_beats(self.partners, Activity.QUIET)
+        return ticks
+
+    def _pulse_deadline(self) -> float:
+        if self._leader != self._node:
+            return self._ticked_at + self._pulse_seconds + self._grace_seconds
+        return self._ticked_at + (self._pulse_seconds if self.partners <= self._idle_nodes else self._grace_seconds)
+
+    def _is_idle(self) -> bool:
+        return self._idle_ticks >= self._options.election_ticks
+
+    def _is_steady(self, replica: Replica) -> bool:
+        if replica.dormant:
+            return True
+        if replica.group != CONTROL_GROUP and (replica.used_at >= self._ticked_at or len(replica.reads)):
+            return False
+        is_impaired = replica.quarantined is not None or replica.absent or replica.hindrance() is not None
+        return not (is_impaired or replica.proposals.waiting()) and replica.core.is_steady()
+
+    def _find_partners(self) -> bool:
+        """Returns whether the control leader is the same as before, and watches every node that matters here."""
+        control = self._replicas.get(CONTROL_GROUP)
+        if control is None or control.dormant:
+            return False
+        others = {member.node for member in control.configurations[-1][1].members} - {self._node}
+        previous, self._leader = self._leader, control.leadership.node
+        self.partners = others if self._leader == self._node else others & {self._leader}
+        return previous == self._leader != NO_NODE and self._hibernation.hears_all_within(others)
+
+    def _count_silence(self, late: Collection[NodeId]) -> None:
+        """Counts the time since the last pulse as silence of the late nodes, unless that could break a lease."""
+        if self._options.lease_reads:
+            return
+        ticks = round((self._pulse_seconds - self._grace_seconds) / self._tick_seconds)
+        # Without the control leader, nobody has vouched for any peer.
+        self._hibernation.count_silence(self._hibernation.peers() if self._leader in late else late, ticks)
+        for replica in self._replicas.values():
+            if not replica.dormant and replica.leadership.node in late:
+                replica.core.count_silence(ticks)

@@ -1,0 +1,35 @@
+"""Lets the periodic tasks of a quiet node share one wake-up, in place of a timer each."""
+
+from __future__ import annotations
+
+import asyncio
+
+
+class Pulse:
+    """Belongs to one event loop. Its owner calls `fire` at least every two seconds while `is_quiet`, and at its end."""
+
+    def __init__(self) -> None:
+        self.is_quiet = False
+        self._fired = asyncio.Event()
+        self._resumed = asyncio.Event()
+
+    def fire(self) -> None:
+        for event in (self._fired,) if self.is_quiet else (self._fired, self._resumed):
+            event.set()
+            event.clear()
+
+    async def wait_until_active(self) -> None:
+        while self.is_quiet:
+            _ = await self._resumed.wait()
+
+    async def wait(self, count: int = 1) -> None:
+        """Returns after so many pulses, or as soon as the node is not quiet."""
+        for _ in range(count):
+            if self.is_quiet:
+                _ = await self._fired.wait()
+
+
+def get_pulse(owner: object) -> Pulse:
+    """Returns the optional `pulse` of an implementation of a port, or one that is never quiet."""
+    pulse = getattr(owner, "pulse", None)
+    return pulse if isinstance(pulse, Pulse) else Pulse()
