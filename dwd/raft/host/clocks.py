@@ -18,7 +18,7 @@ from dwd.base.clock import Clock
 from dwd.base.errors import DwError
 from dwd.base.ids import GroupId, NodeId
 from dwd.raft.core.types import Role
-from dwd.raft.host.clock_guard import HANDOVER_SECONDS, ClockGuard
+from dwd.raft.host.clock_guard import HANDOVER_SECONDS, RENEW_SECONDS, ClockGuard
 from dwd.raft.host.engine import Engine
 from dwd.raft.host.relays import reference_nodes
 
@@ -60,6 +60,7 @@ class ClockProbe:
         self._guard = guard
         self._hand_over = hand_over
         self._hurry = asyncio.Event()
+        self._quiet_at = float("-inf")
 
     async def run(self) -> None:
         """Until cancelled."""
@@ -68,7 +69,7 @@ class ClockProbe:
             self._hurry.clear()
             nodes = self._voters()
             self._judge(nodes)
-            self._guard.is_quiet = self._engine.pulse.is_quiet
+            self._follow_quiet()
             if wanted := [node for node in nodes if self._guard.wants(node)]:
                 async with asyncio.TaskGroup() as asking:
                     for node in wanted:
@@ -84,8 +85,16 @@ class ClockProbe:
             except TimeoutError:
                 continue
 
+    def _follow_quiet(self) -> None:
+        """Tells the guard whether the cluster is quiet, apart from brief activity."""
+        now = self._clock.monotonic()
+        if self._engine.pulse.is_quiet:
+            self._quiet_at = now
+        self._guard.is_quiet = now < self._quiet_at + RENEW_SECONDS
+
     def _suspect(self) -> None:
-        self._engine.quiet.resume()
+        """Keeps all nodes active until they have asked again, since most clocks may have jumped."""
+        self._engine.quiet.resume(seconds=RENEW_SECONDS + PROBE_SECONDS)
         self._hurry.set()
 
     def _voters(self) -> list[NodeId]:

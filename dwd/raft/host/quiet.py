@@ -56,9 +56,9 @@ class QuietMode:
         self._ticked_at = -inf
         self._reading_since = inf
 
-    def resume(self, late: Collection[NodeId] = ()) -> None:
-        """Has the cluster tick for at least an election timeout. `late` are the nodes that missed a pulse."""
-        was_idle, self._idle_ticks = self._is_idle(), 0
+    def resume(self, late: Collection[NodeId] = (), *, seconds: float = 0) -> None:
+        """Has the cluster tick for an election timeout and `seconds` more. `late` are the nodes that missed a pulse."""
+        was_idle, self._idle_ticks = self._is_idle(), min(self._idle_ticks, -int(seconds / self._tick_seconds))
         if was_idle:
             self._idle_nodes.clear()
             self._is_pulse_received = self.pulse.is_quiet = False

@@ -163,10 +163,12 @@ def test_leaders_stay_after_a_brief_fault(run, fault):
     run(scenario)
 
 
-def test_leadership_moves_when_the_clock_of_a_quiet_leader_jumps(run):
+@pytest.mark.parametrize(("jumping", "seconds"), [([1], 2), ([2, 3], 8)])
+def test_leadership_moves_when_a_jump_leaves_the_clock_of_a_quiet_leader_alone(run, jumping, seconds):
     async def scenario(cluster):
-        cluster.node(1).clock.unix_ms = lambda: VirtualClock().unix_ms() + 60_000
-        await until(lambda: not cluster.node(1).host.leads(CONTROL_GROUP), seconds=2)
+        for node in jumping:
+            cluster.node(node).clock.unix_ms = lambda: VirtualClock().unix_ms() + 60_000
+        await until(lambda: not cluster.node(1).host.leads(CONTROL_GROUP), seconds=seconds)
 
     run(scenario)
 
