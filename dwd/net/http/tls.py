@@ -10,6 +10,7 @@ from functools import lru_cache
 
 from dwd.base.crypto_policy import TLS_SUITES, TLS_VERSION_MIN
 from dwd.base.errors import InvalidArgument
+from dwd.net.http.cipher_order import prefer_aes_128
 from dwd.runtime import portable
 
 CONTEXTS_KEPT_MAX = 16
@@ -17,7 +18,9 @@ CONTEXTS_KEPT_MAX = 16
 
 def server_context() -> ssl.SSLContext:
     """Returns a new context, which has no certificate yet."""
-    return _restricted(ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER))
+    context = _restricted(ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER))
+    prefer_aes_128(context)
+    return context
 
 
 @lru_cache(maxsize=CONTEXTS_KEPT_MAX)
