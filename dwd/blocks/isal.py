@@ -22,7 +22,7 @@ import pyeclib.ec_iface
 
 from dwd.base.buffer_address import address_of
 from dwd.base.errors import InvariantViolation
-from dwd.runtime.buffers import uninitialized
+from dwd.runtime.buffers import allocate_write_once
 from dwd.runtime.files import Buffer
 from dwd.runtime.isal_library import load_isal
 
@@ -66,12 +66,12 @@ class IsalMath:
         if any(len(s) != length for s in sources):
             raise InvariantViolation("fragments of different lengths")
         views = [memoryview(source) for source in sources]
-        made = [uninitialized(length) for _ in range(count)]
+        made = [allocate_write_once(length) for _ in range(count)]
         inputs = (ctypes.c_void_p * len(sources))(*map(address_of, views))
-        outputs = (ctypes.c_void_p * count)(*(ctypes.addressof(ctypes.c_char.from_buffer(m)) for m in made if length))
+        outputs = (ctypes.c_void_p * count)(*(address_of(target) for target, _ in made))
         if length:
             self._encode(length, len(sources), count, tables, inputs, outputs)
-        return list(made)
+        return [fragment for _, fragment in made]
 
     def _tables(
         self, data: int, parity: int, sources: tuple[int, ...], want: tuple[int, ...]

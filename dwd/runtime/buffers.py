@@ -1,4 +1,8 @@
-"""Buffers that are about to be overwritten whole, and so need not be filled with zeros first."""
+"""Buffers that are about to be overwritten whole, and so need not be filled with zeros first.
+
+Their pool is malloc's heap, which `dwd.runtime.allocator` keeps paged in while they are in demand.
+Invariant: nobody gives a buffer back. Its memory is reused only when the last view of it is gone.
+"""
 
 from __future__ import annotations
 
@@ -6,20 +10,66 @@ import ctypes
 import mmap
 from collections.abc import Callable, Iterator, Sequence
 
-from dwd.base.units import KIB
+from dwd.base.units import GIB, KIB
 from dwd.runtime.files import Buffer
 
 CLEARED_BYTES_MAX = 32 * KIB
 """Up to this size, clearing costs less than a call through ctypes."""
+LARGE_BYTES_MIN = 128 * KIB
 
 _new: Callable[[None, int], bytearray] = ctypes.PYFUNCTYPE(ctypes.py_object, ctypes.c_char_p, ctypes.c_ssize_t)(
     ("PyByteArray_FromStringAndSize", ctypes.pythonapi)
 )
+_new_bytes: Callable[[None, int], bytes] = ctypes.PYFUNCTYPE(ctypes.py_object, ctypes.c_char_p, ctypes.c_ssize_t)(
+    ("PyBytes_FromStringAndSize", ctypes.pythonapi)
+)
+_address_of_bytes: Callable[[bytes], int] = ctypes.PYFUNCTYPE(ctypes.c_void_p, ctypes.py_object)(
+    ("PyBytes_AsString", ctypes.pythonapi)
+)
+
+
+class _Window(ctypes.Array[ctypes.c_ubyte]):
+    """Writable access to the memory of `owner`, which it keeps alive. One type serves all sizes, as types are slow."""
+
+    _type_, _length_ = ctypes.c_ubyte, GIB
+    owner: bytes
+
+
+class Demand:
+    """Counts the bytes of all large buffers so far. Threads may lose an update, which does no harm."""
+
+    total_bytes = 0
+
+
+DEMAND = Demand()
 
 
 def uninitialized(size: int) -> bytearray:
     """Hazard: it holds whatever this process has freed. No byte of it may be used before it is written."""
     return bytearray(size) if size <= CLEARED_BYTES_MAX else _new(None, size)
+
+
+def allocate_write_once(size: int) -> tuple[memoryview, memoryview]:
+    """Returns two views of an uninitialized buffer: one to fill it, and one to pass on afterwards.
+
+    A TLS transport copies what it cannot send at once, unless that is a view of `bytes`. So a large buffer is one.
+    Hazard: the first view must not be written after the second was passed on.
+    """
+    if not LARGE_BYTES_MIN <= size <= GIB:
+        view = memoryview(uninitialized(size))
+        return view, view
+    DEMAND.total_bytes += size
+    content = _new_bytes(None, size)
+    window = _Window.from_address(_address_of_bytes(content))
+    window.owner = content
+    return memoryview(window).cast("B")[:size], memoryview(content)
+
+
+def detach_views(pieces: list[Buffer]) -> None:
+    """Replaces the pieces with copies if they would keep far more memory alive than their own size."""
+    owners = {id(piece.obj): memoryview(piece.obj).nbytes for piece in pieces if isinstance(piece, memoryview)}
+    if sum(owners.values()) > 2 * sum(map(len, pieces)) + LARGE_BYTES_MIN:
+        pieces[:] = map(bytes, pieces)
 
 
 def page_aligned(buffers: Sequence[Buffer], piece_bytes: int) -> Iterator[memoryview]:

@@ -15,7 +15,7 @@ from pathlib import Path
 from dwd.base.errors import NoSpace, StorageFailed
 from dwd.base.units import KIB
 from dwd.runtime import libc, portable
-from dwd.runtime.buffers import uninitialized
+from dwd.runtime.buffers import allocate_write_once
 from dwd.runtime.descriptors import RESERVED
 from dwd.runtime.files import Buffer, File, Files
 from dwd.runtime.system_errors import translated, translated_sync
@@ -71,9 +71,9 @@ class OsFile:
     def read_cached(self, offset: int, length: int) -> Buffer | None:
         if not self._reads_nowait:
             return None
-        content = uninitialized(length)
+        target, content = allocate_write_once(length)
         try:
-            return content if portable.read_nowait(self._descriptor, content, offset) == length else None
+            return content if portable.read_nowait(self._descriptor, target, offset) == length else None
         except OSError as error:  # the caller's ordinary read reports a real failure
             self._reads_nowait = error.errno not in libc.UNSUPPORTED
             return None

@@ -49,7 +49,7 @@ _DIRECT = getattr(os, "O_DIRECT", 0)
 _PYTHON_HAS_NOWAIT = hasattr(os, "preadv") and hasattr(os, "RWF_NOWAIT")
 
 
-def read_nowait(descriptor: int, into: bytearray, offset: int) -> int:
+def read_nowait(descriptor: int, into: bytearray | memoryview, offset: int) -> int:
     """Reads what the page cache holds, and returns its size. The errno is EAGAIN if it holds nothing, and one of
     `libc.UNSUPPORTED` where such reads do not exist. Source: preadv2(2).
     """

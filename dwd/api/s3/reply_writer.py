@@ -21,11 +21,12 @@ from dwd.net.http.response import ResponseWriter
 from dwd.net.http.send_queue import UNSENT_BYTES_LOW, discard_on_close, room_bytes, unsent_bytes, wait_for_room
 from dwd.objects.download_pace import FAST_BYTES_PER_SECOND, DownloadPace, current_pace
 from dwd.objects.s3protocol.ascii_headers import ascii_header
+from dwd.runtime.buffers import detach_views
 from dwd.runtime.files import Buffer
 
 _SERVER = "dwd"
 GATHERED_BYTES_MAX = MIB
-"""Larger spans are written piece by piece: TLS copies all that it is given, however slowly the client reads."""
+"""Larger spans are written piece by piece: TLS may copy all that it is given, however slowly the client reads."""
 PACED_TLS_BYTES = 32 * KIB
 """A slow client's bytes are encrypted in pieces of this size, which leaves most of its TLS buffer untouched."""
 FLUSHED_FROM_BYTES = 16 * KIB
@@ -101,6 +102,7 @@ async def _write_span(
     request: web.BaseRequest, answer: ResponseWriter, span: list[Buffer], record: AccessRecord, idle_seconds: float
 ) -> None:
     """Writes the pieces and empties their list. Waits, and needs a timer, only when the connection is full."""
+    detach_views(span)  # a slow client must not keep the fragments that arrived together with its own
     count = len(span) if sum(map(len, span)) <= GATHERED_BYTES_MAX else 1
     if (pace := current_pace()) is not None and pace.span_bytes and request.secure:
         count, step = 1, PACED_TLS_BYTES

@@ -17,8 +17,8 @@ from typing import cast
 from dwd.base.errors import Corrupt, DwError, Unavailable
 from dwd.base.limits import MESSAGE_BYTES_MAX
 from dwd.base.units import KIB
-from dwd.net.rpc.exchange.core.batches import Scattered, pieces_of, size_of
-from dwd.runtime.buffers import uninitialized
+from dwd.net.rpc.exchange.core.batches import Pieces, Scattered, pieces_of, size_of
+from dwd.runtime.buffers import allocate_write_once
 from dwd.runtime.files import Buffer
 
 INTAKE_BYTES = 80 * KIB
@@ -27,6 +27,8 @@ UNSENT_BYTES_MAX = 512 * KIB
 """Once so much waits for the socket, the next write waits too."""
 UNREAD_BYTES_MAX = 256 * KIB
 """Once so much waits for a reader that is busy elsewhere, the socket is not read on."""
+JOINED_BYTES_MAX = 8 * KIB
+"""Each piece costs a TLS record at both ends, so neighbors are joined up to this size."""
 
 _LENGTH = struct.Struct(">I")
 _END = 0xFFFFFFFF
@@ -37,7 +39,7 @@ class SocketCarrier(asyncio.BufferedProtocol):
 
     def __init__(self) -> None:
         self.transport: asyncio.Transport
-        self._intake = self._filling = memoryview(bytearray(INTAKE_BYTES))
+        self._intake = self._filling = self._message = memoryview(bytearray(INTAKE_BYTES))
         self._filled = 0
         self._unread: deque[Buffer] = deque()
         self._unread_bytes = 0
@@ -70,9 +72,9 @@ class SocketCarrier(asyncio.BufferedProtocol):
         return message
 
     async def write(self, message: Buffer | Scattered, *, prefix: bytes = b"") -> None:
-        """Send `prefix` and `message` as one message, without a copy."""
+        """Send `prefix` and `message` as one message. Large pieces are not copied."""
         pieces = pieces_of(message)
-        await self._send((_LENGTH.pack(len(prefix) + size_of(pieces)) + prefix, *pieces))
+        await self._send(_join_small(_LENGTH.pack(len(prefix) + size_of(pieces)) + prefix, pieces))
 
     async def finish(self) -> None:
         await self._send((_LENGTH.pack(_END),))
@@ -81,7 +83,7 @@ class SocketCarrier(asyncio.BufferedProtocol):
     def cut(self) -> None:
         self._break(Unavailable("exchange.cut", "the connection was aborted"))
 
-    async def _send(self, pieces: tuple[Buffer, ...]) -> None:
+    async def _send(self, pieces: Pieces) -> None:
         await self._writable.wait()
         if self._broken is not None or self._finished or self.transport.is_closing():
             raise Unavailable("exchange.over", "the connection accepts no more messages")
@@ -111,8 +113,8 @@ class SocketCarrier(asyncio.BufferedProtocol):
         if self._filling is self._intake:
             self._split()
         elif self._filled == len(self._filling):
-            self._deliver(self._filling)
-            self._filling, self._filled = self._intake, 0
+            self._deliver(self._message)
+            self._filling, self._message, self._filled = self._intake, self._intake, 0
 
     def _split(self) -> None:
         """Deliver the whole frames of the intake, and prepare for the rest of the last."""
@@ -135,7 +137,7 @@ class SocketCarrier(asyncio.BufferedProtocol):
                 self._deliver(bytes(rest[:length]))
                 rest = rest[length:]
             else:
-                self._filling = memoryview(uninitialized(length))
+                self._filling, self._message = allocate_write_once(length)
                 break
         self._filled = len(rest)
         self._filling[: self._filled] = rest
@@ -158,3 +160,13 @@ class SocketCarrier(asyncio.BufferedProtocol):
             self.transport.abort()
             self._writable.set()
             self._wake_reader()
+
+
+def _join_small(head: bytes, pieces: Pieces) -> Pieces:
+    joined: list[Buffer] = [head]
+    for piece in pieces:
+        if len(joined[-1]) + len(piece) <= JOINED_BYTES_MAX:
+            joined[-1] = b"".join((joined[-1], piece))
+        else:
+            joined.append(piece)
+    return joined

@@ -18,7 +18,7 @@ from dwd.runtime.files import Buffer
 _ENTRY = struct.Struct(">IQ")
 ENTRY_HEAD_BYTES = _ENTRY.size
 
-SCATTERED_BYTES_MIN = 512 * KIB
+SCATTERED_BYTES_MIN = 128 * KIB
 """From this mean size of an entry, copying costs more than sending each piece by itself."""
 
 Pieces = Sequence[Buffer]
