@@ -3,7 +3,8 @@
 By default glibc keeps an arena for every few threads and gives little back: a daemon that peaked at 640 MiB stayed
 there. Mapping large buffers one by one gives them back at once, but pages each of them in anew: with a threshold of
 512 KiB a 16 MiB PUT cost 308 ms of processor, with blocks and fragments (4 MiB, 1 MiB) in the heaps about 170 ms. So
-they stay in the heaps, and the worker returns the holes of a burst once it is over.
+they stay in the heaps, and the worker returns the holes of a burst once it is over. While large buffers are in
+demand, the heaps are their pool and keep what is freed.
 
 Source: mallopt(3), malloc_trim(3), mallinfo2(3). Elsewhere than on glibc nothing is changed.
 """
@@ -21,9 +22,11 @@ from contextlib import contextmanager, suppress
 
 from dwd.base.clock import Clock
 from dwd.base.units import MIB
+from dwd.runtime.buffers import DEMAND
 from dwd.runtime.clock import SystemClock
 from dwd.runtime.libc import LIBRARY, call
 from dwd.runtime.processes import resident_bytes
+from dwd.runtime.resources import memory_bytes
 from dwd.runtime.worker import Progress
 
 _M_TRIM_THRESHOLD, _M_MMAP_THRESHOLD, _M_ARENA_MAX = -1, -3, -8
@@ -33,6 +36,11 @@ TRIMMED_FROM_BYTES = 16 * MIB
 """Free memory at the top of a heap that is given back at once."""
 HOLES_BYTES_MAX = 32 * MIB
 """Free memory inside the heaps that is worth a walk through them."""
+POOL_BYTES_MAX = 192 * MIB
+POOL_MEMORY_SHARE = 64
+"""While large buffers are in demand, both limits rise to POOL_BYTES_MAX, or to this fraction of the memory if less."""
+DEMAND_BYTES_PER_SECOND = 2 * MIB
+"""Large buffers are in demand until SETTLE_SECONDS after they were last allocated at this rate."""
 ARENAS_MAX = 4
 LOOK_SECONDS = 2.0
 COLLECT_SECONDS = 600.0
@@ -127,28 +135,45 @@ class TrimWorker:
 
     name = "node.memory"
     idle_seconds = LOOK_SECONDS
+    quiet_seconds = SETTLE_SECONDS
 
     def __init__(self, clock: Clock | None = None) -> None:
         self._clock = clock or SystemClock()
         self._collected_at, self._resident_bytes = self._clock.monotonic(), 0
         self._quiet_since, self._cpu_seconds = self._collected_at, time.process_time()
         self._settled_bytes = resident_bytes(os.getpid())
+        self._pool_bytes = max(HOLES_BYTES_MAX, min(POOL_BYTES_MAX, memory_bytes() // POOL_MEMORY_SHARE))
+        self._pooling_until: float | None = None
+        self._looked_at, self._demand_bytes = self._collected_at, DEMAND.total_bytes
         self._info = getattr(ctypes.CDLL(None), "mallinfo2", None)
         if self._info is not None:
             self._info.restype = _Mallinfo2
 
     async def work(self) -> Progress:
         now = self._clock.monotonic()
+        await self._follow_demand(now)
+        holes_bytes_max = HOLES_BYTES_MAX if self._pooling_until is None else self._pool_bytes
         if self._is_burst_over(now):
             await self._collect()
         elif now - self._collected_at >= COLLECT_SECONDS:
             self._collected_at = now
             if resident_bytes(os.getpid()) > self._resident_bytes + GROWTH_BYTES:
                 await self._collect()
-        elif self._info is not None and holes_bytes(self._info()) > HOLES_BYTES_MAX:
+        elif self._info is not None and holes_bytes(self._info()) > holes_bytes_max:
             # ctypes lets go of the GIL: only who allocates from the same heap waits, for a few milliseconds.
             await asyncio.to_thread(_trim, TRIMMED_FROM_BYTES)
         return Progress.IDLE
+
+    async def _follow_demand(self, now: float) -> None:
+        """Keeps freed memory while large buffers are in demand, and returns it afterwards, whatever else goes on."""
+        is_in_demand = DEMAND.total_bytes - self._demand_bytes > DEMAND_BYTES_PER_SECOND * (now - self._looked_at)
+        self._looked_at, self._demand_bytes = now, DEMAND.total_bytes
+        if is_in_demand:
+            self._pooling_until = now + SETTLE_SECONDS
+            _set_option(_M_TRIM_THRESHOLD, self._pool_bytes)
+        elif self._pooling_until is not None and now >= self._pooling_until:
+            self._pooling_until = None
+            await asyncio.to_thread(_trim_all_heaps)
 
     def _is_burst_over(self, now: float) -> bool:
         cpu_seconds = time.process_time()

@@ -8,7 +8,9 @@ import sys
 
 import pytest
 
+from dwd.runtime import allocator
 from dwd.runtime.allocator import TrimWorker
+from dwd.runtime.buffers import allocate_write_once
 from tests.fakes.manual_clock import ManualClock
 
 PROGRAM = """
@@ -80,3 +82,20 @@ async def test_memory_of_a_burst_is_collected_once_when_the_process_is_quiet(mon
         cpu_seconds.append(used)
         await worker.work()
     assert collections == [3]
+
+
+async def test_freed_memory_is_kept_under_demand_and_returned_once_when_only_a_trickle_is_left(monkeypatch):
+    clock, steps = ManualClock(), []
+    monkeypatch.setattr(allocator, "resident_bytes", lambda _: 0)
+    monkeypatch.setattr(allocator, "memory_bytes", lambda: 8 << 30)
+    monkeypatch.setattr(allocator, "holes_bytes", lambda _: 0 if ["return"] in steps else 100 << 20)
+    monkeypatch.setattr(allocator, "_set_option", lambda _, size: steps[-1].append(size >> 20))
+    monkeypatch.setattr(allocator, "_trim", lambda _: steps[-1].append("trim"))
+    monkeypatch.setattr(allocator, "_trim_all_heaps", lambda: steps[-1].append("return"))
+    worker = TrimWorker(clock)
+    for mebibytes in (50, 50, 1, 1, 1):
+        clock.advance(10)
+        steps.append([])
+        allocate_write_once(mebibytes << 20)
+        await worker.work()
+    assert steps == [[128], [128], [], ["return"], []]
