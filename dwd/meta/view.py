@@ -346,7 +346,7 @@ class ControlView:
 
     def revision(self, parts: Iterable[Part]) -> int:
         """Returns a number that rises whenever one of these parts changes in this copy."""
-        return sum(self._versions[part] for part in parts)
+        return sum(map(self._versions.__getitem__, parts))
 
     def watch(self, callback: Callable[[], None], parts: frozenset[Part] = WATCHED) -> Callable[[], None]:
         """Calls back on the event loop after one of these parts changes (coalesced). Returns a function to cancel."""

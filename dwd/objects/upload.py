@@ -37,7 +37,7 @@ from dwd.objects.core.packing import Packed, Packer
 from dwd.objects.put_batcher import BatchEntry, BatchKey, PutBatcher
 from dwd.objects.regions_port import DRAFTED_FIELD
 from dwd.objects.upload_budgets import PARTIAL_BLOCKS, SMALL_UPLOAD_BYTES, SMALL_WRITES, UNCOUNTED_BYTES
-from dwd.objects.upload_port import Body
+from dwd.objects.upload_port import Body, get_verified_md5
 from dwd.runtime.budget import Lease
 from dwd.runtime.concurrency import first_error
 from dwd.runtime.files import Buffer
@@ -127,6 +127,7 @@ class Upload:
         self._written_at = self._unstaged_since = self._waiting_since = context.clock.monotonic()
         self._staging: asyncio.Task[None] | None = None
         self._md5 = hashlib.md5(usedforsecurity=False)
+        self._verified_md5: bytes | None = None
         self._writing: deque[asyncio.Task[StoredBlock]] = deque()
         self._batcher = batcher
         self._seated: tuple[BatchEntry, Packed] | None = None
@@ -138,6 +139,7 @@ class Upload:
         if body.length is not None and body.length <= self._inline_bytes_max:
             return await self._keep_inline(body)
         self._is_small = body.length is not None and body.length <= SMALL_UPLOAD_BYTES
+        self._verified_md5 = get_verified_md5(body)
         chunker, errors = Chunker(), list[BaseException]()
         try:
             async with asyncio.TaskGroup() as tasks:
@@ -186,7 +188,7 @@ class Upload:
             await self._write(rest, tasks)
         while self._writing:
             await self._finish_one()
-        self.stored.etag = self._md5.hexdigest()
+        self.stored.etag = (self._verified_md5 or self._md5.digest()).hex()
 
     async def _receive(self, chunks: AsyncIterator[Buffer], tasks: asyncio.TaskGroup) -> Buffer | None:
         """Returns the next chunk, or None at the end. Blocks that become due during the wait are staged meanwhile."""
@@ -293,7 +295,8 @@ class Upload:
         return await loop.run_in_executor(self._context.hashing, work, *arguments)
 
     async def _hash(self, block: Buffer) -> None:
-        await self._beside(len(block), self._md5.update, block)
+        if self._verified_md5 is None:
+            await self._beside(len(block), self._md5.update, block)
 
     async def _finish_one(self) -> None:
         stored = await self._writing[0]

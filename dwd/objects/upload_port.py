@@ -48,6 +48,11 @@ class Body(Protocol):
         ...
 
 
+def get_verified_md5(body: Body) -> bytes | None:
+    """Returns the body's optional `verified_md5`: an MD5 that its bytes must have, or else `chunks` raises."""
+    return getattr(body, "verified_md5", None)
+
+
 class Uploads(Protocol):
     """Objects made of parts. What is raised besides what a method names stands at `dwd.objects.ports.Objects`."""
 

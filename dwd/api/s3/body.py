@@ -30,7 +30,7 @@ from dwd.net.middleware.request import SAMPLE_BYTES
 from dwd.objects.upload_budgets import PARTIAL_BLOCKS, SMALL_UPLOAD_BYTES
 from dwd.objects.values import Checksum
 from dwd.runtime.budget import ByteBudget, Lease
-from dwd.runtime.buffers import uninitialized
+from dwd.runtime.buffers import allocate_write_once
 from dwd.runtime.files import Buffer
 
 SMALL_BODY_BYTES = 64 * KIB
@@ -79,8 +79,15 @@ class _Block:
 
     def __init__(self, size: int, *, signed: bool) -> None:
         self.missing = size
-        self._view, self._filled, self._signed = memoryview(uninitialized(size)), 0, signed
+        self._view, self._content = allocate_write_once(size)
+        self._filled, self._signed = 0, signed
         self._events: list[Event] = []
+
+    def append(self, data: Buffer) -> None:
+        """Copies bytes that fit."""
+        start, self.missing = self._filled, self.missing - len(data)
+        self._filled += len(data)
+        self._view[start : self._filled] = data
 
     def fill_from(self, pieces: Pieces) -> None:
         while self.missing and pieces:
@@ -90,22 +97,22 @@ class _Block:
                 if len(data) > self.missing:
                     pieces.put_back(data[self.missing :])
                     data = data[: self.missing]
-                self._filled, self.missing = start + len(data), self.missing - len(data)
-                self._view[start : self._filled] = data
+                self.append(data)
                 if self._signed:
-                    self._events.append(ChunkData(self._view[start : self._filled]))
+                    self._events.append(ChunkData(self._content[start : self._filled]))
             elif self._signed:
                 self._events.append(event)
 
     def take(self) -> tuple[memoryview, list[Event]]:
         """Returns what has arrived, and accepts no more. A partial block is copied, to free the rest of its buffer."""
-        data = memoryview(bytes(self._view[: self._filled])) if self.missing else self._view
+        data = memoryview(bytes(self._view[: self._filled])) if self.missing else self._content
         events = self._events
         self.close()
         return data, events
 
     def close(self) -> None:
-        self._view, self._events, self.missing = memoryview(b""), [], 0
+        self._view = self._content = memoryview(b"")
+        self._events, self.missing = [], 0
 
 
 class UploadBody:
@@ -127,6 +134,8 @@ class UploadBody:
         self.bytes_max = PUT_BYTES_MAX if plan.length is None else plan.length
         """What may come, to plan for."""
         self.checksum_kind = plan.declared.kind
+        self.verified_md5 = plan.declared.md5
+        """See `dwd.objects.upload_port.get_verified_md5`."""
         self._verifier = Verifier(plan, signing)
         self._executor = executor
         self._signed = plan.framing is Framing.CHUNKED_SIGNED
@@ -264,8 +273,13 @@ class UploadBody:
                 return
 
     async def _fill(self, block: _Block) -> None:
-        while block.missing and await self._receive():
-            block.fill_from(self._waiting)
+        """Nothing is queued while the block lacks bytes, so an unframed piece that fits can skip the queue."""
+        while block.missing and not self._has_ended:
+            piece = await self._source.read()
+            if self._decoder is None and 0 < len(piece) <= block.missing:
+                block.append(piece)
+            elif self._queue(piece):
+                block.fill_from(self._waiting)
 
     async def _rest(self) -> list[Event]:
         """The framing behind the last byte."""
@@ -285,7 +299,10 @@ class UploadBody:
 
     async def _receive(self) -> bool:
         """Queues the next bytes of the source. Returns False at its end."""
-        if self._has_ended or not (piece := await self._source.read()):
+        return not self._has_ended and self._queue(await self._source.read())
+
+    def _queue(self, piece: bytes) -> bool:
+        if not piece:
             self._has_ended = True
             return False
         self._waiting.extend([ChunkData(memoryview(piece))] if self._decoder is None else self._decoder.feed(piece))

@@ -8,6 +8,7 @@ waited for, even where the body is empty. So a wanted body always gets its 100; 
 from __future__ import annotations
 
 import asyncio
+from functools import cached_property
 
 from aiohttp import ClientError, web
 from aiohttp.web_protocol import RequestPayloadError
@@ -15,6 +16,7 @@ from aiohttp.web_protocol import RequestPayloadError
 from dwd.base.errors import InvalidArgument
 from dwd.base.units import KIB
 from dwd.net.http.protocol import transfer_of
+from dwd.net.http.transfer import Transfer
 
 UNJOINED_BYTES_MIN = 16 * KIB
 _CONTINUE = b"HTTP/1.1 100 Continue\r\n\r\n"
@@ -49,9 +51,25 @@ class SocketBody:
             if self._request.transport is not None:
                 self._request.transport.write(_CONTINUE)
         try:
-            data = await (self._piece() if self.ready else self._wait())
-        except (ClientError, RequestPayloadError, ConnectionError) as error:
+            if self.ready:
+                data = await self._piece()
+            elif self._request.transport is None:
+                raise ConnectionResetError
+            else:
+                timer = asyncio.get_running_loop().call_later(self._idle_seconds, self._time_out)
+                try:
+                    with self._transfer:
+                        data = await self._piece()
+                finally:
+                    timer.cancel()
+        except (ClientError, RequestPayloadError, ConnectionError, TimeoutError) as error:
             error.__traceback__ = None  # the payload keeps the error, which would make a reference cycle
+            self.silent = isinstance(error, TimeoutError)
+            if self.silent:
+                raise InvalidArgument(
+                    "s3.request_timeout",
+                    "Your socket connection to the server was not read from or written to within the timeout period.",
+                ) from None
             raise InvalidArgument(
                 "s3.incomplete_body", "The connection was closed before the body was complete."
             ) from None
@@ -65,16 +83,10 @@ class SocketBody:
             return await self._payload.readany()
         return data if len(data) >= UNJOINED_BYTES_MIN else data + self._payload.read_nowait()
 
-    async def _wait(self) -> bytes:
-        if self._request.transport is None:
-            raise ConnectionResetError
-        try:
-            with transfer_of(self._request):
-                async with asyncio.timeout(self._idle_seconds):
-                    return await self._piece()
-        except TimeoutError:
-            self.silent = True
-            raise InvalidArgument(
-                "s3.request_timeout",
-                "Your socket connection to the server was not read from or written to within the timeout period.",
-            ) from None
+    def _time_out(self) -> None:
+        """Fails the waiting read. A body waits for every piece, and `asyncio.timeout` would cost far more."""
+        self._payload.set_exception(TimeoutError())
+
+    @cached_property
+    def _transfer(self) -> Transfer:
+        return transfer_of(self._request)

@@ -36,8 +36,8 @@ class Transfer:
             notify()
 
     def __exit__(self, *_raised: object) -> None:
-        self._waited = self.waited_seconds
-        self._since = asyncio.get_running_loop().time()
+        now = asyncio.get_running_loop().time()
+        self._waited, self._since = self._waited + now - self._since, now
         self._waits -= 1
 
     @property

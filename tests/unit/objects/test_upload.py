@@ -3,13 +3,18 @@
 from __future__ import annotations
 
 import asyncio
+import base64
 import contextlib
+import hashlib
 import weakref
 from collections.abc import AsyncGenerator
 from typing import Any
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
+from dwd.api.s3.body import UploadBody
+from dwd.api.s3.core.payload import plan_payload
 from dwd.base.errors import Conflict, DwError, InvalidArgument, OutcomeUnknown, Unavailable
 from dwd.base.limits import BLOCK_BYTES
 from dwd.meta.client import MetaClient
@@ -19,12 +24,14 @@ from dwd.meta.core.shard.queries import GetCounts
 from dwd.objects.memory_budgets import WRITING_BYTES_MAX
 from dwd.objects.upload import STAGE_EVERY_BLOCKS, WRITES_AHEAD
 from dwd.objects.values import ObjectHeaders, Precondition
+from dwd.runtime.budget import ByteBudget
+from dwd.runtime.clock import SystemClock
 from dwd.runtime.files import Buffer
 from tests.fakes.meta_group import SHARD
 from tests.fakes.meta_nodes import soon
 from tests.fakes.object_node import INLINE_BYTES_MAX, ObjectNode
 from tests.fakes.waiting import until
-from tests.unit.objects.bodies import ADMIN, Pieces
+from tests.unit.objects.bodies import ADMIN, Pieces, pattern
 
 
 async def put(node: ObjectNode, body: Any, *, key: str = "k", precondition: Precondition | None = None) -> Any:
@@ -259,3 +266,22 @@ async def test_written_block_is_let_go_when_the_next_one_is_waited_for(node: Obj
             await until(lambda: alive() is None, "the block to be freed")
 
     assert (await put(node, Waiting(1))).size == BLOCK_BYTES
+
+
+@pytest.mark.parametrize("size", [INLINE_BYTES_MAX + 1, 300_000])
+async def test_content_md5_is_computed_once_and_becomes_the_etag_only_when_it_is_right(node, monkeypatch, size):
+    content, hashed = pattern(size), Mock()
+    digest = hashlib.md5(content, usedforsecurity=False).digest()
+    headers = {"content-length": str(size), "content-md5": base64.b64encode(digest).decode()}
+    monkeypatch.setattr("dwd.objects.upload.hashlib", hashed)
+
+    def body_of(sent: bytes) -> UploadBody:
+        source, plan = Mock(read=AsyncMock(side_effect=[sent, b""])), plan_payload(headers, "UNSIGNED-PAYLOAD")
+        filling = ByteBudget(SystemClock(), BLOCK_BYTES)
+        return UploadBody(source, plan, None, None, filling=filling, seconds_for=float, step_seconds=20)
+
+    with pytest.raises(InvalidArgument, match="Content-MD5"):
+        await put(node, body_of(bytes(size)))
+    assert await counts(node) == (0, 0)
+    assert (await put(node, body_of(content))).etag == digest.hex()
+    hashed.md5().update.assert_not_called()
