@@ -3,6 +3,7 @@
 Both stores run all the time, and are loaded in turn by the same client. Each cell gives the median ratio of the rounds
 with the lowest and the highest, and the CPU time of a request beside what its parts must cost. `minio` must be on PATH.
 The largest case writes more than 15 GB to the temporary directory.
+`--quick` checks the aims for 16 clients and for memory in about three minutes, and starts each store only once.
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ from rich.console import Console
 from rich.table import Table
 
 from perf.harness import unit_costs
-from perf.harness.aims import CROWD, KIB, MIB, SIZES, Case, judged, of_minio
+from perf.harness.aims import CROWD, KIB, MEMORY_OF_ALL_MIB_MAX, MIB, SIZES, Case, judged, of_minio
 from perf.harness.cluster import Cluster, Store
 from perf.harness.percentiles import percentiles_ms
 from perf.harness.report import case_name
@@ -40,6 +41,7 @@ STORED_BYTES, STORED_MAX = 256 * MIB, 256
 DELETED_KEYS = 1_000
 STORE_SECONDS_MAX = 600.0
 WIDTH_IN_FILES = 200
+QUICK = {"rounds": 3, "seconds": 2.0, "concurrencies": (16,), "verbs": ("put", "get")}
 IDLE_SECONDS = 10.0
 IDLE_PERCENT_MAX = 5.0
 
@@ -129,6 +131,18 @@ def idle(stores: Sequence[Store]) -> str:
     return f"Idle, in % of a core: dwd {judged(ours, most=IDLE_PERCENT_MAX, digits=0)}{theirs}"
 
 
+def measure_memory(store: Store) -> str:
+    """Says what the daemons hold at most while a crowd uploads, and then downloads, objects of the largest size."""
+    peaks = []
+    for verb in ("put", "get"):
+        store.forget_peak()
+        load = {"verb": verb, "size": SIZES[-1], "concurrency": CROWD, "count": CROWD, "stored": CROWD}
+        if errors := store.ask(spread=True, bucket=BUCKET, prefix="crowd", seconds=STORE_SECONDS_MAX, **load).errors:
+            sys.exit(f"{store.name} failed under {CROWD} clients: {errors[0]}")
+        peaks.append(f"{verb.upper()} {judged(store.memory().peaks_mib, most=MEMORY_OF_ALL_MIB_MAX, digits=0)}")
+    return f"Peak MiB of six daemons at {CROWD} x {SIZES[-1] // MIB} MiB: {', '.join(peaks)}"
+
+
 def start(ending: contextlib.ExitStack, scratch: Path, against: Path | None, further: Sequence[str]) -> list[Store]:
     """Returns this tree's cluster, MinIO, the further peers, and the other tree's cluster if there is one."""
     ours = Cluster.up(scratch / "dwd", tls=True)
@@ -157,7 +171,7 @@ def warm_stores(options: argparse.Namespace) -> Iterator[list[Store]]:
         yield stores
 
 
-def main() -> None:
+def parse_options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--rounds", type=int, default=5)
     parser.add_argument("--seconds", type=float, default=4.0, help="of one round")
@@ -166,7 +180,14 @@ def main() -> None:
     parser.add_argument("--verbs", nargs="+", choices=("put", "get", "delete"), default=("put", "get", "delete"))
     parser.add_argument("--against", type=Path, help="another tree of this project, measured as a third store")
     parser.add_argument("--peers", nargs="+", choices=("seaweedfs", "ceph"), default=(), help="further columns")
-    options = parser.parse_args()
+    parser.add_argument("--quick", action="store_true", help="three short rounds of PUT and GET with 16 clients")
+    if parser.parse_args().quick:
+        parser.set_defaults(**QUICK)
+    return parser.parse_args()
+
+
+def main() -> None:
+    options = parse_options()
     if not MinIO.installed():
         print("MinIO was not measured: install conda-forge's minio-server, and put it on PATH")
         return
@@ -174,22 +195,27 @@ def main() -> None:
     console = Console(width=None if sys.stdout.isatty() else WIDTH_IN_FILES, highlight=False, markup=False)
     with tempfile.TemporaryDirectory(prefix="dwd-perf-") as scratch:
         costs = unit_costs.measure(Path(scratch))
-    rows, at_rest = [], ""
-    for size, count in product(options.sizes, options.concurrencies):
-        verbs = [one for one in options.verbs if one != "delete" or (size == 4 * KIB and count > 1)]
+    rows, notes = [], []
+    loads = list(product(options.sizes, options.concurrencies))
+    for group in [loads] if options.quick else [[load] for load in loads]:
         with warm_stores(options) as stores:  # new ones, which frees the disk of the earlier cases
-            at_rest = at_rest or idle(stores)
-            for case in (Case(verb=verb, size=size, concurrency=count) for verb in verbs):
-                rows.append(row(case, measure(stores, case, options.seconds, options.rounds), costs))
-                console.print("  ".join(rows[-1]), style="dim")
+            if group[0] is loads[0] and not options.quick:
+                notes.append(idle(stores))
+            for (size, count), verb in product(group, options.verbs):
+                if verb != "delete" or (size == 4 * KIB and count > 1):
+                    case = Case(verb=verb, size=size, concurrency=count)
+                    rows.append(row(case, measure(stores, case, options.seconds, options.rounds), costs))
+                    console.print("  ".join(rows[-1]), style="dim")
+            if group[-1] is loads[-1]:
+                notes.append(measure_memory(stores[0]))
     ratios = [f"over {one.name}" for one in stores[1:]]
     times = [f"ms of CPU: {one.name}" for one in stores]
     peaks = [f"peak MiB: {one.name}" for one in stores]
     table = Table("request", "dwd", *ratios, *times, "ms of the parts", "p99 / p50", *peaks, box=None)
     for cells in rows:
         table.add_row(*cells)
-    console.print(table, "Ratios: median (aim) [lowest, highest]; ! marks a missed aim.", str(costs), at_rest, sep="\n")
-    sys.exit(1 if any("!" in str(cell) for cell in (*table.columns[2].cells, at_rest)) else 0)
+    console.print(table, "Ratios: median (aim) [lowest, highest]; ! marks a missed aim.", str(costs), *notes, sep="\n")
+    sys.exit(1 if any("!" in str(cell) for cell in (*table.columns[2].cells, *notes)) else 0)
 
 
 if __name__ == "__main__":

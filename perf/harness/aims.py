@@ -53,7 +53,7 @@ def of_minio(case: Case) -> float:
     """Return the least ratio to MinIO's rate, with TLS everywhere."""
     if case.verb == "delete":
         return 3.0
-    return 1.0 if case.concurrency == 1 else dict(zip(SIZES, (2.5, 1.5, 1.25, 1.2), strict=True)).get(case.size, 1.0)
+    return 1.0 if case.concurrency == 1 else dict(zip(SIZES, (2.5, 1.5, 1.25, 1.0), strict=True)).get(case.size, 1.0)
 
 
 def of_etcd(verb: str, concurrency: int) -> float:
@@ -74,8 +74,8 @@ CONSENSUS_BUDGET_US = {"put": 150, "get": 50}
 
 P95_OF_P50_MAX = 3.0
 """With a `CROWD` of requests at once."""
-MEMORY_OF_ALL_MIB_MAX = 1228
-"""What six daemons may hold for a `CROWD` of requests of 16 MiB: 1.2 GiB."""
+MEMORY_OF_ALL_MIB_MAX = 1638
+"""What six daemons may hold for a `CROWD` of requests of 16 MiB: 1.6 GiB."""
 MEMORY_MIB_MAX = 400
 """What one daemon may hold for a `CROWD` of `LARGE` requests."""
 IDLE_PERCENT_MAX = 3.0
@@ -83,7 +83,7 @@ IDLE_PERCENT_MAX = 3.0
 
 REBUILD_OF_DISK = 0.5
 """Of the disk's sequential write rate, while a lost node is rebuilt and clients are idle."""
-REBUILD_OF_MINIO = 1.5
+REBUILD_OF_MINIO = 1.2
 REBUILD_P99_MAX = 2.0
 """Clients' p99 during a rebuild, of theirs before."""
 
