@@ -18,7 +18,7 @@ BENCHMARKS = {path.stem.removeprefix("bench_"): path for path in sorted(ROOT.glo
 QUICK = {
     "apply": "--count 100 --rounds 3",
     "store": "--quick",
-    "minio": "--rounds 3 --seconds 2 --concurrencies 16",
+    "minio": "--quick",
     "coding": "--blocks 24",
     "nodes": "--seconds 3 --simulated 1 10 100",
     "consensus": "--quick",
