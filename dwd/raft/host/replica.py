@@ -31,6 +31,7 @@ from dwd.raft.host.reads import Reads
 from dwd.raft.host.routes import Routes
 from dwd.raft.telemetry import LEADER_CHANGES, PROPOSALS, RESEEDED
 from dwd.raft.transport import Absence, Absent, Beat, Nap, NapReply, Pace, Parcel
+from dwd.runtime import changes
 
 _log = structlog.get_logger("dwd.raft")
 
@@ -376,6 +377,7 @@ class Replica:
     def _note_absence(self, absent: Absent) -> None:
         if self.soft.role is Role.LEADER and absent.source not in self.absent:
             _log.warning("replica is missing", **self.names(), missing=absent.source, reason=absent.reason.name.lower())
+            changes.notify()
         self.absent[absent.source] = absent.reason
         self.core.report_unreachable(absent.source)
 
