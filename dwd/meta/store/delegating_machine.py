@@ -65,6 +65,7 @@ class DelegatingMachine(SqliteMachine):
             self._has_lost_reply = True
         self._take_back()
         lost = sum(entry.index <= self._position.index for entry in entries) if self._has_lost_reply else 0
+        self._has_lost_reply = lost > 0
         results = super().apply(entries[lost:]) if entries[lost:] else ()
         self._has_lost_reply = False
         return [*[b""] * lost, *results]

@@ -106,6 +106,18 @@ def test_longer_batch_skips_what_a_dead_process_committed(shard: Shard, monkeypa
     assert (lost, receipt.index) == (b"", entries[1].index)
 
 
+def test_space_can_be_freed_when_the_disk_is_full_after_a_death(shard: Shard, monkeypatch: pytest.MonkeyPatch) -> None:
+    def refuse(*_: object) -> None:
+        raise NoSpace("test.disk", "the disk is full")
+
+    shard.process.dies = "before"
+    monkeypatch.setattr(database, "write_position", refuse)
+    with pytest.raises(NoSpace):
+        shard.outcome(put("k"))
+    assert shard.machine.checkpoint() == 2
+    assert not shard.machine.vacuum(urgent=True, spare_bytes=0).is_postponed
+
+
 def test_split_takes_the_database_back_until_its_copy_is_finished(shard: Shard) -> None:
     assert shard.machine.mirrors.advance([GroupId(2)])
     receipt = shard.send(put("during"))
