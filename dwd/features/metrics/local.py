@@ -21,9 +21,10 @@ from dwd.base.clock import Clock
 from dwd.base.errors import Busy, DeadlineExceeded, StorageFailed
 from dwd.base.work import Work
 from dwd.features.metrics.archive import Archive
-from dwd.features.metrics.columns import Chunk, Sample
+from dwd.features.metrics.columns import Sample
 from dwd.features.metrics.evaluation import VALUES_MAX, Evaluation, Held, Partial, size, too_large
-from dwd.features.metrics.recent import Recent, Sampler, gauge_sample
+from dwd.features.metrics.live import LiveAnswers
+from dwd.features.metrics.recent import Recent, Sampler
 from dwd.features.metrics.resolutions import FINEST, resolution_for
 from dwd.runtime.observability import metrics
 from dwd.runtime.observability.query import Query, Read, Span
@@ -37,6 +38,7 @@ DISK_SECONDS = 5.0
 """How long a sample waits for the disk. It is less than a step, so that the next sample is on time."""
 HUNG_SECONDS = 25.0
 READS_MAX = 32
+SERIES_A_TURN = 64
 WINDOWS_MAX = 50_000
 """Bounds the queries of one call times their points."""
 RANGES_AT_ONCE = 4
@@ -101,6 +103,7 @@ class LocalHistory:
         self._instruments = instruments
         self._timeline = Timeline(clock)
         self._recent = Recent()
+        self._live = LiveAnswers()
         self._failure = ""
         self._writing_since: float | None = None
         self._reads = 0
@@ -143,28 +146,31 @@ class LocalHistory:
     async def _evaluate(
         self, node: str, queries: Sequence[Query], span: Span, caller_unix_ms: int, deadline: float
     ) -> list[Partial]:
+        live = [query for query in queries if _is_live(query, span)]
+        sampled = [query for query in queries if not _is_live(query, span)]
+        past = iter(await self._evaluate_sampled(node, sampled, span, caller_unix_ms, deadline) if sampled else ())
+        present = iter(await self._turns(self._live.answer(node, live, self._instruments())) if live else ())
+        answers = [next(present if _is_live(query, span) else past) for query in queries]
+        if live and sampled and sum(map(size, answers)) > VALUES_MAX:
+            raise too_large(queries[0])
+        return answers
+
+    async def _evaluate_sampled(
+        self, node: str, queries: Sequence[Query], span: Span, caller_unix_ms: int, deadline: float
+    ) -> list[Partial]:
         ends = self._ends(span, caller_unix_ms)
 
         def begun() -> list[Evaluation]:
             made = partial(Evaluation, node=node, held=Held())
-            return [
-                made(
-                    query=q, windows=_windows(q, span, ends), newest=ends[-1] if _is_live(q, span) else self._recent.end
-                )
-                for q in queries
-            ]
+            return [made(query=q, windows=_windows(q, span, ends), newest=self._recent.end) for q in queries]
 
         evaluations = begun()
-        old = {
-            number: one
-            for number, one in enumerate(evaluations)
-            if not _is_live(one.query, span) and one.windows[0][0] <= self._recent.start
-        }
+        old = {number: one for number, one in enumerate(evaluations) if one.windows[0][0] <= self._recent.start}
         saved_until = await self._read(list(old.values()), span, deadline) if old else None
         if old and saved_until is None:
             evaluations = begun()
         since = [(saved_until or 0) if number in old else 0 for number in range(len(queries))]
-        return await self._turns(self._finish(evaluations, since, span))
+        return await self._turns(self._finish(evaluations, since))
 
     async def _record(self, *, last: bool, is_quiet: bool = False) -> None:
         samples = await self._turns(self.sampler.take())
@@ -263,24 +269,17 @@ class LocalHistory:
                 "metrics.slow", "the query took too long", hint="query less data, or use a longer step"
             )
 
-    def _finish(self, evaluations: list[Evaluation], since: list[int], span: Span) -> Work[list[Partial]]:
-        found, values = [], 0
-        gauges = {one.name: one for one in self._instruments() if isinstance(one, metrics.Gauge)}
-        live: dict[str, Chunk] = {}
-        for number, one in enumerate(evaluations, 1):
-            metric = one.query.metric
-            if not _is_live(one.query, span):
-                for chunk in self._recent.chunks(metric, since[number - 1]):
-                    yield from one.take(chunk)
-            elif metric in gauges:
-                if metric not in live:
-                    live[metric] = Chunk(start=int(one.windows[0][1]) - STEP, step=STEP)
-                    live[metric].put(live[metric].start, gauge_sample(gauges[metric]))
-                yield from one.take(live[metric])
+    def _finish(self, evaluations: list[Evaluation], since: list[int]) -> Work[list[Partial]]:
+        found, values, effort = [], 0, 0
+        for one, start in zip(evaluations, since, strict=True):
+            for chunk in self._recent.chunks(one.query.metric, start):
+                effort += len(chunk.series)
+                yield from one.take(chunk)
             found.append((yield from one.partial()))
             if (values := values + size(found[-1])) > VALUES_MAX:
                 raise too_large(one.query)
-            if number % 8 == 0:
+            if (effort := effort + 1) * len(one.windows) >= SERIES_A_TURN:
+                effort = 0
                 yield
         return found
 

@@ -21,7 +21,7 @@ from dwd.features.alerting.engine.core import outbox
 from dwd.features.alerting.engine.core.engine_state import Tenure
 from dwd.features.alerting.engine.store import EngineStore
 from dwd.runtime.tasks import Tasks
-from dwd.runtime.worker import Progress
+from dwd.runtime.worker import UNTIL_CHANGE, Progress
 
 IDLE_SECONDS = 30.0
 UNWRITTEN_SECONDS = 5.0
@@ -31,7 +31,7 @@ _log = structlog.get_logger("dwd.alerting")
 
 
 class NotificationDispatcher:
-    """Worker "alerting.outbox". Wake it after each round of the evaluation, and from `on_done`."""
+    """Worker "alerting.outbox". Wake it after each evaluation that leaves deliveries, and from `on_done`."""
 
     name = "alerting.outbox"
 
@@ -52,6 +52,10 @@ class NotificationDispatcher:
         self._trouble: Exception | None = None
         self.idle_seconds = IDLE_SECONDS
         self._on_done = on_done
+
+    @property
+    def quiet_seconds(self) -> float:
+        return 0.0 if self._store.last.deliveries else UNTIL_CHANGE
 
     async def work(self) -> Progress:
         """Starts the attempts that are due. Raises any error that an earlier one got from the control group."""

@@ -1,0 +1,57 @@
+"""Answers where gauges stand now. Alert rules keep asking the same, so an answer is reused until its gauge moves."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+
+from dwd.base.work import Work
+from dwd.features.metrics.columns import Chunk, Sample
+from dwd.features.metrics.evaluation import VALUES_MAX, Evaluation, Held, Partial, size, too_large
+from dwd.features.metrics.recent import SERIES_A_PIECE, gauge_sample
+from dwd.runtime.observability import metrics
+from dwd.runtime.observability.query import Query
+
+ANSWERS_MAX = 256
+SERIES_MAX = 100
+"""The answer of a gauge with more series is not kept."""
+_QUERY_EFFORT = 10
+
+
+class LiveAnswers:
+    """Every call reads the gauges. The answers are shared, so callers must not change them."""
+
+    def __init__(self) -> None:
+        self._answers: dict[tuple[str, Query], tuple[Sample, Partial]] = {}
+
+    def answer(
+        self, node: str, queries: Sequence[Query], instruments: Iterable[metrics.Instrument]
+    ) -> Work[list[Partial]]:
+        """Raises InvalidArgument if the answers grow too large."""
+        gauges = {gauge.name: gauge for gauge in instruments if isinstance(gauge, metrics.Gauge)}
+        samples: dict[str, Sample] = {}
+        answers, held, effort, values = [], Held(), 0, 0
+        for query in queries:
+            if query.metric not in samples:
+                samples[query.metric] = gauge_sample(gauges[query.metric]) if query.metric in gauges else {}
+            sample = samples[query.metric]
+            answers.append((yield from self._reduce(node, query, sample, held)) if sample else Partial())
+            if (values := values + size(answers[-1])) > VALUES_MAX:
+                raise too_large(query)
+            if (effort := effort + len(sample) + _QUERY_EFFORT) >= SERIES_A_PIECE:
+                effort = 0
+                yield
+        return answers
+
+    def _reduce(self, node: str, query: Query, sample: Sample, held: Held) -> Work[Partial]:
+        known = self._answers.get((node, query))
+        if known is not None and known[0] == sample:
+            return known[1]
+        chunk, evaluation = Chunk(start=0, step=1), Evaluation(query=query, node=node, windows=[(0, 1)], held=held)
+        chunk.put(0, sample)
+        yield from evaluation.take(chunk)
+        answer = yield from evaluation.partial()
+        if len(self._answers) >= ANSWERS_MAX:
+            self._answers.clear()
+        if len(sample) <= SERIES_MAX:
+            self._answers[node, query] = sample, answer
+        return answer
