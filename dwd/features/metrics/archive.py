@@ -38,6 +38,8 @@ PAGE_BYTES = 1_024
 """Most chunks are small, and larger pages would be half empty."""
 FILE_SHARE, FULL_SHARE, LOG_SHARE = 0.9, 0.82, 0.015
 """Of `bytes_max`: what the file may reach, from where on old chunks are let go, and when the log is checkpointed."""
+FOLD_SHARE = 0.001
+"""Of `bytes_max`: the new chunks that end a transaction, which keeps the log small."""
 FOLDS_A_ROUND = 25
 EVICTIONS_A_ROUND = 25
 APPLICATION_ID = 0x64776448
@@ -187,19 +189,29 @@ class Archive:
             due: list[Any] = db.execute(
                 _DUE, (coarser.stretch, finer.step, now - now % coarser.stretch, left)
             ).fetchall()
-            for start, metric in due:
-                inside = (finer.step, metric, start, start + coarser.stretch)
-                rows = [row for (row,) in db.execute(f"SELECT rowid FROM chunks {_UNFOLDED}", inside)]
-                made = _row(metric, downsample(_unpacked(db, rows), coarser, start))
-                self._make_room(db, made[3])
-                with _transaction(db):
-                    db.execute(f"UPDATE chunks SET folded = 1 {_UNFOLDED}", inside)
-                    db.execute(_INSERT, made)
+            self._fold_chunks(db, due, finer, coarser)
             left -= len(due)
             self.is_folding = not left
             if self.is_folding:
                 return False
         return left < FOLDS_A_ROUND or now % FINEST.stretch == 0
+
+    def _fold_chunks(
+        self, db: apsw.Connection, due: list[tuple[int, str]], finer: Resolution, coarser: Resolution
+    ) -> None:
+        """Small chunks share pages, so several metrics are folded in one transaction."""
+        sources, made = [], []
+        for number, (start, metric) in enumerate(due, 1):
+            sources.append((finer.step, metric, start, start + coarser.stretch))
+            rows = [row for (row,) in db.execute(f"SELECT rowid FROM chunks {_UNFOLDED}", sources[-1])]
+            made.append(_row(metric, downsample(_unpacked(db, rows), coarser, start)))
+            size = sum(row[3] for row in made)
+            if number == len(due) or size >= self._bytes_max * FOLD_SHARE:
+                self._make_room(db, size)
+                with _transaction(db):
+                    db.executemany(f"UPDATE chunks SET folded = 1 {_UNFOLDED}", sources)
+                    db.executemany(_INSERT, made)
+                sources, made = [], []
 
     def _make_room(self, db: apsw.Connection, needed_bytes: int) -> None:
         """Lets the oldest chunks go of the largest metric, in the resolution that is furthest over its share."""
