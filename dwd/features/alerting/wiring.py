@@ -63,7 +63,6 @@ def alert_service(context: FeatureContext) -> AlertService:
     raft, clocks = context.get(Raft), GrpcClocks(context.channels, clock)
     election_seconds = raft.election_ticks * raft.tick_ms / 1000
     quorum = ControlQuorum(context.node, host, meta, clocks, clock, election_seconds=election_seconds)
-    outage_file = OutageFile(context.files, context.paths.outage)
     dispatch = partial(workers.wake, NotificationDispatcher.name)
     evaluation = Evaluation(
         store,
@@ -83,7 +82,7 @@ def alert_service(context: FeatureContext) -> AlertService:
         context.tasks,
         quorum=quorum,
         why_unwritable=evaluation.why_unwritable,
-        outage_file=outage_file,
+        outage_file=OutageFile(context.files, context.paths.outage),
         quiet_at=lambda: workers.quiet.confirmed_at,
         config=config,
         clock=clock,
