@@ -5,7 +5,7 @@ node is stopped, its device directories are emptied, and it is started again. Me
 that all is fully redundant. The rate is of fragments written, from the start of the first repair in the nodes' ledgers
 to the end of the last. There are three rounds: small blocks, large blocks, and large blocks beside clients that read
 and write through the other nodes. If `minio` is on PATH, it heals the same large objects. `--quick` takes about three
-minutes.
+minutes. With `--device-processes`, the daemons' share of the CPU time is the part that more disks cannot spread.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ from dwd.blocks.healing.repair_log import RepairLogWorker
 from perf.api import bench_minio
 from perf.harness import disk, s3_load
 from perf.harness.aims import REBUILD_OF_DISK, REBUILD_OF_MINIO, REBUILD_P99_MAX, judged
-from perf.harness.cluster import Cluster, cpu_seconds, dwctl
+from perf.harness.cluster import Cluster, cpu_seconds, dwctl, families
 from perf.peers.minio import MinIO, enter_namespace
 
 if TYPE_CHECKING:
@@ -75,7 +75,9 @@ class Rebuild:
     blocks: int
     written: int
     cpu_seconds: float
-    """Processor time of all daemons between the looks before `first` and after `last`."""
+    """Processor time of all processes between the looks before `first` and after `last`."""
+    daemon_seconds: float
+    """The part of it that the daemons used, without their child processes."""
 
     @property
     def healing(self) -> float:
@@ -234,9 +236,9 @@ def wait_whole(client: AdminClient, cluster: Cluster, least: int, began: float, 
     """Wait until at least so many bytes were written since `began` and nothing is left to do."""
     folder = DevFolder(root=cluster.folder)
     ledgers = [folder.data(name) / "heal.sqlite" for name in cluster.names]
-    used: dict[float, float] = {}
+    used: dict[float, tuple[float, float]] = {}
     while (now := time.time()) - began < REBUILD_SECONDS_MAX:
-        used[now] = sum(cpu_seconds(pid) for name in cluster.names if (pid := live_pid(folder, name)))
+        used[now] = read_cpu_seconds([pid for name in cluster.names if (pid := live_pid(folder, name))])
         with contextlib.suppress(DwError, apsw.BusyError):  # a node that comes or goes: asked again
             written = sum(size for _, _, size in repairs(ledgers, began))
             if written >= least and is_whole(ask_status(client), clients=clients):
@@ -249,8 +251,26 @@ def wait_whole(client: AdminClient, cluster: Cluster, least: int, began: float, 
     first, last = min(starts), max(ends)
     before = max((at for at in used if at <= first), default=None)
     after = min((at for at in used if at >= last), default=now)
-    cpu = float("nan") if before is None else used[after] - used[before]
-    return Rebuild(seconds=now - began, first=first, last=last, blocks=len(sizes), written=sum(sizes), cpu_seconds=cpu)
+    cpu, daemons = (float("nan") if before is None else used[after][part] - used[before][part] for part in (0, 1))
+    return Rebuild(
+        seconds=now - began,
+        first=first,
+        last=last,
+        blocks=len(sizes),
+        written=sum(sizes),
+        cpu_seconds=cpu,
+        daemon_seconds=daemons,
+    )
+
+
+def read_cpu_seconds(daemons: Sequence[int]) -> tuple[float, float]:
+    """Return the CPU time of the daemons with their child processes, and without."""
+    seconds = {}
+    for family in families(daemons):
+        for pid in family:
+            with contextlib.suppress(OSError):  # it has just ended
+                seconds[pid] = cpu_seconds(pid)
+    return sum(seconds.values()), sum(seconds.get(pid, 0.0) for pid in daemons)
 
 
 def repairs(ledgers: Sequence[Path], since: float) -> list[Any]:
@@ -287,7 +307,7 @@ def p99(latencies: Sequence[float]) -> float:
 
 def show(console: Console, disk_mb_s: float, small: Rebuild, idle: Rebuild, busy: Rebuild, waits: Waits) -> None:
     table = Table(title="A node of six lost its devices, rs-4-2", title_justify="left")
-    for head in ("round", "MB", "whole after s", "healing s", "blocks/s", "CPU ms/block", "MB/s"):
+    for head in ("round", "MB", "whole after s", "healing s", "blocks/s", "CPU ms/block", "in daemons", "MB/s"):
         table.add_column(head, justify="right", no_wrap=True)
     table.add_column(f"of the disk's {disk_mb_s:.0f} MB/s (aim)", no_wrap=True)
     table.add_column("p99 ms before, during (ratio, aim)", no_wrap=True)
@@ -300,6 +320,7 @@ def show(console: Console, disk_mb_s: float, small: Rebuild, idle: Rebuild, busy
             f"{found.healing:.1f}",
             f"{found.blocks / found.healing:.0f}",
             "" if found is busy else f"{found.cpu_seconds / found.blocks * 1e3:.1f}",
+            "" if found is busy else f"{found.daemon_seconds / found.cpu_seconds:.0%}",
             f"{found.mb_s:.1f}",
             ratio,
             waits.line() if found is busy else "",
@@ -316,10 +337,12 @@ def main(arguments: Iterable[str] | None = None) -> None:
     parser.add_argument("--concurrency", type=int, default=2, help="reading clients, and as many writing ones")
     parser.add_argument("--seconds", type=float, default=12.0, help="of clients alone")
     parser.add_argument("--quick", action="store_true", help="less data: under three minutes")
+    parser.add_argument("--device-processes", action="store_true", help="run each device in a process of its own")
     given = list(arguments) if arguments is not None else None
     if parser.parse_args(given).quick:
         parser.set_defaults(**QUICK)
     options = parser.parse_args(given)
+    os.environ["DWD_BLOCKS_DEVICE_PROCESSES"] = str(options.device_processes).lower()  # also for restarted nodes
     if MinIO.installed():
         enter_namespace()
     console = Console()
