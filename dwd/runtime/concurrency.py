@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Iterable
-from typing import TypeVar
+from collections.abc import Awaitable, Callable, Coroutine, Iterable, Sequence
+from typing import Any, TypeVar
 
 from dwd.base.errors import DwError
 
@@ -54,6 +54,15 @@ async def for_each_concurrent(items: Iterable[A], act: Callable[[A], Awaitable[N
                 _ = tasks.create_task(worker())
     except BaseExceptionGroup as group:
         raise first_error(group) from group
+
+
+async def run_all(calls: Sequence[Coroutine[Any, Any, R]]) -> list[R]:
+    """Runs calls that handle their own errors, and returns their results. A lone call costs no task."""
+    if len(calls) == 1:
+        return [await calls[0]]
+    async with asyncio.TaskGroup() as group:
+        tasks = [group.create_task(call) for call in calls]
+    return [task.result() for task in tasks]
 
 
 def first_error(group: BaseExceptionGroup[BaseException]) -> BaseException:

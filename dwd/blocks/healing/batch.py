@@ -1,28 +1,16 @@
-"""Batches healing work: runs calls concurrently, and updates many rows in one command."""
+"""Updates the rows of many healed blocks in one command."""
 
 from __future__ import annotations
 
-import asyncio
-from collections.abc import Coroutine, Sequence
-from typing import Any, TypeVar
+from collections.abc import Sequence
 
 from dwd.base.errors import DwError
 from dwd.base.ids import GroupId
 from dwd.meta.catalogue import BlockCatalogue
 from dwd.meta.core.shard.commands import UpdateBlock
+from dwd.runtime.concurrency import run_all
 
 SINGLES_AT_ONCE = 32
-
-T = TypeVar("T")
-
-
-async def run_all(calls: Sequence[Coroutine[Any, Any, T]]) -> list[T]:
-    """Runs calls that handle their own errors, and returns their results. A lone call costs no task."""
-    if len(calls) == 1:
-        return [await calls[0]]
-    async with asyncio.TaskGroup() as group:
-        tasks = [group.create_task(call) for call in calls]
-    return [task.result() for task in tasks]
 
 
 async def update_rows(

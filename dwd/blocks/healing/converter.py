@@ -17,7 +17,6 @@ from dwd.base.ids import BlockId, DeviceId, GroupId, hex_id
 from dwd.blocks.devices.fragments import Fragments, Purpose, PutFragment
 from dwd.blocks.devices.volumes.fragment import FragmentKey
 from dwd.blocks.healing.auto_profiles import AutoProfiles, Conversion
-from dwd.blocks.healing.batch import run_all
 from dwd.blocks.healing.reencode import Reencoder, ReencodeResult
 from dwd.blocks.healing.repair_result import Outcome, RepairResult
 from dwd.blocks.placement.core.layout import Layout
@@ -27,6 +26,7 @@ from dwd.blocks.store import ErasureBlockStore, encode_block, memory_of
 from dwd.blocks.writer import NO_PLACEMENT, Encoded
 from dwd.meta.catalogue import BlockCatalogue
 from dwd.meta.core.shard.rows import OwnedBlock
+from dwd.runtime.concurrency import run_all
 
 AT_ONCE = 4
 BEGIN_SHARE = 0.1

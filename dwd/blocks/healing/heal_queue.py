@@ -10,7 +10,7 @@ from collections.abc import Callable, Container, Iterable
 from dwd.base import backoff
 from dwd.base.clock import Clock
 from dwd.base.frozen import frozen
-from dwd.base.ids import BlockId, GroupId, NodeId
+from dwd.base.ids import BlockId, DeviceId, GroupId
 from dwd.base.units import MIB
 from dwd.blocks.healing.core.needs import Cause, Urgency
 from dwd.blocks.healing.rebuild_messages import ORDER_BLOCKS_MAX
@@ -35,8 +35,8 @@ class Item:
     urgency: Urgency
     margin: int
     since_ms: int
-    target: NodeId | None = None
-    """The node that is likely to make its fragments."""
+    target: DeviceId | None = None
+    """The device that is likely to make its fragments."""
 
     @property
     def block(self) -> BlockId:
@@ -65,7 +65,7 @@ class HealQueue:
     def __init__(self, clock: Clock, on_offer: Callable[[], None] | None = None) -> None:
         self._clock = clock
         self._items: dict[BlockId, Item] = {}
-        self._lines: dict[tuple[int, int], dict[tuple[GroupId, NodeId | None], dict[BlockId, Item]]] = {}
+        self._lines: dict[tuple[int, int], dict[tuple[GroupId, DeviceId | None], dict[BlockId, Item]]] = {}
         """The same items by rank, then by shard and target. The line whose turn is next comes first."""
         self._working: set[BlockId] = set()
         self.parked: dict[BlockId, DeferredRepair] = {}
@@ -112,7 +112,7 @@ class HealQueue:
         """Tell whether exposed blocks wait, so that `take` returns no others."""
         return any(rank[0] == Urgency.EXPOSED for rank in self._lines)
 
-    def take(self, busy: Container[NodeId | None] = ()) -> list[Item]:
+    def take(self, busy: Container[DeviceId | None] = ()) -> list[Item]:
         """Return the most urgent batch of one shard and one target that is not `busy`. Lines of one rank take turns,
         and nothing else is begun while exposed blocks wait. Each item is being worked on until `done`.
         """

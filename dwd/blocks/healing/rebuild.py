@@ -25,7 +25,6 @@ from dwd.base.limits import BLOCK_BYTES, PACKED_BLOCK_BYTES_MAX
 from dwd.blocks.codec import rebuild
 from dwd.blocks.devices.fragments import Fragments, Purpose, PutFragment
 from dwd.blocks.devices.volumes.fragment import FragmentKey, encode_head, page_checksums
-from dwd.blocks.healing.batch import run_all
 from dwd.blocks.healing.rebuild_messages import (
     ORDER_BLOCKS_MAX,
     BlockOrder,
@@ -39,6 +38,7 @@ from dwd.blocks.placement.core.profiles import Kind, parse_scheme
 from dwd.blocks.placement.topology import Topology
 from dwd.blocks.reader import BlockReader, locations, mismatch
 from dwd.runtime.budget import ByteBudget, Lease
+from dwd.runtime.concurrency import run_all
 from dwd.runtime.files import Buffer
 
 BEGIN_SECONDS = 2.0
@@ -64,7 +64,7 @@ class _Run:
 
 
 class Rebuilder:
-    """Carries out all orders to one node. It works on `at_once` blocks of full size, or on more that are smaller."""
+    """Carries out all orders to one process. It works on `at_once` blocks of full size, or on more smaller ones."""
 
     def __init__(
         self,

@@ -59,6 +59,14 @@ class RebuildReport:
     blocks: tuple[RebuiltBlock, ...]
 
 
+class NodeRebuilder(Protocol):
+    """Carries out the orders to this node, as `Rebuilder` does."""
+
+    def answers(self, device: DeviceId) -> bool: ...
+
+    async def rebuild(self, order: RebuildOrder, *, deadline: float) -> RebuildReport: ...
+
+
 class Rebuilds(Protocol):
     """Reaches the `Rebuilder` of other nodes."""
 

@@ -28,12 +28,18 @@ from dwd.base.frozen import frozen
 from dwd.base.ids import BlockId, DeviceId, GroupId, LayoutEpoch, NodeId, Stamp, hex_id, stamp_of
 from dwd.blocks.devices.fragments import CopyKey, Fragments
 from dwd.blocks.devices.volumes.fragment import FragmentKey
-from dwd.blocks.healing.batch import run_all, update_rows
+from dwd.blocks.healing.batch import update_rows
 from dwd.blocks.healing.converter import Converter
 from dwd.blocks.healing.core.needs import ClusterState, cluster_state_of, maker_of
 from dwd.blocks.healing.gc import delete_all
-from dwd.blocks.healing.rebuild import Rebuilder
-from dwd.blocks.healing.rebuild_messages import BlockOrder, FragmentAt, RebuildOrder, Rebuilds, RebuiltBlock
+from dwd.blocks.healing.rebuild_messages import (
+    BlockOrder,
+    FragmentAt,
+    NodeRebuilder,
+    RebuildOrder,
+    Rebuilds,
+    RebuiltBlock,
+)
 from dwd.blocks.healing.recount import Recount
 from dwd.blocks.healing.reencode import Reencoder, ReencodeResult
 from dwd.blocks.healing.repair_result import Outcome, RepairResult
@@ -45,6 +51,7 @@ from dwd.blocks.reader import locations
 from dwd.meta.catalogue import BlockCatalogue
 from dwd.meta.core.shard.commands import NEVER, UpdateBlock
 from dwd.meta.core.shard.rows import OwnedBlock
+from dwd.runtime.concurrency import run_all
 
 DEAD_AFTER_MS = 600_000
 DELETE_SECONDS = 10.0
@@ -119,7 +126,7 @@ class Repairer:
         *,
         topology: Topology,
         fragments: Fragments,
-        rebuilder: Rebuilder,
+        rebuilder: NodeRebuilder,
         others: Rebuilds,
         anew: Reencoder,
         catalogue: BlockCatalogue,
@@ -177,19 +184,20 @@ class Repairer:
         return accounts
 
     async def _advance(self, batch: _Batch, works: Sequence[_Work]) -> None:
-        """Commit the blocks that have all their fragments, and order what the others lack, all side by side."""
+        """Commit the blocks that have all their fragments, and order what the others lack, device by device."""
         ready: list[tuple[_Work, _Plan]] = []
-        orders: dict[NodeId, list[tuple[_Work, BlockOrder]]] = {}
+        orders: dict[tuple[NodeId, DeviceId], list[tuple[_Work, BlockOrder]]] = {}
         for work in works:
             plan = self._plan(work)
             make = tuple(FragmentAt(index=i, device=d) for i, d in plan.wanted() if (i, d) not in work.account.written)
             if make:
-                target = self._topology.devices()[maker_of(work.row, [at.device for at in make])].node
+                target = maker_of(work.row, [at.device for at in make])
+                node = self._topology.local_node if work.here else self._topology.devices()[target].node
                 order = BlockOrder(owned=work.owned, make=make, unread=tuple(sorted(work.unread)))
-                orders.setdefault(self._topology.local_node if work.here else target, []).append((work, order))
+                orders.setdefault((node, target), []).append((work, order))
             else:
                 ready.append((work, plan))
-        steps = [self._order(batch, *each) for each in orders.items()]
+        steps = [self._order(batch, node, ordered) for (node, _), ordered in orders.items()]
         await run_all([*steps, self._commit(batch, ready)] if ready else steps)
 
     async def _order(self, batch: _Batch, node: NodeId, ordered: Sequence[tuple[_Work, BlockOrder]]) -> None:

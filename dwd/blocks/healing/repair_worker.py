@@ -15,7 +15,7 @@ import structlog
 from dwd.base.blocks import Owner
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, DwError, NotFound
-from dwd.base.ids import GroupId, NodeId
+from dwd.base.ids import DeviceId, GroupId
 from dwd.base.limits import BLOCK_COPY_SECONDS_MAX, CALL_SECONDS
 from dwd.blocks.healing.core.needs import Cause, Urgency
 from dwd.blocks.healing.heal_queue import HealQueue, Item
@@ -34,6 +34,8 @@ from dwd.runtime.worker import Progress
 
 BATCH_SECONDS = BLOCK_COPY_SECONDS_MAX
 BATCHES_MAX = 24
+"""Beyond so many batches, only a target that has none gets one. So the work under way grows with the devices."""
+TARGETS_MAX = 256
 TARGET_BATCHES_MAX = 3
 """A target has the next batch at hand while one is read back and the rows of another are changed."""
 TURN_SECONDS = 2.0
@@ -99,7 +101,7 @@ class RepairWorker:
         self._repairer, self._catalogue, self._queue = repairer, catalogue, queue
         self._walker, self._repair_log, self._clock = walker, ledger, clock
         self._tasks = Tasks(self.name, lambda _name, _error: None)  # `work` raises what a batch raised
-        self._batches: dict[asyncio.Task[None], tuple[NodeId | None, bool]] = {}
+        self._batches: dict[asyncio.Task[None], tuple[DeviceId | None, bool]] = {}
         """The target of each batch under way, and whether its blocks are exposed."""
         self.healed = Healed()
 
@@ -124,8 +126,9 @@ class RepairWorker:
         while True:
             urgent = self._queue.exposed_wait()
             counts = Counter(target for target, exposed in self._batches.values() if exposed == urgent)
-            busy = {target for target, count in counts.items() if count >= TARGET_BATCHES_MAX}
-            items = self._queue.take(busy) if counts.total() < BATCHES_MAX else []
+            per_target = TARGET_BATCHES_MAX if counts.total() < BATCHES_MAX else 1
+            busy = {target for target, count in counts.items() if count >= per_target}
+            items = self._queue.take(busy) if len(counts) < TARGETS_MAX else []
             if not items:
                 return
             self._batches[self._tasks.spawn(self._heal(items), name="batch")] = (items[0].target, urgent)

@@ -164,7 +164,7 @@ class RowScanner:
                 urgency=needs.urgency,
                 margin=needs.margin,
                 since_ms=since_ms,
-                target=nodes.get(maker_of(row, homes)) if homes else None,
+                target=maker_of(row, homes) if homes else None,
             )
             walk.met_unmarked_work |= not row.not_as_wanted
             _ = self.queue.offer(item)

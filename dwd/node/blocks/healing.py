@@ -18,6 +18,7 @@ from dwd.blocks.healing.heal_queue import HealQueue
 from dwd.blocks.healing.inventory import Inventory
 from dwd.blocks.healing.presence import Presence
 from dwd.blocks.healing.rebuild import Rebuilder
+from dwd.blocks.healing.rebuild_messages import NodeRebuilder
 from dwd.blocks.healing.rebuildable import RebuildChecker
 from dwd.blocks.healing.recount import Recount
 from dwd.blocks.healing.reencode import Reencoder
@@ -34,8 +35,12 @@ from dwd.cluster.decommission.rpc.fleet import GrpcFleet
 from dwd.meta.catalogue import BlockCatalogue, ClientCatalogue
 from dwd.meta.client import MetaClient
 from dwd.meta.view import ControlView
+from dwd.net.rpc.bulk.tickets import BulkMode
 from dwd.node.blocks.device_membership import DeviceMembership
 from dwd.node.context import NodeContext
+from dwd.node.device_processes.host import ProcessHost
+from dwd.node.device_processes.rebuild_calls import RebuildOptions
+from dwd.node.device_processes.rebuild_dispatcher import RebuildDispatcher
 from dwd.node.network import Network
 from dwd.node.storage import Storage
 
@@ -75,7 +80,19 @@ async def open_healing(
         find_nearly_full=partial(_find_nearly_full, GrpcFleet(topology.local_node, network.channels, meta.view)),
         clock=clock,
     )
-    repairer = _build_repairer(node_context, network, topology, store, router, catalogue, converter)
+    rebuilder = _build_rebuilder(node_context, network, storage, topology, store, router)
+    serve_rebuilds(network.server, rebuilder, clock)
+    repairer = Repairer(
+        topology=topology,
+        fragments=router,
+        rebuilder=rebuilder,
+        others=GrpcRebuilds(network.channels, clock),
+        anew=Reencoder(store),
+        catalogue=catalogue,
+        clock=clock,
+        dead_after_ms=int(settings.blocks.dead_after_seconds * 1000),
+        converter=converter,
+    )
     log = RepairLog(node_context.paths.heal_ledger, vfs=node_context.vfs)
     try:
         worker = RepairWorker(
@@ -93,16 +110,15 @@ async def open_healing(
         log.close()
 
 
-def _build_repairer(
+def _build_rebuilder(
     node_context: NodeContext,
     network: Network,
+    storage: Storage,
     topology: Topology,
     store: ErasureBlockStore,
     router: FragmentRouter,
-    catalogue: BlockCatalogue,
-    converter: Converter,
-) -> Repairer:
-    """Builds the repairer, and serves rebuilds to the other nodes."""
+) -> NodeRebuilder:
+    """Rebuilds run in the processes of the devices, if these have any."""
     settings, clock = node_context.settings, node_context.clock
     rebuilder = Rebuilder(
         topology=topology,
@@ -112,17 +128,23 @@ def _build_repairer(
         clock=clock,
         at_once=settings.repair.concurrent_blocks,
     )
-    serve_rebuilds(network.server, rebuilder, clock)
-    return Repairer(
+    if not isinstance(storage.host, ProcessHost):
+        return rebuilder
+    storage.host.shard_server.layout_of = topology.layout_of
+    options = RebuildOptions(
+        node=topology.local_node,
+        bulk=BulkMode.OFF if node_context.ports.detour else settings.rpc.bulk,  # a process must not dial past a detour
+        read_balance=settings.blocks.read_balance,
+        concurrent_blocks=settings.repair.concurrent_blocks,
+    )
+    return RebuildDispatcher(
+        processes=storage.host.fragments.processes,
+        fallback=rebuilder,
+        options=options,
         topology=topology,
-        fragments=router,
-        rebuilder=rebuilder,
-        others=GrpcRebuilds(network.channels, clock),
-        anew=Reencoder(store),
-        catalogue=catalogue,
+        channels=network.channels,
+        reports=store.reports,
         clock=clock,
-        dead_after_ms=int(settings.blocks.dead_after_seconds * 1000),
-        converter=converter,
     )
 
 

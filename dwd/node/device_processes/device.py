@@ -19,10 +19,10 @@ from dwd.api.config import Gateway
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError, Unavailable
 from dwd.base.frozen import frozen
-from dwd.base.ids import hex_id
+from dwd.base.ids import DeviceId, hex_id
 from dwd.base.json_form import to_json
 from dwd.blocks.devices.device_facts import CLOSE_SECONDS, STATS_SECONDS, DeviceState, DeviceStats
-from dwd.node.device_processes.messages import NewStream, Pace, ProcessConfig, Report, Status
+from dwd.node.device_processes.messages import STREAM_BYTES_MAX, NewStream, Pace, ProcessConfig, Report, Status
 from dwd.node.device_processes.server import DeviceServer
 from dwd.node.processes.calls import Handlers, IpcClient, answer_calls, log_defect
 from dwd.node.processes.child import ChildProcess, socket_pair, spawn
@@ -57,6 +57,7 @@ class ProcessSetup:
     pace: Callable[[], Pace]
     on_report: Callable[[DeviceProcess, Report], None]
     on_restart: Callable[[], None]
+    pass_local: Callable[[DeviceId, socket.socket], None] = lambda *_: None
 
 
 class _Child(ChildProcess):
@@ -195,6 +196,14 @@ class DeviceProcess:
         if self._responds and self._supervisor.replaced:
             self.setup.on_restart()
 
+    def _connect_sibling(self, streams: socket.socket) -> None:
+        """Passes a stream that the process has opened with a `LocalDialer` to the process of another device."""
+        with suppress(OSError, Unavailable):  # the process sees its stream end
+            device, descriptors, *_ = socket.recv_fds(streams, STREAM_BYTES_MAX, 1)
+            for descriptor in descriptors:
+                with socket.socket(fileno=descriptor) as connection:
+                    self.setup.pass_local(DeviceId(int.from_bytes(device)), connection)
+
     @asynccontextmanager
     async def _start(self) -> AsyncIterator[_Child]:
         setup = self.setup
@@ -203,13 +212,15 @@ class DeviceProcess:
             (heartbeats, its_heartbeats), (calls, its_calls) = await socket_pair(stack), await socket_pair(stack)
             pair = socket.socketpair(type=socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
             streams, its_streams = map(stack.enter_context, pair)
-            config = replace(self._config, calls=its_calls.fileno(), streams=its_streams.fileno())
+            config = replace(self._config, calls=its_calls.fileno(), streams=its_streams.fileno(), build=setup.build)
             await heartbeats.write(to_json(config))
             with its_heartbeats, its_calls, its_streams:
                 process = spawn(stack, setup.module, setup.build, its_heartbeats.fileno(), config.calls, config.streams)
             _ = tasks.spawn(answer_calls(calls, setup.calls, setup.clock, tasks), name="calls")
             child = self._child = _Child(self, process, IpcClient(heartbeats, setup.clock, tasks))
             child.streams = streams
+            asyncio.get_running_loop().add_reader(streams, self._connect_sibling, streams)
+            stack.callback(asyncio.get_running_loop().remove_reader, streams)
             stack.callback(child.metrics.close)
             stack.callback(increments.before_export(self._supervisor.gather))
             yield child

@@ -51,16 +51,18 @@ class ProcessHost:
         self.upkeep: tuple[Worker, ...] = tuple(
             _Steps(one.name, self._processes, self._tasks) for one in (IndexWorker, CompactionWorker)
         )
+        self.shard_server = ShardServer(self.purges, clock)
         self._setup = ProcessSetup(
             module=node_context.ports.device_module,
             build=build,
             limits=node_context.settings.gateway,
             clock=clock,
             tasks=self._tasks,
-            calls=handlers_of(ShardServer(self.purges, clock)),
+            calls=handlers_of(self.shard_server),
             pace=self._pace,
             on_report=self._take,
             on_restart=self._restarted,
+            pass_local=self.pass_local,
         )
 
     async def open(self, path: Path, marker: Marker, options: DeviceOptions, _: Executor) -> DeviceProcess:
@@ -87,7 +89,7 @@ class ProcessHost:
         await self._tasks.close()
 
     def pass_local(self, device: DeviceId, connection: socket.socket) -> None:
-        """Has the process of the device serve a stream of a gateway worker. Raises Unavailable."""
+        """Has the process of the device serve a stream of another process of this node. Raises Unavailable."""
         _ = process_of(self._processes, device).pass_on(connection, NewStream())
 
     async def pass_bulk(self, device: DeviceId, bulk: BulkListener, context: Context) -> None:

@@ -30,6 +30,7 @@ class ProcessConfig:
     reserve_share: float
     calls: int = -1
     streams: int = -1
+    build: str = ""
 
 
 @frozen

@@ -24,6 +24,7 @@ from dwd.net.rpc.bulk import handshake
 from dwd.net.rpc.exchange.carrier import Opened
 from dwd.net.rpc.exchange.socket_carrier import SocketCarrier
 from dwd.node.device_processes.messages import STREAM_BYTES_MAX, NewStream, ProcessConfig
+from dwd.node.device_processes.rebuild_service import RebuildService
 from dwd.node.device_processes.server import DeviceServer, ShardClient
 from dwd.node.interpreter import GC_THRESHOLDS, prepare_process
 from dwd.node.processes.calls import IpcCall, IpcClient, Verb, answer_calls, log_defect
@@ -66,9 +67,11 @@ async def _serve(descriptor: int, ports_of: PortsOf) -> None:
         tasks = await stack.enter_async_context(Tasks("device process", log_defect))
         calls = await SocketCarrier.over(socket.socket(fileno=config.calls))
         host = DeviceHost(ports.fragments(ports.clock), ports.files, ports.clock)
-        host.purges.shards = ShardClient(IpcClient(calls, ports.clock, tasks))
+        daemon = IpcClient(calls, ports.clock, tasks)
+        host.purges.shards = ShardClient(daemon)
         server = DeviceServer(host, config, ports.vfs, started_pool(DEVICE_THREADS, "dwd-device"))
         streams = stack.enter_context(socket.socket(fileno=config.streams))
+        server.rebuilds = RebuildService(config, host.fragments, streams, daemon, ports.clock, tasks)
         loop.add_reader(streams, _take_stream, streams, FragmentHandler(host.fragments, ports.clock), tasks)
         stack.callback(loop.remove_reader, streams)
         loop.add_signal_handler(signal.SIGTERM, setattr, server, "leaving", True)

@@ -1,9 +1,10 @@
-"""The methods that the daemon invokes in the process of a device, and the one that this invokes in the daemon."""
+"""The methods that the daemon invokes in the process of a device, and those that this invokes in the daemon."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from concurrent.futures import Executor
+from typing import Protocol
 
 from dwd.base.blocks import Owner
 from dwd.base.clock import Clock
@@ -15,6 +16,7 @@ from dwd.blocks.devices.fragments import CopyKey
 from dwd.blocks.devices.host import DeviceHost
 from dwd.blocks.devices.purges import Purges
 from dwd.blocks.devices.volumes.fragment import FragmentKey
+from dwd.blocks.placement.core.layout import Layout, encode_layout
 from dwd.node.device_processes.messages import Pace, ProcessConfig, Report, Status
 from dwd.node.metadata_copy.directory import CopyDirectory, Reply, Request
 from dwd.node.processes.calls import CALL_SECONDS, IpcClient
@@ -28,6 +30,19 @@ FINDINGS_MAX = 1_000
 """Limits the size of a heartbeat reply."""
 
 
+class ProcessRebuilds(Protocol):
+    """Rebuilds fragments in the process of a device."""
+
+    @property
+    def lag_seconds(self) -> float:
+        """The recent lag of the event loop during a rebuild. Clients of the device share that loop."""
+        ...
+
+    async def rebuild(self, call: bytes) -> bytes:
+        """Answers a `RebuildCall` with a `RebuildReply`, both as JSON. Raises Unavailable if it cannot rebuild."""
+        ...
+
+
 class DeviceServer:
     """Each method does what its namesake does in `Device`, `LocalFragments` or `ScrubWorker`."""
 
@@ -36,6 +51,7 @@ class DeviceServer:
         self._id = config.marker.device
         self._device: Device | None = None
         self._copy: CopyDirectory | None = None
+        self.rebuilds: ProcessRebuilds | None = None
         self._metrics = IncrementTracker()
         self._has_new_purge = self.leaving = False
         host.purges.on_order = self._note_purge
@@ -43,7 +59,8 @@ class DeviceServer:
     async def heartbeat(self, pace: Pace) -> Report:
         host = self._host
         pacing = host.fragments.pacing
-        pacing.ceiling, pacing.fixed, pacing.lag = pace.repair_ceiling, pace.repair_fixed, lambda: pace.lag
+        pacing.ceiling, pacing.fixed = pace.repair_ceiling, pace.repair_fixed
+        pacing.lag = lambda: max(pace.lag, self.rebuilds.lag_seconds if self.rebuilds else 0.0)
         host.scrub_days = lambda: pace.scrub_days
         host.findings.done(findings := host.findings.first(FINDINGS_MAX))
         has_new_purge, self._has_new_purge = self._has_new_purge, False
@@ -103,6 +120,11 @@ class DeviceServer:
             self._copy = CopyDirectory(files, config.path, config.marker.cluster, self._id, config.reserve_share)
         return await self._copy.handle(request)
 
+    async def rebuild(self, call: bytes) -> bytes:
+        if self.rebuilds is None or self._device is None:
+            raise Unavailable("blocks.starting", "the device is not open yet")
+        return await self.rebuilds.rebuild(call)
+
     async def order_scrub(self, order: str, full_speed: bool) -> Status:
         await self._host.scrub.order(order, {self._id}, full_speed=full_speed)
         return self._status()
@@ -134,10 +156,16 @@ class DeviceServer:
 
 
 class ShardServer:
-    """Answers in the daemon which blocks the shards have."""
+    """Answers in the daemon which blocks the shards have, and where they belong."""
 
     def __init__(self, purges: Purges, clock: Clock) -> None:
         self._purges, self._clock = purges, clock
+        self.layout_of: Callable[[LayoutEpoch], Layout | None] = lambda _: None
+
+    async def fetch_layout(self, epoch: LayoutEpoch) -> bytes:
+        """Returns the encoded layout, or nothing if it is unknown."""
+        layout = self.layout_of(epoch)
+        return b"" if layout is None else encode_layout(layout)
 
     async def rows(self, blocks: Sequence[tuple[BlockId, Owner]]) -> list[BlockId]:
         if self._purges.shards is None:

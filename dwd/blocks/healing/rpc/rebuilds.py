@@ -8,8 +8,7 @@ import grpc
 
 from dwd.base.clock import Clock
 from dwd.base.ids import NodeId
-from dwd.blocks.healing.rebuild import Rebuilder
-from dwd.blocks.healing.rebuild_messages import RebuildOrder, RebuildReport
+from dwd.blocks.healing.rebuild_messages import NodeRebuilder, RebuildOrder, RebuildReport
 from dwd.meta.codec import decode_value, encode_value
 from dwd.net.rpc.calls import call
 from dwd.net.rpc.channels import ChannelKind, Channels
@@ -34,7 +33,7 @@ class GrpcRebuilds:
         return decode_value(RebuildReport, await call(method, encode_value(order), seconds=seconds, mutation=False))
 
 
-def serve_rebuilds(server: RpcServer, rebuilder: Rebuilder, clock: Clock) -> None:
+def serve_rebuilds(server: RpcServer, rebuilder: NodeRebuilder, clock: Clock) -> None:
     """Add the service to a server that has not started yet. An order is cancelled when its caller goes away."""
 
     async def rebuild(request: bytes, context: grpc.aio.ServicerContext[Any, Any]) -> bytes:

@@ -1,0 +1,41 @@
+"""What the daemon and the process of a device tell each other about a rebuild."""
+
+from __future__ import annotations
+
+from dwd.base.balance import Strategy
+from dwd.base.frozen import frozen
+from dwd.base.ids import NodeId
+from dwd.blocks.healing.rebuild_messages import RebuildOrder, RebuildReport
+from dwd.blocks.placement.topology import DeviceView
+from dwd.blocks.reports import Report
+from dwd.net.pki.credentials import Credential
+from dwd.net.rpc.bulk.tickets import BulkMode
+
+
+@frozen
+class RebuildOptions:
+    """These stay the same while the daemon runs."""
+
+    node: NodeId
+    bulk: BulkMode
+    read_balance: Strategy
+    concurrent_blocks: int
+
+
+@frozen
+class RebuildCall:
+    """An order, its time limit, and the cluster as the daemon sees it now. Layouts are fetched when needed."""
+
+    order: RebuildOrder
+    seconds: float
+    options: RebuildOptions
+    credential: Credential
+    addresses: dict[NodeId, str]
+    devices: tuple[DeviceView, ...]
+
+
+@frozen
+class RebuildReply:
+    report: RebuildReport
+    bad_fragments: list[Report]
+    silent_nodes: frozenset[NodeId]

@@ -1,0 +1,88 @@
+"""Passes each rebuild order to the process of its target device, so that its bytes bypass the daemon.
+
+The daemon carries an order out itself if no target has a process here, or if that process ends or declines. This is
+safe at any point, because an order that runs twice leaves strays at worst (`dwd.blocks.healing.rebuild`).
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping
+
+import structlog
+
+from dwd.base.clock import Clock
+from dwd.base.errors import DeadlineExceeded, Unavailable
+from dwd.base.frozen import frozen
+from dwd.base.ids import DeviceId, hex_id
+from dwd.base.json_form import from_json, to_json
+from dwd.blocks.healing.core.needs import maker_of
+from dwd.blocks.healing.rebuild_messages import NodeRebuilder, RebuildOrder, RebuildReport
+from dwd.blocks.placement.topology import Topology
+from dwd.blocks.reports import Reports
+from dwd.net.rpc.channels import Channels
+from dwd.node.device_processes.device import DeviceProcess
+from dwd.node.device_processes.rebuild_calls import RebuildCall, RebuildOptions, RebuildReply
+from dwd.node.device_processes.server import DeviceServer
+
+WORK_SHARE = 0.95
+"""The process gets this share of the time, so that its report still arrives when a device hangs."""
+
+_log = structlog.get_logger("dwd.blocks")
+
+
+@frozen
+class RebuildDispatcher:
+    """Implements `NodeRebuilder`. `fallback` runs in the daemon."""
+
+    processes: Mapping[DeviceId, DeviceProcess]
+    fallback: NodeRebuilder
+    options: RebuildOptions
+    topology: Topology
+    channels: Channels
+    reports: Reports
+    clock: Clock
+
+    def answers(self, device: DeviceId) -> bool:
+        return self.fallback.answers(device)
+
+    async def rebuild(self, order: RebuildOrder, *, deadline: float) -> RebuildReport:
+        """Also raises DeadlineExceeded. If the caller goes away, the process works on until the deadline at most."""
+        if (process := self._choose_process(order)) is not None:
+            try:
+                return await self._delegate(process, order, deadline - self.clock.monotonic())
+            except Unavailable as error:
+                _log.info("rebuilding in the daemon", device=hex_id(process.id), reason=error.message)
+        return await self.fallback.rebuild(order, deadline=deadline)
+
+    def _choose_process(self, order: RebuildOrder) -> DeviceProcess | None:
+        """An order of release 1.2 may mix the devices of a node. One process then writes to all of them."""
+        for block in order.blocks:
+            targets = [at.device for at in block.make]
+            process = self.processes.get(maker_of(block.owned.stored, targets)) if targets else None
+            if process is not None and process.serves:
+                return process
+        return None
+
+    async def _delegate(self, process: DeviceProcess, order: RebuildOrder, seconds: float) -> RebuildReport:
+        devices = tuple(self.topology.devices().values())
+        nodes = {device.node for device in devices}
+        call = RebuildCall(
+            order=order,
+            seconds=WORK_SHARE * seconds,
+            options=self.options,
+            credential=self.channels.credential,
+            addresses={node: address for node in nodes if (address := self.channels.leads_to(node))},
+            devices=devices,
+        )
+        try:
+            async with asyncio.timeout(seconds):
+                reply = from_json(RebuildReply, await process.call(DeviceServer.rebuild, to_json(call)))
+        except TimeoutError:
+            raise DeadlineExceeded("blocks.deadline", "the process of the device did not respond in time") from None
+        self.reports.put_back(reply.bad_fragments)
+        if reply.bad_fragments and self.reports.on_report is not None:
+            self.reports.on_report()
+        for node in reply.silent_nodes:
+            self.channels.suspect(node)
+        return reply.report

@@ -1,0 +1,90 @@
+"""Opens a `RebuildSession` when the process of a device gets an order, and closes it when orders stop.
+
+Its code is imported at the first order, so a device that never rebuilds does not hold gRPC in memory.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+from collections import deque
+from functools import cache, partial
+from typing import TYPE_CHECKING
+
+from dwd.base.clock import Clock
+from dwd.base.errors import Unavailable
+from dwd.blocks.devices.fragments import Fragments
+from dwd.node.device_processes.messages import ProcessConfig
+from dwd.node.device_processes.server import ShardServer
+from dwd.node.processes.build import build_on_disk
+from dwd.node.processes.calls import IpcClient
+from dwd.node.processes.methods import invoke
+from dwd.runtime.tasks import Tasks
+
+if TYPE_CHECKING:
+    from dwd.node.device_processes.rebuild_session import RebuildSession
+
+IDLE_SECONDS = 15.0
+PROBE_SECONDS = 0.25
+PROBES_KEPT = 8
+
+
+class RebuildService:
+    """Implements `ProcessRebuilds`."""
+
+    def __init__(
+        self,
+        config: ProcessConfig,
+        local: Fragments,
+        siblings: socket.socket,
+        daemon: IpcClient,
+        clock: Clock,
+        tasks: Tasks,
+    ) -> None:
+        self._config, self._local, self._siblings, self._clock, self._tasks = config, local, siblings, clock, tasks
+        self._fetch_layout = partial(invoke, daemon, ShardServer.fetch_layout)
+        self._session: RebuildSession | None = None
+        self._opening = asyncio.Lock()
+        self._running, self._idle_since = 0, 0.0
+        self._lags: deque[float] = deque(maxlen=PROBES_KEPT)
+
+    @property
+    def lag_seconds(self) -> float:
+        return max(self._lags, default=0.0)
+
+    async def rebuild(self, call: bytes) -> bytes:
+        self._running += 1
+        try:
+            async with self._opening:
+                session = self._session = self._session or await self._open(call)
+            return await session.rebuild(call)
+        finally:
+            self._running, self._idle_since = self._running - 1, self._clock.monotonic()
+
+    async def _open(self, call: bytes) -> RebuildSession:
+        if (make := await asyncio.to_thread(_import_session, self._config.build)) is None:
+            raise Unavailable("blocks.device_process", "another version was installed since this process started")
+        session = make(call, self._config.marker.device, self._local, self._siblings, self._fetch_layout, self._clock)
+        _ = self._tasks.spawn(self._watch(session), name="rebuild")
+        return session
+
+    async def _watch(self, session: RebuildSession) -> None:
+        """Measures the event loop's lag until the session is idle, and then closes the session."""
+        try:
+            while (now := self._clock.monotonic()) < self._idle_since + IDLE_SECONDS or self._running:
+                await asyncio.sleep(PROBE_SECONDS)
+                self._lags.append(self._clock.monotonic() - now - PROBE_SECONDS)
+        finally:
+            self._session = None
+            self._lags.clear()
+            await session.close()
+
+
+@cache
+def _import_session(build: str) -> type[RebuildSession] | None:
+    """Returns None if the sources on disk are no longer those that this process runs."""
+    if build != build_on_disk():
+        return None
+    from dwd.node.device_processes.rebuild_session import RebuildSession  # noqa: PLC0415 - see the module's docstring
+
+    return RebuildSession
