@@ -15,6 +15,7 @@ from urllib.request import urlopen
 import pytest
 
 import dwd
+from dwctl.dev.layout import DevFolder
 from dwd.base.units import MIB
 from dwd.runtime.processes import is_zombie, lock_holder, resident_bytes
 from tests.integration.clients import Anywhere, client_at, content
@@ -195,3 +196,28 @@ def test_next_process_writes_nothing_where_the_disk_is_gone(store: Store) -> Non
     away.replace(path)
     store.wait_active()
     store.check("a")
+
+
+@pytest.mark.campaign
+@pytest.mark.parametrize(("nodes", "devices", "bulk"), [(1, 3, "tls"), (3, 1, "tls"), (3, 1, "off")])
+def test_replaced_disk_is_rebuilt_by_its_own_process(tmp_path: Path, nodes: int, devices: int, bulk: str) -> None:
+    store = Store(tmp_path, nodes, DWD_RPC_BULK=bulk)
+    store.cluster.options = ("--devices", str(devices))
+    try:
+        store.up()
+        store.put("a", "b", "c")
+        disk = DevFolder(root=tmp_path).data("n1") / "devices" / "d0"
+        store.cluster.act("stop", "n1")
+        shutil.rmtree(disk)
+        disk.mkdir()
+        store.cluster.act("start", "n1")
+        until("all is rebuilt", lambda: store.metric("dwd_blocks_repairs_total", 'outcome="whole"') >= 6, seconds=120)
+        rebuilder = lock_holder(disk / "lock")
+        assert "cygrpc" in Path(f"/proc/{rebuilder}/maps").read_text()  # only a rebuild loads it
+        logs = "".join(log.read_text() for log in tmp_path.glob("*/*.log"))
+        assert "rebuilding in the daemon" not in logs
+        assert "one of its processes failed" not in logs
+        os.kill(next(process for process in store.processes() if process not in {0, rebuilder}), signal.SIGKILL)
+        store.check("a", "b", "c")
+    finally:
+        store.cluster.down()

@@ -6,26 +6,33 @@ import asyncio
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
-from unittest.mock import AsyncMock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from dwd.base.blocks import StoredBlock
+from dwd.base.balance import Strategy
+from dwd.base.blocks import Owner, StoredBlock
 from dwd.base.errors import Conflict, DeadlineExceeded, DwError, InvalidArgument, NoSpace, OutcomeUnknown, Unavailable
 from dwd.base.ids import BlockId, GroupId, LayoutEpoch, NodeId
+from dwd.base.json_form import to_json
 from dwd.blocks.devices.fragments import Purpose
 from dwd.blocks.devices.volumes.fragment import FragmentKey
 from dwd.blocks.healing import heal_queue, rebuild
 from dwd.blocks.healing.core.needs import Cause, Urgency
 from dwd.blocks.healing.heal_queue import HealQueue, Item
-from dwd.blocks.healing.rebuild_messages import BlockOrder, FragmentAt, RebuildOrder
+from dwd.blocks.healing.rebuild_messages import BlockOrder, FragmentAt, RebuildOrder, RebuildReport
 from dwd.blocks.healing.repair_log import RepairState
 from dwd.blocks.healing.rpc.rebuilds import GrpcRebuilds, serve_rebuilds
+from dwd.blocks.reports import Report, Reports
 from dwd.meta.core.shard.rows import OwnedBlock
 from dwd.net.pki.authority import create_authority
+from dwd.net.rpc.bulk.tickets import BulkMode
 from dwd.net.rpc.channels import ChannelKind, Channels
 from dwd.net.rpc.server import RpcServer
+from dwd.node.device_processes.rebuild_calls import RebuildOptions, RebuildReply
+from dwd.node.device_processes.rebuild_dispatcher import RebuildDispatcher
 from dwd.runtime.budget import ByteBudget
+from dwd.runtime.clock import SystemClock
 from tests.fakes.manual_clock import ManualClock
 from tests.fakes.memory_blocks import CLUSTER, MemoryCluster
 from tests.fakes.waiting import until
@@ -264,3 +271,34 @@ async def test_an_exposed_block_is_begun_when_slow_batches_keep_its_target_busy(
             heal.repairs._hand_out()
         await asyncio.gather(*heal.repairs._batches)
         assert [call.args[0][0].block[0] for call in batches.call_args_list] == [10, 11, 12, 20, 21, 22]
+
+
+async def test_every_device_gets_a_batch_when_there_are_many(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(heal_queue, "ORDER_BLOCKS_MAX", 1)
+    async with MemoryCluster(tmp_path, nodes=2) as cluster:
+        heal = Heal(cluster)
+        batches = heal.repairs._heal = AsyncMock()
+        assert all(heal.queue.offer(item(number, target=number % 60)) for number in range(240))
+        heal.repairs._hand_out()
+        await asyncio.gather(*heal.repairs._batches)
+        assert [call.args[0][0].target for call in batches.call_args_list] == list(range(60))
+
+
+async def test_the_daemon_rebuilds_only_when_the_process_of_the_device_ends() -> None:
+    clock, owned, reports, fallback = ManualClock(), item(1).owned, Reports(), AsyncMock()
+    bad = Report(block=owned.stored, owner=Owner(bucket="b", key="k"), indexes=frozenset({1}), cause="corrupt")
+    reply = RebuildReply(report=RebuildReport(blocks=()), bad_fragments=[bad], silent_nodes=frozenset())
+    process = Mock(id=7, call=AsyncMock(side_effect=[to_json(reply), Unavailable("gateway.no_answer", "killed")]))
+    dispatcher = RebuildDispatcher(
+        processes={6: Mock(), 7: process},
+        fallback=fallback,
+        options=RebuildOptions(node=NODE, bulk=BulkMode.TLS, read_balance=Strategy.ADAPTIVE, concurrent_blocks=8),
+        topology=Mock(devices=dict),
+        channels=Mock(credential=credential_of(create_authority(CLUSTER, clock=SystemClock()), NODE)),
+        reports=reports,
+        clock=clock,
+    )
+    order = RebuildOrder(blocks=(BlockOrder(owned=owned, make=(FragmentAt(index=0, device=7),)),), layout_epoch=1)
+    assert await dispatcher.rebuild(order, deadline=clock.monotonic() + 60) == reply.report
+    assert (reports.take(9), fallback.rebuild.await_count) == ([bad], 0)
+    assert await dispatcher.rebuild(order, deadline=clock.monotonic() + 60) is fallback.rebuild.return_value
