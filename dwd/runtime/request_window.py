@@ -1,0 +1,76 @@
+"""Decides how many requests of one transfer are in flight to a distant server.
+
+Each quick answer allows one more request, so the window doubles with every round trip. A slow answer or an error halves
+it. Distance alone never makes an answer slow. A full line does, and there more requests would only time out together.
+
+The window counts requests. Its users bound their bytes.
+Source: TCP's slow start (RFC 5681, section 3.1), with delay as the sign of congestion.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Iterable, Iterator
+from contextlib import contextmanager
+from typing import TypeVar
+
+from dwd.runtime.concurrency import first_error
+
+QUICK_SECONDS = 3.0
+"""A block crosses an ocean within this time, even on a new connection."""
+
+A = TypeVar("A")
+
+
+class RequestWindow:
+    """`size` begins at `least`, and stays between that and `most`."""
+
+    def __init__(self, *, least: int = 1, most: int) -> None:
+        self.size, self._least, self._most = least, least, max(least, most)
+
+    def record(self, seconds: float) -> None:
+        """Adapts to an answer that took so long."""
+        if seconds <= QUICK_SECONDS:
+            self.size = min(self._most, self.size + 1)
+        else:
+            self._shrink()
+
+    def reset(self) -> None:
+        self.size = self._least
+
+    @contextmanager
+    def measure(self) -> Iterator[None]:
+        """Records the request inside the context, unless it is cancelled."""
+        loop = asyncio.get_running_loop()
+        began = loop.time()
+        try:
+            yield
+        except Exception:
+            self._shrink()
+            raise
+        self.record(loop.time() - began)
+
+    async def run(self, items: Iterable[A], act: Callable[[A], Awaitable[None]]) -> None:
+        """Begins `act` for each item, in order. The first failure cancels the others, and is raised unchanged."""
+        running, has_ended = 0, asyncio.Event()
+
+        async def request(item: A) -> None:
+            nonlocal running
+            with self.measure():
+                await act(item)
+            running -= 1
+            has_ended.set()
+
+        try:
+            async with asyncio.TaskGroup() as tasks:
+                for item in items:
+                    while running >= self.size:
+                        has_ended.clear()
+                        _ = await has_ended.wait()
+                    running += 1
+                    _ = tasks.create_task(request(item))
+        except BaseExceptionGroup as group:
+            raise first_error(group) from group
+
+    def _shrink(self) -> None:
+        self.size = max(self._least, self.size // 2)
