@@ -25,11 +25,13 @@ from dwd.objects.transfer.core.comparison import copied_headers
 from dwd.objects.transfer.core.part_sizes import cut, etag_part_count, fits_part_count, own_part_bytes
 from dwd.objects.transfer.core.progress import OpenUpload, upload_name
 from dwd.objects.values import Checksum, CompletedPart, ObjectHeaders, Precondition
-from dwd.runtime.concurrency import for_each_concurrent
 from dwd.runtime.files import Buffer
+from dwd.runtime.request_window import RequestWindow
 
 PUT_BYTES_MAX = 5 * GIB
 PARTS_AT_ONCE = 3
+PARTS_AT_ONCE_MAX = 12
+"""The open uploads of a job share this number, but each may have PARTS_AT_ONCE."""
 
 
 class MeteredBody:
@@ -104,6 +106,9 @@ class Copier:
             await self._target.abort_upload(begun.key, begun.upload)
             del self._uploads[begun.name]
 
+    def _open_window(self) -> RequestWindow:
+        return RequestWindow(least=PARTS_AT_ONCE, most=PARTS_AT_ONCE_MAX // max(1, len(self._uploads)))
+
     def _name(self, key: str) -> str:
         return upload_name(key, self._version)
 
@@ -160,7 +165,7 @@ class Copier:
                 parts[number] = await self._target.put_part(wanted.key, upload, number, body)
 
         numbers = range(1, len(spans) + 1)
-        await for_each_concurrent((number for number in numbers if number not in parts), one, at_once=PARTS_AT_ONCE)
+        await self._open_window().run((number for number in numbers if number not in parts), one)
         made = [parts[number] for number in numbers]
         if not keeps_etag:
             await self._read_again(wanted, spans, made)
@@ -211,7 +216,7 @@ class Copier:
                 raise Corrupt("transfer.read_twice", f"two reads of {wanted.key!r} returned different data")
 
         try:
-            await for_each_concurrent(zip(spans, made, strict=True), one, at_once=PARTS_AT_ONCE)
+            await self._open_window().run(zip(spans, made, strict=True), one)
         except Corrupt:
             await self._abort(wanted.key, self._uploads[self._name(wanted.key)].upload)
             raise

@@ -8,7 +8,9 @@ runner may have to go on behind it.
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Awaitable, Callable, Sequence
+from contextlib import nullcontext
 from dataclasses import replace
 from functools import partial
 
@@ -27,6 +29,7 @@ from dwd.base.errors import (
 )
 from dwd.base.frozen import frozen
 from dwd.base.ids import job_name
+from dwd.base.units import MIB
 from dwd.meta.jobs.core.retries import is_outage
 from dwd.meta.jobs.kinds import LeaseLost, RunningJob
 from dwd.objects.s3client.core.paging import LoopGuard
@@ -35,10 +38,13 @@ from dwd.objects.transfer.copier import Copier
 from dwd.objects.transfer.core.comparison import SyncAction, compare_head, compare_listed, is_newer
 from dwd.objects.transfer.core.progress import KEPT_NEWER, FailedObject, OpenUpload, SweepProgress, encode
 from dwd.objects.transfer.lookup import first_page, matches
-from dwd.runtime.concurrency import for_each_concurrent
 from dwd.runtime.pacing import TokenBucket
+from dwd.runtime.request_window import RequestWindow
 
 OBJECTS_AT_ONCE = 8
+SMALL_AT_ONCE_MAX = 48
+SMALL_BYTES_MAX = MIB
+"""Larger objects are copied only OBJECTS_AT_ONCE at a time."""
 TRIES = 3
 """Of one object, before it is left to the next sweep."""
 TROUBLES_MAX = 10_000
@@ -64,7 +70,7 @@ class Due:
 class Sweep:
     """Copies one bucket to another for a job. `replaces_newer` also overwrites objects that are newer in the target.
     `rate` counts bytes, and `cursor` is how the job stores the progress. With `is_mirror`, later sweeps follow, so
-    only an outage stops this one, and unfinished uploads are kept.
+    only an outage stops this one, and unfinished uploads are kept. `at_once` fixes the number of parallel copies.
     """
 
     noun = "object"
@@ -80,7 +86,7 @@ class Sweep:
         replaces_newer: bool,
         rate: TokenBucket | None = None,
         cursor: Callable[[SweepProgress], bytes] = encode,
-        at_once: int = OBJECTS_AT_ONCE,
+        at_once: int | None = None,
         is_mirror: bool = False,
     ) -> None:
         self.tally = tally
@@ -91,7 +97,8 @@ class Sweep:
         self._replaces_newer = replaces_newer
         self._rate = rate
         self._cursor = cursor
-        self._at_once = at_once
+        self._window = RequestWindow(least=at_once or OBJECTS_AT_ONCE, most=at_once or SMALL_AT_ONCE_MAX)
+        self._large = asyncio.Semaphore(at_once or OBJECTS_AT_ONCE)
         self._is_mirror = is_mirror
         self._unreadable: dict[tuple[str, str], FailedObject] = {}
         """By key and version or ETag. Their retries take long, so another `run` only reports them."""
@@ -142,7 +149,7 @@ class Sweep:
             else:
                 (sent if outcome else absent).add(item.wanted.key)
 
-        await for_each_concurrent(due, one, at_once=self._at_once)
+        await self._window.run(due, one)
         lost = await self._not_stored([one for one in page if one.key in sent])
         listed = await self._still_listed(absent)
         troubles += [FailedObject(key=key, why="the target accepted it but did not store it") for key in sorted(lost)]
@@ -188,7 +195,7 @@ class Sweep:
             if any(one.key == key for one in await first_page(self._source, prefix=key, after="")):
                 listed.add(key)
 
-        await for_each_concurrent(keys - listed, ask, at_once=self._at_once)
+        await self._window.run(keys - listed, ask)
         return listed
 
     async def _compare(self, page: Sequence[RemoteObject]) -> tuple[list[Due], list[RemoteObject]]:
@@ -218,7 +225,8 @@ class Sweep:
         return due, kept
 
     async def _copy(self, due: Due) -> bool:
-        await self._copier.copy(due.wanted, due.there)
+        async with self._large if due.wanted.size > SMALL_BYTES_MAX else nullcontext():
+            await self._copier.copy(due.wanted, due.there)
         return True
 
     async def _attempt(self, key: str, act: Callable[[], Awaitable[bool]], version: str = "") -> FailedObject | bool:

@@ -8,7 +8,6 @@ Invariants:
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import nullcontext
 from dataclasses import replace
@@ -17,7 +16,6 @@ from functools import partial
 from dwd.base.errors import Conflict, NotFound
 from dwd.base.frozen import frozen
 from dwd.base.ids import stamp_ms
-from dwd.base.units import MIB
 from dwd.base.versions import UNLOCKED
 from dwd.meta.core.shard.read_objects import IMPORTED_VERSIONS_MAX
 from dwd.meta.core.shard.rows import ObjectRow
@@ -35,13 +33,11 @@ from dwd.objects.transfer.core.version_plan import VersionCopy, deleted_at_sourc
 from dwd.objects.transfer.histories import histories, history, next_keys
 from dwd.objects.transfer.own_bucket import remote_object
 from dwd.objects.transfer.own_versions import OwnVersions, own_id
-from dwd.objects.transfer.sweep import OBJECTS_AT_ONCE, Sweep, empty_source
+from dwd.objects.transfer.sweep import SMALL_BYTES_MAX, Sweep, empty_source
 from dwd.runtime.concurrency import for_each_concurrent
 from dwd.runtime.pacing import TokenBucket
 
 VERSIONS_AT_ONCE = 48
-SMALL_BYTES_MAX = MIB
-"""Larger versions are copied only OBJECTS_AT_ONCE at a time."""
 WRITTEN_TWICE = "it was written here, and later in the source"
 WRITTEN_HERE = "it was written here, not in the source"
 DELETED_THERE = "it was deleted in the source, and is kept here"
@@ -77,7 +73,7 @@ class VersionSweep(Sweep):
         super().__init__(
             job, *buckets, tally, replaces_newer=options.replaces_newer, rate=rate, cursor=cursor, is_mirror=is_mirror
         )
-        self._options, self._large = options, asyncio.Semaphore(OBJECTS_AT_ONCE)
+        self._options = options
         self._troubles: list[FailedObject] = []
         self._is_final, self._compared_ms = options.verifies and options.deletes, 0
         self._named: set[tuple[str, int]] = set()

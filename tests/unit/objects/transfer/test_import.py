@@ -21,6 +21,7 @@ from dwd.objects.values import SOURCE_ETAG, CopySource, ObjectHeaders
 from dwd.runtime.pacing import TokenBucket
 from tests.contract.remote_bucket_contract import PART_BYTES, STRANGE_KEYS, Given, md5, pattern
 from tests.fakes.gateway import ALICE
+from tests.fakes.in_flight import InFlight
 from tests.fakes.manual_clock import ManualClock
 from tests.fakes.solo_job import SoloJob, carry_out
 from tests.fakes.two_sides import TwoSides, fill, held, put_in_parts
@@ -409,3 +410,24 @@ async def test_mirror_keeps_a_key_that_the_source_cannot_look_up_and_deletes_the
     sides.far.find = AsyncMock(side_effect=[Busy("remote.slow_down", "503"), None])
     tally = await prune(sides.far, sides.near, decode(b""), prefix="", alive=AsyncMock())
     assert (set(await held(sides.near)), tally.troubles[0].key) == ({"damaged", "z"}, "damaged")
+
+
+@pytest.mark.parametrize(("small_bytes", "expected"), [(1, 48), (0, 8)])
+async def test_more_objects_are_in_flight_when_they_are_small(
+    sides: TwoSides, monkeypatch: pytest.MonkeyPatch, small_bytes: int, expected: int
+) -> None:
+    monkeypatch.setattr("dwd.objects.transfer.sweep.SMALL_BYTES_MAX", small_bytes)
+    await fill(sides.far, objects := {f"k{number}": b"x" for number in range(100)})
+    reads = InFlight(monkeypatch, sides.far, "open", after=40, expected=expected)
+    await carry_out(ImportKind(sides), ARGUMENTS)
+    assert (await held(sides.near), reads.peak) == (objects, expected)
+
+
+@pytest.mark.slow
+async def test_more_parts_are_in_flight_when_the_first_were_quick(
+    sides: TwoSides, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    etag = await put_in_parts(sides.far, "k", [bytes(PART_BYTES)] * 7)
+    reads = InFlight(monkeypatch, sides.far, "open", after=2, expected=5)
+    await carry_out(ImportKind(sides), ARGUMENTS)
+    assert ((await find(sides, "k")).etag, reads.peak) == (etag, 5)
