@@ -96,9 +96,12 @@ class DownloadBudget:
         """Returns whether a range of the usual size fits without waiting. Downloads read ahead only then."""
         return self.budget.free >= self.span_bytes()
 
+    def has_spare(self, size: int) -> bool:
+        return self.budget.free - size >= self.budget.limit // 2
+
     def take_spare(self, size: int) -> Lease | None:
-        """Reserves memory for a slow client, if that leaves half of the budget to the fast ones."""
-        return self.budget.take_now(size) if self.budget.free - size >= self.budget.limit // 2 else None
+        """Reserves memory for a slow client or a distant source, if that leaves half of the budget to the others."""
+        return self.budget.take_now(size) if self.has_spare(size) else None
 
     async def take(self, size: int, *, line: Hashable) -> Lease | None:
         """Reserves memory for a range. Returns None if there is none: the caller then fetches NARROW_BYTES."""

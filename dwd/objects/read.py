@@ -6,7 +6,7 @@ goes on in narrow spans, one at a time. Each step has a deadline of its own, the
 can read large objects; within a step what may pass by itself (a node that fails over, a device that is busy) is tried
 again: half an answer cannot be taken back. Only the first block fails at once when its nodes are known to be down. A
 block that cannot be read is looked up again: repair and changes of profile move blocks while they are read. A read that
-waits for a device that hangs yields its memory to others.
+waits for a device that hangs yields its memory to others. Only a quick remote tier is read further ahead.
 """
 
 from __future__ import annotations
@@ -27,6 +27,7 @@ from dwd.base.units import KIB
 from dwd.blocks.members import read_member
 from dwd.blocks.pins.block_list import BlockList
 from dwd.blocks.pins.registry import Pin
+from dwd.blocks.placement.core.remote_tiers import is_remote_tier
 from dwd.blocks.reader import KNOWN_DOWN
 from dwd.blocks.remote_tiers import AWAY
 from dwd.meta.core.shard.queries import GetBlocks, GetObject, GetPartBounds, HeadObject, ObjectAnswer, PartBounds
@@ -247,7 +248,9 @@ class Reader:
             if pin.rest:
                 await self._context.pins.load_before_merge(pin.rest)
             while spans or queue.position < end:
-                while queue.position < end and (not spans or (len(spans) < SPANS_MAX and queue.may_read_ahead())):
+                while queue.position < end and (
+                    not spans or ((len(spans) < SPANS_MAX or queue.may_widen()) and queue.may_read_ahead())
+                ):
                     if pin.rest and not queue.blocks:
                         page = await self._retry_if_begun(queue.position, partial(pin.rest.read_page, queue.position))
                         queue.blocks.extend(page.blocks)
@@ -261,7 +264,7 @@ class Reader:
                 yield pieces
                 queue.is_sending = False
                 del pieces
-                spans.popleft().end()
+                queue.finish_first()
 
     def _open_rest(self) -> BlockList | None:
         """Returns the list of the range's blocks that did not come with the row, if there are any."""
@@ -284,12 +287,15 @@ class Reader:
         """Lets others use the span's memory while its bytes are late, but not while they wait for the client."""
         if span.lease is not None:
             span.lease.lend_after(LEND_SECONDS)
-        began = self._context.clock.monotonic() if span.tier else 0.0
+        is_tiered = is_remote_tier(span.placed.owned.stored.profile)
+        began = self._context.clock.monotonic() if is_tiered else 0.0
         pieces = await self._retry_if_begun(
             span.position, partial(self._plain, span.placed, span.position, span.length)
         )
-        if span.tier:
-            self._context.budgets.held.record_tier_read(span.tier, span.length, self._context.clock.monotonic() - began)
+        if is_tiered:
+            span.tier_seconds = self._context.clock.monotonic() - began
+            if span.tier:
+                self._context.budgets.held.record_tier_read(span.tier, span.length, span.tier_seconds)
         if span.lease is not None:
             span.lease.keep()
         return list(pieces)
@@ -338,9 +344,10 @@ class Reader:
             placed = self._last_moved
         while True:
             stored = placed.owned.stored
+            lend_after = 0.0 if is_remote_tier(stored.profile) else LEND_SECONDS  # local reads wait for no tier
             try:
                 async with self._context.budgets.reading.holding(
-                    end - start, deadline=deadline, line=self, lend_after=LEND_SECONDS
+                    end - start, deadline=deadline, line=self, lend_after=lend_after
                 ):
                     return await read_member(
                         self._context.blocks,

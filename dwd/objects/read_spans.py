@@ -17,9 +17,11 @@ from dwd.objects.at_rest import Unsealer
 from dwd.objects.core.ranges import ByteRange
 from dwd.objects.download_pace import PACED_BYTES_MIN, DownloadPace, claim_pace
 from dwd.objects.memory_budgets import NARROW_BYTES, DownloadBudget
-from dwd.objects.regions_port import RemoteSource
+from dwd.objects.regions_port import KnowsBlocks, RemoteSource
 from dwd.runtime.budget import LEND_SECONDS, Lease
 from dwd.runtime.files import Buffer
+from dwd.runtime.request_window import RequestWindow
+from dwd.runtime.tasks import Tasks
 
 SLOW_CROWD = 8
 """Beside so many slow downloads, a new one is paced until it proves to be fast."""
@@ -27,6 +29,8 @@ TIERED_BYTES = MIB
 """The paced span of a block in a remote tier, while memory is spare. Each span there is a billed request."""
 REMOTE_KEPT_BYTES = 512 * KIB
 """How much of a block from another region or a backup is kept if memory is short. The rest is fetched again."""
+REMOTE_SPANS_MAX = 8
+"""The blocks that one download may have in flight from a remote tier, another region or a backup."""
 
 
 @dataclass(slots=True)
@@ -40,6 +44,8 @@ class Span:
     tier: str
     """The remote tier that a client waits for, or an empty string."""
     fetching: asyncio.Task[list[Buffer]] | None = None
+    tier_seconds: float | None = None
+    """How long a remote tier took to send it."""
 
     def end(self) -> None:
         if self.fetching is not None:
@@ -52,7 +58,7 @@ class Span:
 class SpanQueue:
     """The spans of one read that are in memory or being fetched. Leaving the context ends them."""
 
-    __slots__ = ("_end", "_held", "_pace", "blocks", "is_sending", "position", "spans")
+    __slots__ = ("_end", "_held", "_pace", "_window", "blocks", "is_sending", "position", "spans")
 
     def __init__(self, held: DownloadBudget, wanted: ByteRange, blocks: Iterable[PlacedBlock]) -> None:
         self._held, self.position, self._end = held, wanted.start, wanted.end
@@ -61,6 +67,7 @@ class SpanQueue:
         self.is_sending = False
         """Whether the reader is suspended while its consumer has the first span."""
         self._pace: DownloadPace | None = claim_pace()
+        self._window: RequestWindow | None = None
 
     def __enter__(self) -> Self:
         self._held.__enter__()
@@ -80,6 +87,18 @@ class SpanQueue:
 
     def may_read_ahead(self) -> bool:
         return not (self._pace and self._pace.span_bytes) and self._held.has_room()
+
+    def may_widen(self) -> bool:
+        """Returns whether a quick remote tier is worth one more span in flight, and memory is spare for it."""
+        return self._window is not None and len(self.spans) < self._window.size and self._held.has_spare(BLOCK_BYTES)
+
+    def finish_first(self) -> None:
+        """Ends the span that the consumer has taken. Only this widens the window, so a stalled client holds little."""
+        span = self.spans.popleft()
+        span.end()
+        if span.tier_seconds is not None and span.length >= NARROW_BYTES:
+            self._window = self._window or RequestWindow(least=2, most=REMOTE_SPANS_MAX)
+            self._window.record(span.tier_seconds * BLOCK_BYTES / span.length)
 
     async def append_next(self) -> Span | None:
         """Cuts the next span from `blocks`, and reserves its memory. Returns None if no block has `position`."""
@@ -136,19 +155,81 @@ async def read_remote_spans(
     Each block is requested separately, so that the source's budget is never held during a wait for the client.
     """
     position, pace = wanted.start, claim_pace()
-    while position < wanted.end:
-        async with aclosing(source.chunks(ByteRange(start=position, end=wanted.end), unsealer)) as blocks:
-            pieces = [await anext(blocks, b"")]
-        if not (size := len(pieces[0])):
-            return
-        lease = held.take_spare(size) if pace and pace.is_slow else await held.take(size, line=None)
-        if lease is None:
-            pieces = [bytes(pieces[0][:REMOTE_KEPT_BYTES])]
-        else:
-            lease.lend_after(LEND_SECONDS)
-        position += len(pieces[0])
+    async with aclosing(_RemoteBlocks(source, wanted.end, unsealer, held, pace)) as blocks:
+        while position < wanted.end:
+            pieces, lease = await blocks.take(position)
+            try:
+                if not (size := len(pieces[0])):
+                    return
+                lease = lease or (held.take_spare(size) if pace and pace.is_slow else await held.take(size, line=None))
+                if lease is None:
+                    pieces = [bytes(pieces[0][:REMOTE_KEPT_BYTES])]
+                else:
+                    lease.lend_after(LEND_SECONDS)
+                position += len(pieces[0])
+                yield pieces
+                del pieces
+            finally:
+                if lease is not None:
+                    lease.give()
+
+
+@dataclass(slots=True)
+class _BlockAhead:
+    start: int
+    end: int
+    lease: Lease
+    fetching: asyncio.Task[list[Buffer]]
+
+
+class _RemoteBlocks:
+    """Fetches the blocks of one download ahead, in spare memory only, and never for a slow client."""
+
+    def __init__(
+        self, source: RemoteSource, end: int, unsealer: Unsealer, held: DownloadBudget, pace: DownloadPace | None
+    ) -> None:
+        self._source, self._end, self._unsealer, self._held = source, end, unsealer, held
+        self._find_end = source.find_block_end if isinstance(source, KnowsBlocks) else lambda _: None
+        self._window, self._ahead = RequestWindow(most=REMOTE_SPANS_MAX), deque[_BlockAhead]()
+        self._tasks = Tasks("read ahead", lambda _name, _error: None)  # `take` raises the error in its turn
+        self._pace = pace or DownloadPace()
+        self._pace.on_change = self._drop_ahead
+
+    async def take(self, position: int) -> tuple[list[Buffer], Lease | None]:
+        """Returns the bytes from there to the end of their block, and their memory if that is reserved already."""
+        if self._ahead and self._ahead[0].start != position:
+            self._drop_ahead()
+        self._request_ahead(self._ahead[-1].end if self._ahead else position)
+        if not self._ahead:
+            return await self._fetch(position), None
+        block = self._ahead.popleft()
         try:
-            yield pieces
-        finally:
-            if lease is not None:
-                lease.give()
+            return await block.fetching, block.lease
+        except BaseException:
+            block.lease.give()
+            raise
+
+    async def aclose(self) -> None:
+        self._pace.on_change = bool
+        self._drop_ahead()
+        await self._tasks.close()
+
+    def _request_ahead(self, start: int) -> None:
+        while start < self._end and len(self._ahead) < self._window.size and not self._pace.is_slow:
+            if (end := self._find_end(start)) is None or (lease := self._held.take_spare(end - start)) is None:
+                return
+            self._ahead.append(_BlockAhead(start, end, lease, self._tasks.spawn(self._fetch(start), name="block")))
+            start = end
+
+    async def _fetch(self, position: int) -> list[Buffer]:
+        wanted = ByteRange(start=position, end=self._end)
+        with self._window.measure():
+            async with aclosing(self._source.chunks(wanted, self._unsealer)) as chunks:
+                return [await anext(chunks, b"")]
+
+    def _drop_ahead(self) -> None:
+        self._window.reset()
+        while self._ahead:
+            block = self._ahead.pop()
+            block.fetching.cancel()
+            block.lease.give()

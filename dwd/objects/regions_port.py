@@ -7,7 +7,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncGenerator
 from dataclasses import dataclass
-from typing import Protocol, TypeVar
+from typing import Protocol, TypeVar, runtime_checkable
 
 from dwd.base.clock import Clock
 from dwd.base.errors import Unavailable
@@ -57,6 +57,15 @@ class RemoteSource(Protocol):
 
     async def bring(self) -> None:
         """Returns once this region has the version."""
+        ...
+
+
+@runtime_checkable
+class KnowsBlocks(Protocol):
+    """A `RemoteSource` that knows where its blocks end, so that several can be requested at once."""
+
+    def find_block_end(self, position: int) -> int | None:
+        """Returns where the first chunk from `position` would end, or None if that is not known yet."""
         ...
 
 

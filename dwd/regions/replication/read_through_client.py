@@ -12,8 +12,9 @@ import asyncio
 import math
 from collections.abc import AsyncGenerator
 from contextlib import suppress
-from dataclasses import field, replace
+from dataclasses import dataclass, field, replace
 from functools import partial
+from itertools import pairwise
 
 from dwd.base.crdt.register import Register, merge
 from dwd.base.errors import Busy, Conflict, Corrupt, DeadlineExceeded, DwError, InvariantViolation, Unavailable
@@ -56,6 +57,9 @@ PAGES_MAX = 64
 """Pages of the entries of one key that are read from one region."""
 ROOM_BYTES = 16 * BLOCK_BYTES
 """The memory budget for read-through bytes that wait for their clients."""
+CHARGE_BYTES_MIN = ROOM_BYTES // 256
+"""A small version takes this much of it, which bounds their number."""
+BLOCK_ENDS_MAX = 256
 
 _BORROWED = counter(
     "dwd.geo.borrowed",
@@ -66,9 +70,22 @@ _BORROWED = counter(
 )
 
 
+@dataclass(slots=True)
+class _KnownBlocks:
+    """What the other region has told about the blocks of a version. `ends` maps a block's start to its end."""
+
+    bytes_max: int = BLOCK_BYTES
+    ends: dict[int, int] = field(default_factory=dict)
+
+    def learn(self, ends: tuple[int, ...]) -> None:
+        if len(self.ends) > BLOCK_ENDS_MAX:
+            self.ends.clear()
+        self.ends.update((start, end) for start, end in pairwise(ends[:BLOCK_ENDS_MAX]) if start < end)
+
+
 @frozen
 class RemoteVersion:
-    """Implements `RemoteSource`. Each block has its own deadline; `deadline` is for the rest."""
+    """Implements `RemoteSource` and `KnowsBlocks`. Each block has its own deadline; `deadline` is for the rest."""
 
     context: Context
     links: Links
@@ -79,6 +96,7 @@ class RemoteVersion:
     deadline: float
     began: asyncio.Event = field(default_factory=asyncio.Event, compare=False)
     """Set when the first block has arrived."""
+    blocks: _KnownBlocks = field(default_factory=_KnownBlocks, compare=False)
 
     @property
     def name(self) -> int:
@@ -90,6 +108,7 @@ class RemoteVersion:
         if lent.content is None:
             raise Corrupt("geo.malformed", f"region {self.lender.name} returned a version without content")
         _BORROWED.add(region=self.lender.name)
+        self.blocks.bytes_max = min(BLOCK_BYTES, max(CHARGE_BYTES_MIN, lent.content.size))
         inline = None if lent.inline is None else payload_codec.own_inline(keys, self.row, key, lent.inline)
         return payload_codec.own_content(keys, self.row, key, lent.content), inline
 
@@ -97,8 +116,9 @@ class RemoteVersion:
         """A download that began outlasts a restart of the source. Its next request pins the version there again."""
         position, clock, first_failed = wanted.start, self.context.clock, math.inf
         while position < wanted.end:
+            deadline = self.room.soon(SLOW_LINK_SECONDS)
             try:
-                async with self.room.holding(BLOCK_BYTES, deadline=self.room.soon(SLOW_LINK_SECONDS)):
+                async with self.room.holding(self.blocks.bytes_max, deadline=deadline, line=self.version):
                     data = (await self._from(position, unsealer))[: wanted.end - position]
                     position, first_failed = position + len(data), math.inf
                     self.began.set()
@@ -110,6 +130,9 @@ class RemoteVersion:
                 if is_overdue or not self.began.is_set() or error.code in LendBlock.node_errors:
                     raise
                 await asyncio.sleep(RETRY_SECONDS)
+
+    def find_block_end(self, position: int) -> int | None:
+        return self.blocks.ends.get(position)
 
     async def bring(self) -> None:
         ask = AskToCarry(bucket=self.version.bucket, identity=self.version.identity, slot=self.version.slot)
@@ -123,6 +146,7 @@ class RemoteVersion:
         data = await asyncio.get_running_loop().run_in_executor(self.context.hashing, opening)
         if not 0 <= position - lent.offset < len(data):
             raise Corrupt("geo.malformed", f"region {self.lender.name} returned the wrong block")
+        self.blocks.learn(lent.block_ends)
         return memoryview(data)[position - lent.offset :]
 
 

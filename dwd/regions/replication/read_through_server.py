@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import ClassVar
 
 from dwd.base.errors import InvalidArgument, Unavailable
@@ -47,6 +47,8 @@ class LentBlock:
     offset: int
     within: int
     salt: bytes
+    block_ends: tuple[int, ...] = ()
+    """Where this block and some of the next ones end. Release 1.2 does not say."""
 
 
 @frozen
@@ -82,28 +84,31 @@ class ReadThroughServer:
         return payload_codec.offered(self._context.keys, row, parcel, parcel.entry.changed)
 
     async def _block(self, asking: Region, ask: LendBlock) -> LentBlock:
-        row, placed = await self._find_permitted(asking, ask.version, max(ask.offset, 0))
-        replicator = self._replicator(asking, row)
+        row, blocks = await self._find_permitted(asking, ask.version, max(ask.offset, 0))
+        replicator, placed = self._replicator(asking, row), blocks[0]
         async with replicator.reserve(placed.content.length, LendBlock):
             piece = await payload_codec.read_piece(self._context, placed, deadline=self._soon())
             await replicator.throttle.admit(asking.number, len(piece.data))
-        return LentBlock(piece=piece, offset=placed.offset, within=placed.within, salt=placed.salt)
+        ends = tuple(block.end for block in blocks)
+        return LentBlock(piece=piece, offset=placed.offset, within=placed.within, salt=placed.salt, block_ends=ends)
 
-    async def _find_permitted(self, asking: Region, version: LendVersion, offset: int) -> tuple[BucketRow, PlacedBlock]:
+    async def _find_permitted(
+        self, asking: Region, version: LendVersion, offset: int
+    ) -> tuple[BucketRow, Sequence[PlacedBlock]]:
         """After the bucket's deletion, only a region that has begun to read the version may go on."""
         view, federation = self._meta.view, self._meta.view.federation()
         is_deleted = view.bucket(version.bucket) is None or view.shared_bucket(version.bucket) != version.identity
         if is_deleted and federation and (row := self._pins.find_bucket(version, asking.number)):
             require_exchange(federation.own, asking)
             if placed := await self._pins.find_block(version, offset, self._soon()):
-                return row, placed
+                return row, (placed,)
         row = bucket_asked_for(view, asking, version.bucket, version.identity)
-        placed = await self._find_block(version, offset)
+        blocks = await self._find_blocks(version, offset)
         self._pins.add_reader(version, asking.number, row)
-        return row, placed
+        return row, blocks
 
-    async def _find_block(self, version: LendVersion, offset: int) -> PlacedBlock:
-        """Also pins the version, unless the download needs no further call."""
+    async def _find_blocks(self, version: LendVersion, offset: int) -> Sequence[PlacedBlock]:
+        """Returns blocks from `offset` on. Also pins the version, unless the download needs no further call."""
         try:
             blocks = (await self._parcel(version, offset)).blocks
             if not blocks:
@@ -113,8 +118,8 @@ class ReadThroughServer:
         except Unavailable:
             if (pinned := await self._pins.find_block(version, offset, self._soon())) is None:
                 raise
-            return pinned
-        return blocks[0]
+            return (pinned,)
+        return blocks
 
     async def _pin(self, version: LendVersion) -> None:
         query = GetObject(bucket=version.bucket, key=version.slot.key, version=version.slot.name, limit=BLOCKS_PER_LOOK)

@@ -60,11 +60,14 @@ class LentBlock(_message.Message):
     OFFSET_FIELD_NUMBER: _builtins.int
     WITHIN_FIELD_NUMBER: _builtins.int
     SALT_FIELD_NUMBER: _builtins.int
+    BLOCK_ENDS_FIELD_NUMBER: _builtins.int
     offset: _builtins.int
     within: _builtins.int
     salt: _builtins.bytes
     @_builtins.property
     def piece(self) -> _offers_pb2.Piece: ...
+    @_builtins.property
+    def block_ends(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]: ...
     def __init__(
         self,
         *,
@@ -72,10 +75,11 @@ class LentBlock(_message.Message):
         offset: _builtins.int = ...,
         within: _builtins.int = ...,
         salt: _builtins.bytes = ...,
+        block_ends: _abc.Iterable[_builtins.int] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["piece", b"piece"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["offset", b"offset", "piece", b"piece", "salt", b"salt", "within", b"within"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["block_ends", b"block_ends", "offset", b"offset", "piece", b"piece", "salt", b"salt", "within", b"within"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

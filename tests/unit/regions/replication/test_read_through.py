@@ -21,7 +21,9 @@ from dwd.objects.values import Caller, ObjectHeaders
 from dwd.regions.replication import payload_codec, read_through_client, read_through_pins, send_queues
 from dwd.regions.replication.read_through_server import LendBlock
 from dwd.regions.replication.seeded import SeedWatch
+from tests.fakes import short_blocks
 from tests.fakes.gateway import Gateway
+from tests.fakes.in_flight import InFlight
 from tests.fakes.meta_nodes import CLOCK, soon
 from tests.fakes.regions import BUCKET, USER, clusters, federation
 from tests.fakes.waiting import until
@@ -234,3 +236,24 @@ async def test_download_from_another_region_outlasts_an_outage_and_its_bucket(
         await until(lambda: eu.meta.view.bucket(BUCKET) is None)
         assert b"".join([first, *[piece async for piece in chunks]]) == data
         assert not failures
+
+
+@pytest.mark.slow
+async def test_blocks_are_in_flight_together_and_requested_once(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    short_blocks.force_short_blocks(monkeypatch)
+    small = os.urandom(short_blocks.SHORT_BYTES)
+    async with federation(tmp_path, "eu", "us") as world:
+        eu, us = world.sites
+        await eu.objects.set_destinations(USER, BUCKET, (Rule(region="us", prefix="a"),), deadline=soon())
+        await configure(eu, read_through=True)
+        await world.converge()
+        await eu.put("k", short_blocks.DATA)
+        await eu.put("small", small)
+        with monkeypatch.context() as patch:
+            blocks = InFlight(patch, read_through_client.RemoteVersion, "_from", after=20, expected=8)
+            assert await us.get("k") == short_blocks.DATA
+        crowd = InFlight(monkeypatch, read_through_client.RemoteVersion, "_from", after=0, expected=24)
+        assert await asyncio.gather(*(us.get("small") for _ in range(24))) == [small] * 24
+        assert (blocks.peak, blocks.calls, crowd.peak) == (8, short_blocks.BLOCKS, 24)
