@@ -32,7 +32,7 @@ from dwd.runtime.observability.metrics import Audience, counter
 _log = structlog.get_logger("dwd.dr")
 
 BLOCKS_AT_ONCE = 4
-"""Each is in memory twice for a moment. With the pack that is being filled, a copier holds some 50 MiB."""
+"""Each is in memory twice for a moment. With its packs, a copier holds some 50 MiB, and 100 for a distant target."""
 BLOCKS_A_ROUND = 256
 READ_SECONDS = 60.0
 ABSENCE_SECONDS = 300.0

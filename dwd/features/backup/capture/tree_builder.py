@@ -25,17 +25,19 @@ from dwd.features.backup.core.saved import VersionName
 from dwd.features.backup.core.saved_control import SavedControl
 from dwd.features.backup.repository.archive import SegmentWalk, read_segment
 from dwd.features.backup.repository.chain import read_link
-from dwd.features.backup.repository.core.packs import BLOB_CONTEXT
+from dwd.features.backup.repository.core.packs import BLOB_CONTEXT, BlobPlace
 from dwd.features.backup.repository.core.rows import decode_row
 from dwd.features.backup.repository.core.values import Manifest, Page, ShardPosition, Tree
 from dwd.features.backup.repository.writer import Writer
 from dwd.meta.core.shard.changelog.commands import HISTORY_LOST, ScanVersions
 from dwd.meta.jobs.kinds import RunningJob
+from dwd.runtime.request_window import RequestWindow
 
 CHECKPOINT_SECONDS = 10.0
 ROWS_A_PAGE, ROWS_A_GENTLE_PAGE = 256, 32
 CHANGES_BYTES = 1 * MIB
 NEVER = Stamp(0)
+REPACKED_AT_ONCE_MAX = 8
 DEAD_BYTES_MIN = 256 * KIB
 """A pack with fewer unused bytes is not repacked."""
 MOVED_BYTES_MAX = 4 * GIB
@@ -196,25 +198,38 @@ async def repacked(writer: Writer, tree: str, spend: Callable[[int], Awaitable[N
     sparse = await _sparse(writer, pages)
     blobs.avoid(sparse)
     touched = [at for at, page in enumerate(pages) if sparse.intersection(page.packs)]
-    for at in touched:
-        for place in await repository.index.find(await blobs.lacking(await _blobs_in(writer, pages[at]))):
+    window, pacing = RequestWindow(most=REPACKED_AT_ONCE_MAX), asyncio.Lock()
+
+    async def copy(places: Sequence[BlobPlace]) -> None:
+        for place in places:
             if place.pack in sparse and await blobs.lacking([place.blob]):
                 try:
-                    box = await repository.target.get(place.pack, place.offset, place.length)
-                    context = BLOB_CONTEXT + place.blob
-                    data = await asyncio.to_thread(repository.key.unbox, place.pack, box, context=context)
+                    data = await _read_blob(writer, place)
                 except Corrupt:  # it stays in the tree, where a verification of the content finds it
                     sparse.discard(place.pack)
                     blobs.avoid(sparse)
                 else:
                     await blobs.put(place.blob, data)
-                    await spend(place.length)
+                    async with pacing:  # a rest holds up the whole window
+                        await spend(place.length)
+
+    for at in touched:
+        by_blob: dict[bytes, list[BlobPlace]] = {}
+        for place in await repository.index.find(await blobs.lacking(await _blobs_in(writer, pages[at]))):
+            by_blob.setdefault(place.blob, []).append(place)
+        await window.run(by_blob.values(), copy)
     await blobs.flush()
     for at in touched:
         pages[at] = await _placed(writer, pages[at])
     if tuple(pages) == old:
         return tree
     return await writer.store("trees", await asyncio.to_thread(to_json, Tree(pages=tuple(pages))))
+
+
+async def _read_blob(writer: Writer, place: BlobPlace) -> bytes:
+    repository = writer.repository
+    box = await repository.target.get(place.pack, place.offset, place.length)
+    return await asyncio.to_thread(repository.key.unbox, place.pack, box, context=BLOB_CONTEXT + place.blob)
 
 
 async def _sparse(writer: Writer, pages: Sequence[Page]) -> set[str]:

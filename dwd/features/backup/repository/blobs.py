@@ -1,4 +1,9 @@
-"""Gathers blobs into packs."""
+"""Gathers blobs into packs.
+
+The task that finds a pack full uploads it, while the other tasks fill the next one. So no upload outlives its caller.
+
+Invariant: a blob that was put stays in memory until its pack is durable and in the index, also if an upload fails.
+"""
 
 from __future__ import annotations
 
@@ -6,6 +11,7 @@ import asyncio
 import secrets
 from collections import Counter
 from collections.abc import Collection
+from dataclasses import dataclass, field
 
 from dwd.base.errors import Conflict, InvalidArgument
 from dwd.features.backup.repository.core.keys import SALT_BYTES
@@ -19,20 +25,29 @@ from dwd.features.backup.repository.core.packs import (
     pack_head,
     places_in,
 )
-from dwd.features.backup.repository.repository import CONDEMNED, Repository
+from dwd.features.backup.repository.repository import CONDEMNED, READS_AT_ONCE, READS_AT_ONCE_MAX, Repository
+from dwd.runtime.request_window import RequestWindow
 
 PACKS_REMEMBERED_MAX = 10_000
+UPLOADS_MAX = 3
+
+
+@dataclass(slots=True, eq=False)
+class _Pack:
+    boxes: dict[bytes, bytes] = field(default_factory=dict)
+    size: int = 0
+    is_uploading: bool = False
 
 
 class BlobWriter:
-    """Takes blobs from several tasks at once. It holds one pack in memory, and keeps it if the target fails."""
+    """Takes blobs from several tasks at once. It holds the open pack in memory, and up to UPLOADS_MAX others."""
 
     def __init__(self, repository: Repository, *, refresh: bool) -> None:
         self.written_bytes = 0
         self._repository = repository
         self._stale = refresh
-        self._boxes: dict[bytes, bytes] = {}
-        self._held_bytes = 0
+        self._open, self._closed = _Pack(), list[_Pack]()
+        self._window, self._upload_ended = RequestWindow(most=UPLOADS_MAX), asyncio.Event()
         self._present: dict[str, bool] = {}
         self._preferred: frozenset[str] = frozenset()
         self._avoided: frozenset[str] = frozenset()
@@ -53,7 +68,8 @@ class BlobWriter:
                 if self._stale:
                     await self._repository.index.refresh()
                     self._stale = False
-        wanted = {blob for blob in blobs if blob not in self._boxes}
+        held = (self._open, *self._closed)
+        wanted = {blob for blob in blobs if not any(blob in pack.boxes for pack in held)}
         return wanted - (await self._packs(wanted)).keys()
 
     async def put(self, blob: bytes, data: bytes) -> None:
@@ -62,16 +78,16 @@ class BlobWriter:
             raise InvalidArgument("repository.too_large", "a blob or its name is too large for a pack")
         salt = secrets.token_bytes(SALT_BYTES)
         box = await asyncio.to_thread(self._repository.key.box, data, context=BLOB_CONTEXT + blob, salt=salt)
-        async with self._lock:
-            if self._held_bytes >= PACK_BYTES or len(self._boxes) >= BLOBS_MAX:
-                await self._write()
-            self._boxes[blob] = box
-            self._held_bytes += len(box)
+        while self._open.size >= PACK_BYTES or len(self._open.boxes) >= BLOBS_MAX:
+            await self._upload_next()
+        self._open.boxes[blob] = box
+        self._open.size += len(box)
 
     async def flush(self) -> None:
-        async with self._lock:
-            if self._boxes:
-                await self._write()
+        """Returns when the blobs that were put before are durable."""
+        for pack in [pack for pack in (*self._closed, self._open) if pack.boxes]:
+            while pack is self._open or pack in self._closed:
+                await (self._upload_ended.wait() if pack.is_uploading else self._upload_next())
 
     async def packs_of(self, blobs: set[bytes]) -> tuple[str, ...]:
         """Returns packs that hold all these flushed blobs. Raises Conflict repository.blob_lacking."""
@@ -93,11 +109,18 @@ class BlobWriter:
 
     async def _packs(self, blobs: set[bytes]) -> dict[bytes, BlobPlace]:
         found: dict[bytes, BlobPlace] = {}
-        for place in await self._repository.index.find(blobs):
-            if place.pack not in self._present:
-                self._remember(place.pack, present=await self.is_usable(place.pack))
+        places = await self._repository.index.find(blobs)
+        present = {place.pack: self._present.get(place.pack) for place in places}
+
+        async def check(pack: str) -> None:
+            is_usable = present[pack] = await self.is_usable(pack)
+            self._remember(pack, present=is_usable)
+
+        unknown = [pack for pack, is_present in present.items() if is_present is None]
+        await RequestWindow(least=READS_AT_ONCE, most=READS_AT_ONCE_MAX).run(unknown, check)
+        for place in places:
             better = place.blob not in found or place.pack in self._preferred
-            if better and self._present[place.pack] and place.pack not in self._avoided:
+            if better and present[place.pack] and place.pack not in self._avoided:
                 found[place.blob] = place
         return found
 
@@ -111,11 +134,29 @@ class BlobWriter:
             self._present.clear()
         self._present[pack] = present
 
-    async def _write(self) -> None:
+    async def _upload_next(self) -> None:
+        """Uploads a pack that failed before, or else the open one. If the window is full, it only waits for room."""
+        if sum(pack.is_uploading for pack in self._closed) >= self._window.size:
+            _ = await self._upload_ended.wait()
+            return
+        pack = next((pack for pack in self._closed if not pack.is_uploading), self._open)
+        if pack is self._open:
+            self._closed.append(pack)
+            self._open = _Pack()
+        pack.is_uploading = True
+        try:
+            with self._window.measure():
+                await self._write(pack)
+            self._closed.remove(pack)
+        finally:
+            pack.is_uploading = False
+            self._upload_ended.set()
+            self._upload_ended.clear()
+
+    async def _write(self, pack: _Pack) -> None:
         key = self._repository.key
-        path, head = await asyncio.to_thread(pack_head, key, self._boxes, secrets.token_bytes(SALT_BYTES))
-        _ = await self._repository.target.put(path, [head, *self._boxes.values()])
+        path, head = await asyncio.to_thread(pack_head, key, pack.boxes, secrets.token_bytes(SALT_BYTES))
+        _ = await self._repository.target.put(path, [head, *pack.boxes.values()])
         await self._repository.index.note(await asyncio.to_thread(places_in, key, path, head))
         self._remember(path, present=True)
-        self.written_bytes += len(head) + self._held_bytes
-        self._boxes, self._held_bytes = {}, 0
+        self.written_bytes += len(head) + pack.size

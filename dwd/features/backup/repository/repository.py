@@ -52,7 +52,7 @@ from dwd.features.backup.repository.core.values import Config, Recipient, Tree, 
 from dwd.features.backup.repository.identities import Identity, wrap
 from dwd.features.backup.repository.spool import ScratchDatabase
 from dwd.features.backup.repository.targets.port import FILE_BYTES_MAX, Target
-from dwd.runtime.concurrency import for_each_concurrent
+from dwd.runtime.request_window import RequestWindow
 
 CONDEMNED = "condemned/"
 RESERVE = "reserve"
@@ -61,7 +61,7 @@ RECIPIENTS_MAX = 64
 CONFIG_BYTES_MAX = 65536
 FIRST_READ_BYTES = 16384
 PACKS_AT_ONCE = 1000
-READS_AT_ONCE = 4
+READS_AT_ONCE, READS_AT_ONCE_MAX = 4, 32
 INDEXES_KEPT_MAX = 4
 _SCHEMA = """
 CREATE TABLE blobs (blob BLOB, pack TEXT, start INT, length INT, PRIMARY KEY (blob, pack)) WITHOUT ROWID;
@@ -335,7 +335,8 @@ class Index:
             return [pack for pack in packs if not db.execute("SELECT 1 FROM packs WHERE pack=?", (pack,)).fetchall()]
 
         if packs:
-            await for_each_concurrent(await self._database.run(unknown), read, at_once=READS_AT_ONCE)
+            window = RequestWindow(least=READS_AT_ONCE, most=READS_AT_ONCE_MAX)
+            await window.run(await self._database.run(unknown), read)
         return damage
 
     async def refresh(self) -> None:

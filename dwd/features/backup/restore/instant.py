@@ -8,9 +8,13 @@ Invariant: a version is lent only while its shard would still place it. So what 
 from __future__ import annotations
 
 import asyncio
+from array import array
+from bisect import bisect_right
 from collections.abc import AsyncGenerator, AsyncIterator, Iterator
 from contextlib import asynccontextmanager
 from dataclasses import replace
+from functools import cached_property
+from itertools import accumulate
 
 from dwd.base.errors import Corrupt, DwError, InvariantViolation, StorageFailed, Unavailable
 from dwd.base.ids import GroupId, job_name
@@ -18,7 +22,7 @@ from dwd.base.versions import CURRENT, DISPLACED, LATEST, Versioning
 from dwd.features.backup.context import DrContext
 from dwd.features.backup.core.saved import SavedVersion, Scope, VersionName
 from dwd.features.backup.restore.attempts import Attempt, outstanding
-from dwd.features.backup.restore.core.items import Item, fitted, laid_out
+from dwd.features.backup.restore.core.items import Item, fitted
 from dwd.features.backup.restore.core.spec import KIND, RestoreSpec, VersionChoice, parse_spec
 from dwd.features.backup.restore.planner import BEGIN, OBJECTS, SETTINGS
 from dwd.features.backup.restore.source import Source
@@ -136,20 +140,31 @@ class _SavedLoan:
     async def describe(self) -> tuple[Content, bytes | None]:
         return own_form(self._source, self._row, self._item)
 
+    @cached_property
+    def _block_ends(self) -> array[int]:
+        return array("q", accumulate(block.plain or block.length for block in self._item.saved.blocks))
+
+    def find_block_end(self, position: int) -> int | None:
+        """Implements `KnowsBlocks`."""
+        index = bisect_right(self._block_ends, position)
+        return self._block_ends[index] if index < len(self._block_ends) else None
+
     async def chunks(self, wanted: ByteRange, unsealer: Unsealer) -> AsyncGenerator[Buffer, None]:
-        dr = self._source.dr
-        for offset, _, block in laid_out(self._item.saved):
+        dr, ends = self._source.dr, self._block_ends
+        for index in range(bisect_right(ends, wanted.start), len(ends)):
+            block = self._item.saved.blocks[index]
             size = block.plain or block.length
-            if wanted.start - size < offset < wanted.end:
-                deadline = dr.deadline(STEP_SECONDS)
-                async with dr.objects.budgets.held.budget.holding(size, deadline=deadline, line=self):
-                    async with _in_time(dr, deadline):
-                        piece = await fetch(self._source, block)
-                    plain = await asyncio.to_thread(
-                        payload_codec.opened, piece, unsealer, within=block.within, salt=block.salt
-                    )
-                    del piece
-                    yield memoryview(plain)[max(0, wanted.start - offset) : wanted.end - offset]
+            if (offset := ends[index] - size) >= wanted.end:
+                return
+            deadline = dr.deadline(STEP_SECONDS)
+            async with dr.objects.budgets.held.budget.holding(size, deadline=deadline, line=self):
+                async with _in_time(dr, deadline):
+                    piece = await fetch(self._source, block)
+                plain = await asyncio.to_thread(
+                    payload_codec.opened, piece, unsealer, within=block.within, salt=block.salt
+                )
+                del piece
+                yield memoryview(plain)[max(0, wanted.start - offset) : wanted.end - offset]
 
     async def bring(self) -> None:
         async with _in_time(self._source.dr, self._deadline):

@@ -8,9 +8,9 @@ version never becomes the current one, wherever the restore stops.
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from dataclasses import replace
-from itertools import islice
 
 from dwd.base.blocks import StoredBlock
 from dwd.base.errors import Conflict, DwError, Unavailable
@@ -36,12 +36,12 @@ from dwd.objects.upload import Target, may_have_happened
 from dwd.regions.replication import payload_codec
 from dwd.regions.replication.messages import Piece
 from dwd.runtime.budget import ByteBudget
-from dwd.runtime.concurrency import for_each_concurrent
+from dwd.runtime.request_window import RequestWindow
 
 VERSIONS_A_LOOK = 128
-VERSIONS_AT_ONCE = 8
-BLOCKS_AT_ONCE = 4
-"""The number of blocks of one version that are stored concurrently."""
+VERSIONS_AT_ONCE, VERSIONS_AT_ONCE_MAX = 8, 48
+BLOCKS_AT_ONCE, BLOCKS_AT_ONCE_MAX = 4, 12
+"""The bounds of the windows: versions of one batch, and blocks of one version."""
 BLOCK_SECONDS = 120.0
 _PASSING = frozenset({"meta.bucket_stale", "meta.layout_fenced", "meta.block_too_old", KEY_ELSEWHERE})
 
@@ -82,7 +82,7 @@ class VersionWriter:
             placements.append(replace(await self._placement(*one), repairs=repairs))
 
         try:
-            await for_each_concurrent(due, prepare, at_once=VERSIONS_AT_ONCE)
+            await RequestWindow(least=VERSIONS_AT_ONCE, most=VERSIONS_AT_ONCE_MAX).run(due, prepare)
             command = PlaceVersions(
                 job=self._source.job,
                 bucket=row.name,
@@ -114,27 +114,31 @@ class VersionWriter:
         query = GetArrived(bucket=row.name, slot=item.slot, dot=dot, list_sizes=item.content.list_sizes)
         arrived = await self._dr.meta.read_group(self._group(item), query, deadline=self._dr.deadline())
         left = (one for one in laid_out(item.saved) if one[0] >= arrived.offset)
-        stored: dict[int, StoredBlock] = {}
+        last_staged: asyncio.Event | None = None
 
-        async def store(one: tuple[int, int, SavedBlock]) -> None:
-            stored[one[0]] = await self._store(target, one[2])
+        async def stage(placed: tuple[int, int, SavedBlock]) -> None:
+            """Blocks are fetched side by side, but the shard takes them only in order."""
+            nonlocal last_staged
+            (_, part, saved), previous = placed, last_staged
+            staged = last_staged = asyncio.Event()
+            piece = StageRemote(
+                bucket=row.name,
+                key=item.slot.key,
+                bucket_epoch=row.epoch,
+                slot=item.slot.name,
+                dot=dot,
+                part=part,
+                within=saved.within,
+                block=await self._store(target, saved),
+                salt=saved.salt,
+                storage_class=target.storage_class,
+            )
+            if previous is not None:
+                _ = await previous.wait()
+            await self._name(item, StageSaved(job=job, piece=piece), {piece.block})
+            staged.set()
 
-        while window := list(islice(left, BLOCKS_AT_ONCE)):
-            await for_each_concurrent(window, store, at_once=len(window))
-            for offset, part, saved in window:
-                piece = StageRemote(
-                    bucket=row.name,
-                    key=item.slot.key,
-                    bucket_epoch=row.epoch,
-                    slot=item.slot.name,
-                    dot=dot,
-                    part=part,
-                    within=saved.within,
-                    block=stored.pop(offset),
-                    salt=saved.salt,
-                    storage_class=target.storage_class,
-                )
-                await self._name(item, StageSaved(job=job, piece=piece), {piece.block})
+        await RequestWindow(least=BLOCKS_AT_ONCE, most=BLOCKS_AT_ONCE_MAX).run(left, stage)
 
     async def _store(self, target: Target, block: SavedBlock) -> StoredBlock:
         dr = self._dr

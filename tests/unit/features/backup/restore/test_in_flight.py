@@ -1,0 +1,40 @@
+"""A restore keeps a window of reads in flight."""
+
+from __future__ import annotations
+
+import os
+
+import pytest
+
+from dwd.features.backup.restore import instant, version_writer
+from tests.fakes.in_flight import InFlight
+from tests.fakes.restore_site import Site
+from tests.fakes.short_blocks import DATA, SHORT_BYTES, force_short_blocks
+
+
+@pytest.mark.slow
+async def test_blocks_are_read_ahead_for_a_restore_and_for_its_clients(
+    site: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    force_short_blocks(monkeypatch)
+    await site.put("k", DATA)
+    await site.back_up()
+    await site.delete("k")
+    restore = InFlight(monkeypatch, version_writer, "fetch", after=20, expected=12)
+    download = InFlight(monkeypatch, instant, "fetch", after=20, expected=8)
+    async with site.halted_restore(instant="true") as job:
+        assert await site.get("k") == DATA
+    await site.proof(job)
+    assert await site.get("k") == DATA
+    assert (restore.peak, download.peak) == (12, 8)
+
+
+@pytest.mark.slow
+async def test_small_objects_are_restored_side_by_side(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    for number in range(90):
+        await site.put(f"k{number}", os.urandom(SHORT_BYTES))
+    await site.back_up()
+    for number in range(90):
+        await site.delete(f"k{number}")
+    reads = InFlight(monkeypatch, version_writer, "fetch", after=40, expected=48)
+    assert ((await site.restore()).proven, reads.peak) == (90, 48)
