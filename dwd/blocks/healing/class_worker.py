@@ -6,13 +6,20 @@ repairs are unaffected (dwd.blocks.healing.reencode). If a class has a remote ti
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from functools import partial
+
 from dwd.base.clock import Clock
-from dwd.base.errors import Corrupt, DwError, Unavailable
+from dwd.base.errors import Corrupt, DwError, InvariantViolation
 from dwd.base.ids import BlockId, GroupId
 from dwd.base.limits import CALL_SECONDS
+from dwd.base.units import KIB
 from dwd.blocks.healing.reencode import Reencoder, ReencodeResult, target_profile
 from dwd.blocks.placement.core.profiles import Profile
+from dwd.blocks.placement.core.remote_tiers import is_remote_tier
 from dwd.blocks.placement.goals import policy_of
+from dwd.blocks.placement.policies import class_remote_tier
 from dwd.blocks.remote_tiers import AWAY
 from dwd.blocks.store import ErasureBlockStore
 from dwd.meta.catalogue import BlockCatalogue
@@ -21,11 +28,25 @@ from dwd.meta.core.shard.commands import DueBlocks, SettleBlocks
 from dwd.meta.core.shard.queries import FROM_THE_START
 from dwd.meta.core.shard.rows import OwnedBlock
 from dwd.meta.idle_groups import IdleGroups
+from dwd.runtime.request_window import RequestWindow
 from dwd.runtime.worker import Progress
 
 BLOCK_SECONDS = 60.0
 PAGE = 16
-"""Blocks in one piece of work, one after another."""
+"""Blocks in one piece of work. They go one after another, unless they travel to or from a remote tier."""
+SMALL_BYTES_MAX = 512 * KIB
+SMALL_AT_ONCE_MAX, LARGE_AT_ONCE_MAX = 32, 6
+"""Each size has its own window, because small blocks are quick even on a line that one large block fills."""
+
+
+@dataclass(slots=True)
+class _PageResult:
+    settled: dict[str, list[BlockId]] = field(default_factory=dict)
+    """The blocks that are where their class wants them, by class."""
+    has_reencoded: bool = False
+    away: DwError | None = None
+    """A remote tier is unavailable. The other blocks do not wait for it."""
+    failure: DwError | None = None
 
 
 class ClassWorker:
@@ -39,6 +60,7 @@ class ClassWorker:
         self._anew = Reencoder(store)
         self._after: dict[GroupId, BlockId] = {}
         self._none = IdleGroups()
+        self._small, self._large = RequestWindow(most=SMALL_AT_ONCE_MAX), RequestWindow(most=LARGE_AT_ONCE_MAX)
 
     @property
     def quiet_seconds(self) -> float:
@@ -55,6 +77,8 @@ class ClassWorker:
                     busy |= await self._page(group)
                 except DwError as error:
                     trouble.append(error)
+        if not busy:
+            self._reset_windows()
         if trouble and not busy:
             raise trouble[0]
         return Progress.BUSY if busy else Progress.IDLE
@@ -64,36 +88,68 @@ class ClassWorker:
         ones are settled in the next run, which checks their class again.
         """
         position, after = self._catalogue.position(group), self._after.get(group, FROM_THE_START)
-        page = await self._meta.read_group(group, DueBlocks(after=after, limit=PAGE), deadline=self._soon(CALL_SECONDS))
+        query = DueBlocks(after=after, limit=max(PAGE, 2 * self._small.size))
+        page = await self._meta.read_group(group, query, deadline=self._soon(CALL_SECONDS))
         if not page.blocks and after == FROM_THE_START:
             self._none.note(group, position)
             return False
-        settled: dict[str, list[BlockId]] = {}
-        anew, away = False, None
-        for owned in page.blocks:
-            await self._meta.freshness.ensure()  # else blocks could go where their class is kept no longer
-            self._after[group] = owned.stored.block
-            effective = self._effective(owned)
-            if effective is None:
-                continue
-            scheme, wanted = effective
-            if owned.stored.profile != scheme.scheme:
-                try:
-                    anew |= await self._reencode(group, owned, scheme, wanted)
-                except Unavailable as error:
-                    if error.code != AWAY:
-                        raise
-                    away = error  # the others do not wait for a remote tier
-            else:
-                settled.setdefault(owned.storage_class, []).append(owned.stored.block)
-        for storage_class, blocks in settled.items():
+        result = await self._handle_all(group, page.blocks)
+        if result.away or result.failure:
+            self._reset_windows()
+        if result.failure is not None:
+            raise result.failure
+        for storage_class, blocks in result.settled.items():
             command = SettleBlocks(blocks=tuple(blocks), storage_class=storage_class)
             await self._meta.shard(group, command, deadline=self._soon(CALL_SECONDS))
         if not page.more:
             self._after.pop(group, None)
-        if away is not None and not anew:
-            raise away
-        return page.more or anew
+        if result.away is not None and not result.has_reencoded:
+            raise result.away
+        return page.more or result.has_reencoded
+
+    async def _handle_all(self, group: GroupId, blocks: Sequence[OwnedBlock]) -> _PageResult:
+        """Tries every block that the cursor passes, so that a block that always fails starves no other."""
+        result, small, large = _PageResult(), list[OwnedBlock](), list[OwnedBlock]()
+        handle = partial(self._handle, group, result)
+        await self._meta.freshness.ensure()
+        for owned in blocks:
+            self._after[group] = owned.stored.block
+            if self._travels(owned):
+                (small if owned.stored.length <= SMALL_BYTES_MAX else large).append(owned)
+                continue
+            await handle(owned)
+            if result.failure is not None:
+                break
+        await self._small.run(small, handle)
+        await self._large.run(large, handle)
+        return result
+
+    async def _handle(self, group: GroupId, result: _PageResult, owned: OwnedBlock) -> None:
+        try:
+            await self._meta.freshness.ensure()  # else blocks could go where their class is kept no longer
+            if (effective := self._effective(owned)) is None:
+                return
+            scheme, wanted = effective
+            if owned.stored.profile == scheme.scheme:
+                result.settled.setdefault(owned.storage_class, []).append(owned.stored.block)
+            elif await self._reencode(group, owned, scheme, wanted):
+                result.has_reencoded = True
+        except InvariantViolation:
+            raise
+        except DwError as error:
+            if error.code == AWAY:
+                result.away = error
+            else:
+                result.failure = result.failure or error
+
+    def _travels(self, owned: OwnedBlock) -> bool:
+        """Returns whether the block has to move to or from a remote tier."""
+        tier, stored = class_remote_tier(owned.storage_class, self._meta.view.topology()), owned.stored.profile
+        return tier != stored if tier else is_remote_tier(stored)
+
+    def _reset_windows(self) -> None:
+        self._small.reset()
+        self._large.reset()
 
     def _effective(self, owned: OwnedBlock) -> tuple[Profile, str] | None:
         """Returns the block's `target_profile`, or None if its bucket is not known here yet or is being deleted."""

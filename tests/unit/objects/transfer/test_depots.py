@@ -29,6 +29,7 @@ from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard.commands import CopyInsideShard, DueRestores, ShardCommand
 from dwd.meta.core.shard.queries import BlockPage
 from dwd.meta.jobs.kinds import JobPlan
+from dwd.objects.bodies import GivenBody
 from dwd.objects.core.lifecycle_rules import LIFECYCLE, Filter, Move, Rule, Rules, When, encode_rules
 from dwd.objects.core.ranges import RangeRequest
 from dwd.objects.deleted_keys import DeletedKeys
@@ -39,7 +40,9 @@ from dwd.objects.s3protocol.dates import parse_http_date
 from dwd.objects.values import CopySource, ObjectHeaders
 from dwd.runtime.clock import SystemClock
 from dwd.runtime.silence import note_progress
+from tests.fakes import short_blocks
 from tests.fakes.gateway import gateway
+from tests.fakes.in_flight import InFlight
 from tests.fakes.memory_blocks import NodeTopology
 from tests.fakes.meta_nodes import CLOCK, SHARD, soon
 from tests.fakes.solo_job import SoloJob
@@ -388,3 +391,21 @@ async def test_block_moves_both_ways_when_the_link_outlasts_every_deadline(tiere
     ).blocks
     recall = Reencoder(tiered.store).reencode(owned, parse_scheme("rs-2-1"), AsyncMock(), deadline=CLOCK.monotonic())
     assert await recall is ReencodeResult.STORED
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("small_bytes", "expected"), [(10**6, 32), (0, 6)])
+async def test_blocks_are_in_flight_together_to_a_tier_and_back(
+    tiered: TierNode, monkeypatch: pytest.MonkeyPatch, small_bytes: int, expected: int
+) -> None:
+    short_blocks.force_short_blocks(monkeypatch)
+    monkeypatch.setattr("dwd.blocks.healing.class_worker.SMALL_BYTES_MAX", small_bytes)
+    monkeypatch.setattr("dwd.blocks.healing.class_worker.PAGE", short_blocks.BLOCKS)
+    monkeypatch.setattr("dwd.objects.read_spans.NARROW_BYTES", 1)
+    headers = ObjectHeaders(storage_class="GLACIER")
+    await tiered.service.put(ADMIN, "bkt", "k", GivenBody(short_blocks.DATA), headers=headers, deadline=soon())
+    writes = InFlight(monkeypatch, tiered.far, "put", after=31, expected=expected)
+    await tiered.settle()
+    reads = InFlight(monkeypatch, tiered.far, "open", after=20, expected=8)
+    assert await get(tiered, "k") == short_blocks.DATA
+    assert (writes.peak, reads.peak) == (expected, 8)
