@@ -8,11 +8,12 @@ from __future__ import annotations
 import asyncio
 import socket
 from collections import deque
-from functools import cache, partial
+from functools import cache
 from typing import TYPE_CHECKING
 
 from dwd.base.clock import Clock
 from dwd.base.errors import Unavailable
+from dwd.base.ids import LayoutEpoch
 from dwd.blocks.devices.fragments import Fragments
 from dwd.node.device_processes.messages import ProcessConfig
 from dwd.node.device_processes.server import ShardServer
@@ -42,7 +43,7 @@ class RebuildService:
         tasks: Tasks,
     ) -> None:
         self._config, self._local, self._siblings, self._clock, self._tasks = config, local, siblings, clock, tasks
-        self._fetch_layout = partial(invoke, daemon, ShardServer.fetch_layout)
+        self._daemon = daemon
         self._session: RebuildSession | None = None
         self._opening = asyncio.Lock()
         self._running, self._idle_since = 0, 0.0
@@ -67,6 +68,9 @@ class RebuildService:
         session = make(call, self._config.marker.device, self._local, self._siblings, self._fetch_layout, self._clock)
         _ = self._tasks.spawn(self._watch(session), name="rebuild")
         return session
+
+    async def _fetch_layout(self, epoch: LayoutEpoch) -> bytes:
+        return await invoke(self._daemon, ShardServer.fetch_layout, epoch)
 
     async def _watch(self, session: RebuildSession) -> None:
         """Measures the event loop's lag until the session is idle, and then closes the session."""
