@@ -391,7 +391,7 @@ class Repair(Section):
         default=8,
         ge=1,
         le=64,
-        description="Number of full-size blocks that this node rebuilds at once; up to 16 times as many small ones.",
+        description="Full-size blocks rebuilt at once per node or device process; up to 16 times as many small ones.",
     )
 
 
