@@ -2,11 +2,15 @@
 
 The listener trusts the authorities of all regions. That is why it is not the cluster's own: nothing that nodes and
 operators may do is served here. A channel to a region trusts that region's authorities alone.
+
+Large requests are spread over connections of their own. Linux buffers at most 4 MiB for a connection by default, and
+gRPC's window grows only gradually, so one connection cannot fill a long link. Small requests never queue behind them.
 """
 
 from __future__ import annotations
 
 import asyncio
+from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import replace
@@ -20,6 +24,7 @@ from dwd.base.errors import DwError, PermissionDenied, Unavailable
 from dwd.base.limits import SLOW_LINK_SECONDS
 from dwd.base.numbers import parse_number
 from dwd.base.regions import Federation, Region
+from dwd.base.units import KIB, MIB
 from dwd.meta.codec import answer_of, decode_value, encode_value
 from dwd.net.http.egress import ANYWHERE, permitted_addresses
 from dwd.net.pki.credentials import Credential
@@ -45,6 +50,13 @@ LEAVE_SECONDS = 60.0
 """How long calls may go on over channels that were replaced."""
 KNOCK_SECONDS = 10.0
 LIMITS = Limits(calls_max=512, calls_per_peer_max=256, connections_max=256, wide_area=True)
+STRIPED_BYTES_MIN = 16 * KIB
+STRIPE_BYTES = 2 * MIB
+"""A connection with so many unanswered bytes is full, and the next one is used."""
+STRIPES_MAX = 16
+"""The connections for large requests from this node to one region."""
+STRIPES_PER_LISTENER = 96
+"""All nodes of all other regions share so many of a listener's connections. The rest stay free for small requests."""
 
 _log = structlog.get_logger("dwd.federation")
 
@@ -53,13 +65,15 @@ class _Way(NamedTuple):
     authorities: str
     address: str
     bulk: bool
+    stripe: int = 0
+    """Numbers the connections for large requests, from 1."""
 
 
 class GrpcLinks:
     """Implements `Links`. Handlers are added before `start`.
 
     Without an address to `listen` on, the node asks other regions and is not asked. `proxies` say where it dials
-    regions, by name, instead of at their endpoints.
+    regions, by name, instead of at their endpoints. `count_nodes` returns the size of this region.
     """
 
     def __init__(
@@ -70,7 +84,10 @@ class GrpcLinks:
         credential: Credential,
         federation: Callable[[], Federation | None],
         clock: Clock,
+        count_nodes: Callable[[], int] = lambda: 1,
     ) -> None:
+        self._count_nodes = count_nodes
+        self._unanswered_bytes: Counter[_Way] = Counter()
         self._proxies = proxies
         self._credential = credential
         self._federation = federation
@@ -173,12 +190,13 @@ class GrpcLinks:
             way, had_seconds = _Way(region.authorities, address, request.bulk), deadline - self._clock.monotonic()
             why = "" if way in self._channels else await _hindrance(address, had_seconds)
             if not why:
-                method: Any = self._channel(way).unary_unary(f"/{SERVICE}/{type(request).__name__}")
                 seconds = deadline - self._clock.monotonic()
                 if request.carries_objects and seconds > 0:
                     seconds = SLOW_LINK_SECONDS
                 try:
-                    answer = await call(method, encoded, seconds=seconds, mutation=False, metadata=metadata)
+                    answer = await self._call(
+                        region, way, type(request).__name__, encoded, seconds=seconds, metadata=metadata
+                    )
                 except DwError as error:
                     if error.code in {UNKNOWN_METHOD, *request.node_errors}:  # in an upgrade, only some know a method
                         refusal = error
@@ -217,6 +235,35 @@ class GrpcLinks:
             if code in {"rpc.unreachable", "rpc.deadline"}
             else "a different service responds at that address"
         )
+
+    async def _call(
+        self,
+        region: Region,
+        way: _Way,
+        name: str,
+        encoded: bytes,
+        *,
+        seconds: float,
+        metadata: tuple[tuple[str, str], ...],
+    ) -> bytes:
+        channel = self._channel(way)  # it connects only when it is used, and shows that the address was checked
+        if way.bulk and len(encoded) >= STRIPED_BYTES_MIN:
+            way = self._choose_stripe(region, way)
+            channel = self._channel(way)
+        method: Any = channel.unary_unary(f"/{SERVICE}/{name}")
+        self._unanswered_bytes[way] += len(encoded)
+        try:
+            return await call(method, encoded, seconds=seconds, mutation=False, metadata=metadata)
+        finally:
+            self._unanswered_bytes -= Counter({way: len(encoded)})
+
+    def _choose_stripe(self, region: Region, way: _Way) -> _Way:
+        """Returns the first connection that is not full, so that few are opened and TCP keeps their windows wide."""
+        federation = self._federation()
+        senders = max(1, self._count_nodes() * (1 if federation is None else len(federation.peers())))
+        count = min(max(2, STRIPES_MAX // len(self._addresses(region))), STRIPES_PER_LISTENER // senders)
+        stripes = (way._replace(stripe=number) for number in range(1, count + 1))
+        return min(stripes, key=lambda stripe: self._unanswered_bytes[stripe] // STRIPE_BYTES, default=way)
 
     def _metadata(self) -> tuple[tuple[str, str], ...]:
         federation = self._federation()

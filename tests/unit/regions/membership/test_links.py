@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import socket
 from collections.abc import AsyncIterator
 from dataclasses import replace
@@ -182,3 +183,26 @@ async def test_next_endpoint_is_asked_after_an_error_of_one_node(
     with pytest.raises(NotFound):
         await eu.asked(node_of(US), OFFER, also=(eu.address,))
     assert calls.await_count == 2
+
+
+@pytest.mark.parametrize(("nodes", "stripes"), [(1, 3), (24, 2), (100, 0)])
+async def test_large_requests_get_connections_of_their_own_as_far_as_the_listener_has_room(
+    eu: Listening, monkeypatch: pytest.MonkeyPatch, nodes: int, stripes: int
+) -> None:
+    monkeypatch.setattr("dwd.regions.membership.rpc.links.STRIPE_BYTES", 20_000)
+    links = GrpcLinks(
+        listen="",
+        proxies={},
+        credential=node_of(US),
+        federation=lambda: eu.caller,
+        clock=CLOCK,
+        count_nodes=lambda: nodes,
+    )
+    region, large = replace(eu.regions[0], endpoints=(eu.address,)), replace(OFFER, bucket="b" * 20_000)
+    try:
+        for offers in ([OFFER], [large] * 3, [large] * 3):
+            calls = (links.ask(region, offer, deadline=soon()) for offer in offers)
+            assert {error.code for error in await asyncio.gather(*calls, return_exceptions=True)} == {"test.heard"}
+        assert len(links._channels) == 1 + stripes
+    finally:
+        await links.close()
