@@ -43,6 +43,7 @@ from dwd.regions.membership.ports import Links
 from dwd.regions.membership.rpc.links import GrpcLinks
 from dwd.regions.replication.anti_entropy import AntiEntropy
 from dwd.regions.replication.copies import CopyCheck
+from dwd.regions.replication.delegation import Delegates
 from dwd.regions.replication.drop_copies import DropCopiesKind, LeftBuckets
 from dwd.regions.replication.horizon_check import HorizonCheck
 from dwd.regions.replication.lag_watch import LagWatch
@@ -54,6 +55,7 @@ from dwd.regions.replication.remote_usage import RemoteUsage
 from dwd.regions.replication.rollback.guard import GuardedLinks
 from dwd.regions.replication.rollback.watermarks import ASK_SECONDS, Watermarks
 from dwd.regions.replication.rollback.worker import RollbackWatch
+from dwd.regions.replication.rpc.delegation import call_delegate, serve_delegation
 from dwd.regions.replication.seeded import SeedWatch
 from dwd.regions.replication.sender import Sender
 from dwd.regions.replication.throttle import Throttle
@@ -186,6 +188,7 @@ class NodeRegions:
             credential=network.certificate.identity.credential,
             federation=lambda: None if view.topology_or_none() is None else view.federation(),
             clock=node_context.clock,
+            count_nodes=lambda: len(view.topology().nodes),
         )
         async with AsyncExitStack() as stack:
             stack.push_async_callback(links.close)
@@ -200,6 +203,9 @@ class NodeRegions:
             )
             stack.callback(OPEN.watch(lambda: regions._resolver.open_records))
             regions.forwarding = Forwarding(links, view.federation)
+            sender, call = regions.context.sender, partial(call_delegate, network.channels)
+            sender.delegates = Delegates(node=node_context.identity.node_id, view=view, call=call, clock=objects.clock)
+            serve_delegation(network.server, sender.send_for_leader)
             links.serve_applications(regions.context.enrolment.admit)
             network.certificate.also_show(links)
             stack.callback(view.watch(links.charter_changed, frozenset({Part.REGIONS})))

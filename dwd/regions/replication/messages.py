@@ -9,13 +9,16 @@ from typing import ClassVar
 from dwd.base.crdt.register import Register
 from dwd.base.errors import DwError
 from dwd.base.frozen import frozen
-from dwd.base.ids import Stamp
+from dwd.base.ids import RegionId, Stamp
 from dwd.meta.core.shard.replication.rows import Content, Slot
+from dwd.meta.core.shard.rows import PlacedBlock
 from dwd.regions.membership.ports import Ask
 
 OFFERED_MAX = 100
 """Versions in one offer."""
 REASON_CHARACTERS_MAX = 300
+PIPELINING_VERSION = 20
+"""Nodes of this version take early blocks, and know `SendBlock`."""
 
 
 @frozen
@@ -73,6 +76,8 @@ class Acknowledgement:
     reception: Reception
     offset: int = 0
     reason: str = ""
+    accepts_early: bool = False
+    """Every node of the region knows `OfferPiece.early`."""
 
 
 TAKEN = Acknowledgement(reception=Reception.TAKEN)
@@ -112,6 +117,23 @@ class OfferPiece(Ask[Acknowledgement]):
     within: int
     salt: bytes
     piece: Piece
+    early: bool = False
+    """The previous block was not acknowledged yet, so this one may have to wait for it."""
+
+
+NO_PIECE = Piece(data=b"", wire_packing=0, length=0, crc32c=0)
+
+
+@frozen
+class SendBlock:
+    """Asks a node of this region to read a block and send it, either as the block of `whole` or in `staged`."""
+
+    region: RegionId
+    bucket: str
+    identity: int
+    placed: PlacedBlock
+    whole: Offered | None = None
+    staged: OfferPiece | None = None
 
 
 def failed(error: DwError) -> Acknowledgement:

@@ -3,18 +3,19 @@
 from __future__ import annotations
 
 from bisect import bisect_right
-from collections.abc import Iterator, Sequence
-from contextlib import AbstractAsyncContextManager, contextmanager
-from dataclasses import replace
+from collections.abc import AsyncGenerator, Callable, Iterator, Sequence
+from contextlib import AbstractAsyncContextManager, aclosing, contextmanager
+from dataclasses import field, replace
 from itertools import accumulate
 
-from dwd.base.errors import Corrupt, DwError, InvariantViolation, Unavailable
+from dwd.base.errors import Corrupt, DwError, InvalidArgument, InvariantViolation, Unavailable
 from dwd.base.failovers import Failover
 from dwd.base.former_paths import offer_moved_names
 from dwd.base.frozen import frozen
 from dwd.base.ids import Stamp, stamp_of
 from dwd.base.limits import SLOW_LINK_SECONDS
-from dwd.base.regions import Region
+from dwd.base.regions import Region, RegionState
+from dwd.base.units import KIB
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.replication.queries import GetParcel
 from dwd.meta.core.shard.replication.rows import Content, Parcel, Slot
@@ -24,7 +25,10 @@ from dwd.objects.context import Context
 from dwd.objects.core.headers import decode_more
 from dwd.regions.membership.ports import Links
 from dwd.regions.replication import payload_codec, replacements
+from dwd.regions.replication.block_pipeline import BlockProgress, send_blocks
+from dwd.regions.replication.delegation import Delegates
 from dwd.regions.replication.messages import (
+    NO_PIECE,
     OFFERED_MAX,
     TAKEN,
     WANTED,
@@ -34,8 +38,10 @@ from dwd.regions.replication.messages import (
     OfferPiece,
     Piece,
     Reception,
+    SendBlock,
     failed,
 )
+from dwd.regions.replication.send_window import BYTES_MIN, SendWindow
 from dwd.regions.replication.throttle import Throttle
 from dwd.runtime.budget import ByteBudget
 from dwd.runtime.concurrency import for_each_concurrent
@@ -48,6 +54,9 @@ ASK_SECONDS = 30.0
 REACH_SECONDS = 300.0
 """The time to find a node of the region that takes object data. The transfer itself may take longer."""
 OFFERS_AT_ONCE = 4
+DELEGATED_BYTES_MIN = 256 * KIB
+"""A smaller block is not worth a call to another node."""
+HALTED = frozenset({RegionState.PAUSED, RegionState.REMOVED})
 SENT_UNCOUNTED = "geo.sent_uncounted"
 """The control group stores under this key the failover whose RPO count a sender has stopped waiting for."""
 
@@ -70,7 +79,7 @@ _ERRORS = counter(
 
 @frozen
 class ObjectReplicator:
-    """`room` limits the bytes in flight to the region, and `throttle` their rate.
+    """`window` limits the blocks in flight to the region, `room` the other bytes, and `throttle` the rate of both.
 
     The failure of one version is reported in its acknowledgement. A failure of the link or of the whole bucket is
     raised as a DwError.
@@ -83,6 +92,23 @@ class ObjectReplicator:
     region: Region
     row: BucketRow
     identity: int
+    window: SendWindow = field(default_factory=SendWindow)
+    delegates: Delegates | None = None
+    has_time: Callable[[], bool] | None = None
+    """Tells a turn of the background worker whether it may begin more work. It is None where a client waits."""
+
+    def may_continue(self) -> bool:
+        """Returns whether a turn may go beyond its first page of changes or blocks."""
+        return self.has_time is not None and self.has_time() and not self.is_halted()
+
+    def is_halted(self) -> bool:
+        """Returns whether this is background work, and either region was paused or removed since it began."""
+        if self.has_time is None:
+            return False
+        federation = self.context.meta.view.federation()
+        if federation is None or federation.own.state in HALTED:
+            return True
+        return federation.charter.numbered(self.region.number).state in HALTED
 
     async def offer(self, parcels: Sequence[Parcel]) -> list[Acknowledgement]:
         """Offers versions in batches, with everything except their blocks."""
@@ -115,12 +141,17 @@ class ObjectReplicator:
         (answer,) = await self._ask([one])
         if one.content is None or answer.reception is not Reception.WANTED:
             return answer
-        answer = await self._carry_pieces(one, one.content, answer.offset)
+        answer = await self._carry_pieces(one, one.content, answer)
         return (await self._ask([one]))[0] if answer == TAKEN else answer
 
     def reserve(self, size: int, line: type) -> AbstractAsyncContextManager[None, None]:
         """Waits for the transfers ahead. Giving up would cancel those of the same batch, and waste their bytes."""
         return self.room.holding(size, deadline=self.room.soon(SLOW_LINK_SECONDS), line=line)
+
+    async def send_for_leader(self, order: SendBlock) -> Acknowledgement:
+        """Sends a block that has room in another node's window. Raises DwError also if it cannot be read here."""
+        piece = await payload_codec.read_piece(self.context, order.placed, deadline=self._soon())
+        return await self._send_piece(order, piece)
 
     async def _close_record(self, one: Offered, *, forced: bool) -> Acknowledgement:
         one, withheld = await replacements.withhold(
@@ -129,44 +160,99 @@ class ObjectReplicator:
         (answer,) = await self._ask([one])
         return withheld if answer.reception is Reception.WANTED else answer
 
-    async def _carry_whole(self, one: Offered, placed: PlacedBlock) -> Acknowledgement:
-        async with self.reserve(placed.content.length, Offered):
-            piece = await self._read(placed)
-            return piece if isinstance(piece, Acknowledgement) else (await self._ask([replace(one, block=piece)]))[0]
+    async def _carry_whole(self, version: Offered, placed: PlacedBlock) -> Acknowledgement:
+        reservation = await self.window.reserve(placed.content.length, (Offered, self.has_time is None))
+        try:
+            order = replace(self._make_order(placed), whole=version)
+            answer = await self._send_block(order, BlockProgress.completed(), BlockProgress())
+            if answer == TAKEN:
+                self.window.record_delivery(reservation)
+            return answer
+        finally:
+            self.window.release(reservation)
 
-    async def _carry_pieces(self, one: Offered, content: Content, offset: int) -> Acknowledgement:
-        parcel = await self._parcel(one.slot, offset)
-        if parcel is None or parcel.entry.register.dot != one.register.dot:
+    async def _carry_pieces(self, version: Offered, content: Content, wanted: Acknowledgement) -> Acknowledgement:
+        ends, storage_class = list(accumulate(content.list_sizes)), decode_more(content.headers).storage_class
+        is_replaced = False
+
+        async def list_blocks(offset: int) -> AsyncGenerator[PlacedBlock, None]:
+            nonlocal is_replaced
+            while (parcel := await self._parcel(version.slot, offset)) and (
+                parcel.entry.register.dot == version.register.dot
+            ):
+                for placed in parcel.blocks:
+                    yield placed
+                    offset = placed.end
+                if not parcel.blocks or offset >= content.size or not self.may_continue():
+                    return
+            is_replaced = True
+
+        async def send(placed: PlacedBlock, previous: BlockProgress, own: BlockProgress) -> Acknowledgement:
+            request = OfferPiece(
+                bucket=self.row.name,
+                identity=self.identity,
+                slot=version.slot,
+                dot=version.register.dot,
+                storage_class=storage_class,
+                part=bisect_right(ends, placed.offset),
+                within=placed.within,
+                salt=placed.salt,
+                piece=NO_PIECE,
+                early=not previous.acknowledged.is_set(),
+            )
+            return await self._send_block(replace(self._make_order(placed), staged=request), previous, own)
+
+        flow = (OfferPiece, self.has_time is None)
+        async with aclosing(list_blocks(wanted.offset)) as blocks:
+            answer = await send_blocks(blocks, send, self.window, flow, pipelined=wanted.accepts_early)
+        return WANTED if is_replaced else answer
+
+    def _make_order(self, placed: PlacedBlock) -> SendBlock:
+        return SendBlock(region=self.region.number, bucket=self.row.name, identity=self.identity, placed=placed)
+
+    async def _send_block(self, order: SendBlock, previous: BlockProgress, own: BlockProgress) -> Acknowledgement:
+        if self.is_halted():
             return WANTED
-        ends = list(accumulate(content.list_sizes))
-        for placed in parcel.blocks:
-            async with self.reserve(placed.content.length, OfferPiece):
-                piece = await self._read(placed)
-                if isinstance(piece, Acknowledgement):
-                    return piece
-                request = OfferPiece(
-                    bucket=self.row.name,
-                    identity=self.identity,
-                    slot=one.slot,
-                    dot=one.register.dot,
-                    storage_class=decode_more(content.headers).storage_class,
-                    part=bisect_right(ends, placed.offset),
-                    within=placed.within,
-                    salt=placed.salt,
-                    piece=piece,
-                )
-                await self.throttle.admit(self.region.number, len(piece.data))
-                with self._asking():
-                    answer = await self.links.ask(self.region, request, deadline=self._transfer_deadline())
-            _SENT.add(len(piece.data), region=self.region.name)
-            if answer != TAKEN:
+        if self.delegates is not None and self._should_delegate(order.placed):
+            self._require_counted()
+            own.sent.set()
+            if (answer := await self.delegates.try_send(order)) is not None:
                 return answer
-        return TAKEN
+        piece = await self._read(order.placed)
+        if isinstance(piece, Acknowledgement):
+            return piece
+        await previous.sent.wait()  # under a low limit, a block that overtook would wait there for minutes
+        await self.throttle.admit(self.region.number, len(piece.data))
+        own.sent.set()
+        return await self._send_piece(order, piece)
+
+    def _should_delegate(self, placed: PlacedBlock) -> bool:
+        """Only a backlog on a fast link is spread. A limit counts compressed bytes, which only their reader knows."""
+        is_busy = min(self.window.used, self.window.limit // 2) > BYTES_MIN
+        return is_busy and placed.content.length >= DELEGATED_BYTES_MIN and not self.throttle.limit(self.region.number)
+
+    async def _send_piece(self, order: SendBlock, piece: Piece) -> Acknowledgement:
+        if order.whole is not None:
+            return (await self._send_offer([replace(order.whole, block=piece)], len(piece.data)))[0]
+        if order.staged is None:
+            raise InvalidArgument("geo.malformed", "the order to send a block does not name its version")
+        with self._asking():
+            request = replace(order.staged, piece=piece)
+            answer = await self.links.ask(self.region, request, deadline=self._transfer_deadline())
+        _SENT.add(len(piece.data), region=self.region.name)
+        return answer
 
     async def _ask(self, versions: Sequence[Offered]) -> tuple[Acknowledgement, ...]:
+        inline_bytes = sum(len(version.inline.data) for version in versions if version.inline)
+        await self.throttle.admit(self.region.number, inline_bytes)
+        began = self.context.clock.monotonic()
+        answers = await self._send_offer(versions, inline_bytes)
+        if not inline_bytes:
+            self.window.record_round_trip(self.context.clock.monotonic() - began)
+        return answers
+
+    async def _send_offer(self, versions: Sequence[Offered], sent: int) -> tuple[Acknowledgement, ...]:
         offer = Offer(bucket=self.row.name, identity=self.identity, versions=tuple(versions))
-        sent = sum(len(piece.data) for one in versions if (piece := one.inline or one.block))
-        await self.throttle.admit(self.region.number, sent)
         with self._asking():
             answers = (await self.links.ask(self.region, offer, deadline=self._transfer_deadline())).acknowledgements
         if len(answers) != len(versions):
@@ -174,16 +260,24 @@ class ObjectReplicator:
         _SENT.add(sent, region=self.region.name)
         return answers
 
-    @contextmanager
-    def _asking(self) -> Iterator[None]:
-        """Wraps each request. A turn that began before the region knew of its fence must not deliver after it."""
+    def _require_counted(self) -> None:
+        """A turn that began before the region knew of its fence must not deliver after it."""
         if awaited_count(self.context.meta.view) is not None:
             raise Unavailable("geo.counting", "this region was fenced and is still counting its unreplicated changes")
+
+    @contextmanager
+    def _asking(self) -> Iterator[None]:
+        """Wraps each request."""
+        self._require_counted()
         began = self.context.clock.monotonic()
         try:
             yield
         except DwError as error:
             _ERRORS.add(region=self.region.name, code=error.code)
+            if error.code == "federation.unreachable":
+                self.window.reset()
+                if self.delegates is not None:
+                    self.delegates.forget_failures(self.region.number)
             raise
         _SECONDS.record(self.context.clock.monotonic() - began, region=self.region.name)
 

@@ -1,4 +1,4 @@
-"""Takes what other regions offer. Any node does; it remembers nothing between two requests.
+"""Takes what other regions offer. Any node does; all progress is in the shards.
 
 Invariants: bytes are on devices before a row names them; TAKEN is answered only for what a shard has committed.
 """
@@ -10,8 +10,8 @@ from collections.abc import Iterable
 from dataclasses import replace
 
 from dwd.base.crdt.register import Register, merge, needs_content
-from dwd.base.errors import Conflict, DwError, InvalidArgument, InvariantViolation, PermissionDenied, Unavailable
-from dwd.base.ids import GroupId
+from dwd.base.errors import Busy, Conflict, DwError, InvalidArgument, InvariantViolation, PermissionDenied, Unavailable
+from dwd.base.ids import CONTROL_GROUP, GroupId
 from dwd.base.regions import Region
 from dwd.base.versions import is_displaced
 from dwd.meta.client import MetaClient
@@ -29,6 +29,7 @@ from dwd.regions.replication import partial, payload_codec, replacements
 from dwd.regions.replication.horizon_check import HorizonCheck
 from dwd.regions.replication.messages import (
     OFFERED_MAX,
+    PIPELINING_VERSION,
     TAKEN,
     WANTED,
     Acknowledgement,
@@ -39,6 +40,7 @@ from dwd.regions.replication.messages import (
     failed,
 )
 from dwd.regions.replication.shard_config import drop_job
+from dwd.regions.replication.staging_order import StagingOrder
 from dwd.runtime.concurrency import for_each_concurrent
 from dwd.runtime.observability.metrics import Audience, counter
 
@@ -67,6 +69,7 @@ class Receiver:
         self._doubts = doubts
         self._context = context
         self._meta = context.meta
+        self._order = StagingOrder(context.meta, context.clock)
 
     def serve(self, links: Links) -> None:
         """Begins to answer other regions."""
@@ -120,12 +123,31 @@ class Receiver:
                 salt=offer.salt,
                 storage_class=offer.storage_class,
             )
-            await self._propose(command, deadline)
+            if offer.early:
+                await self._stage_in_order(offer, command)
+            else:
+                await self._propose(command, deadline)
         except InvariantViolation:
             raise
         except DwError as error:
             return failed(error)
+        self._order.wake_next(offer)
         return TAKEN
+
+    async def _stage_in_order(self, offer: OfferPiece, command: StageRemote) -> None:
+        """A block that is staged already counts as taken. Otherwise two senders of one version could both give up."""
+        is_next = False
+        try:
+            is_next = await self._order.await_turn(offer)
+        finally:
+            if not is_next:
+                self._context.blocks.discard([command.block])
+        if is_next:
+            try:
+                await self._propose(command, self._context.clock.monotonic() + SERVE_SECONDS)
+            except Busy as error:
+                if error.code != "geo.piece_misplaced":
+                    raise
 
     async def _require_absent(self, offer: Offer, deadline: float) -> None:
         """Raises Unavailable unless the bucket was deleted here, or its name is taken.
@@ -171,7 +193,8 @@ class Receiver:
                 query = GetArrived(bucket=row.name, slot=one.slot, dot=one.register.dot, list_sizes=content.list_sizes)
                 arrived = await self._meta.read_key(row.name, key, query, deadline=deadline)
                 if arrived.offset < content.size:
-                    return replace(WANTED, offset=arrived.offset)
+                    accepts_early = self._meta.version(CONTROL_GROUP) >= PIPELINING_VERSION
+                    return replace(WANTED, offset=arrived.offset, accepts_early=accepts_early)
         command = MergeRemote(
             bucket=row.name,
             key=key,

@@ -1,25 +1,32 @@
-"""Sends one round of a bucket's changes to a region, from one of three independent queues.
+"""Sends one turn of a bucket's changes to a region, from one of three independent queues.
 
     FEED    follows the shard's changes: deletions, edits and inline objects. The rest goes to the retry queue.
     SMALL   sends retry-queue entries of up to one block.
-    LARGE   sends the other entries in turns, a few blocks at a time.
+    LARGE   sends the other entries in turns.
+
+The batches of a turn overlap, so that the link does not idle while one is asked for or recorded.
 
 Invariant: progress is recorded only after the region has answered. A sender that dies in between only sends again.
 """
 
 from __future__ import annotations
 
+import asyncio
+from collections.abc import Sequence
 from dataclasses import replace
 from enum import Enum
 
+from dwd.base.errors import DwError
 from dwd.base.ids import GroupId, Stamp, stamp_ms
-from dwd.meta.core.shard.replication.commands import AdvanceFeed, SettleDebts
-from dwd.meta.core.shard.replication.queries import DueDebts, FeedPage
-from dwd.meta.core.shard.replication.rows import HERE, Debt, Parcel
+from dwd.base.limits import BLOCK_BYTES
+from dwd.meta.core.shard.queries import PAGE_BYTES_MAX
+from dwd.meta.core.shard.replication.commands import STEP_ROWS, AdvanceFeed, SettleDebts
+from dwd.meta.core.shard.replication.queries import DueDebts, FeedAnswer, FeedPage
+from dwd.meta.core.shard.replication.rows import HERE, Debt, Parcel, SharedEntry, Slot
 from dwd.regions.replication.horizon_check import OUTLIVED_BUCKET, has_outlived_bucket, vouch_for
 from dwd.regions.replication.messages import OFFERED_MAX, REASON_CHARACTERS_MAX, Acknowledgement, Reception
 from dwd.regions.replication.object_replicator import LOCAL_SECONDS, ObjectReplicator
-from dwd.runtime.concurrency import for_each_concurrent
+from dwd.runtime.concurrency import first_error, for_each_concurrent
 
 RELAY_MS = 3_000
 """Bytes that came from another region are passed on only after this: their own region is sending them too."""
@@ -31,6 +38,11 @@ KEY_REFUSALS = ("objects.no_such_named_key", "objects.named_key_disabled")
 """A young change with one of these is tried again sooner, because the key or its new state may be on its way."""
 SMALL_AT_ONCE = 32
 LARGE_AT_ONCE = 2
+"""These count the objects of one batch. A turn has a batch for each block that fits the window."""
+SMALL_BATCHES_MAX = 4
+PAGES_AT_ONCE = 3
+REFILL_SECONDS, REFILL_EMPTY_SECONDS = 0.1, 0.5
+"""How often a turn looks for more entries, and how often once it has taken all that were due."""
 
 
 class SendQueue(Enum):
@@ -42,11 +54,50 @@ class SendQueue(Enum):
 
 
 async def send_feed(replicator: ObjectReplicator, group: GroupId, cursor: Stamp) -> None:
-    """Offers the next page of the feed, and advances the cursor. Raises as `ObjectReplicator` and `MetaClient` do."""
+    """Offers the next pages of the feed, and advances the cursor. Raises as `ObjectReplicator` and `MetaClient` do."""
     meta, clock = replicator.context.meta, replicator.context.clock
-    bucket, region = replicator.row.name, replicator.region.number
-    query = FeedPage(bucket=bucket, region=region, after=cursor)
-    page = await meta.read_group(group, query, deadline=clock.monotonic() + LOCAL_SECONDS)
+    recorded: list[asyncio.Event] = []
+    try:
+        async with asyncio.TaskGroup() as tasks:
+            while not recorded or replicator.may_continue():
+                query = FeedPage(bucket=replicator.row.name, region=replicator.region.number, after=cursor)
+                page = await meta.read_group(group, query, deadline=clock.monotonic() + LOCAL_SECONDS)
+                previous = recorded[-1] if recorded else None
+                recorded.append(asyncio.Event())
+                _ = tasks.create_task(_send_page(replicator, group, cursor, page, previous=previous, own=recorded[-1]))
+                if len(page.parcels) < STEP_ROWS and sum(parcel.weight for parcel in page.parcels) <= PAGE_BYTES_MAX:
+                    break
+                cursor = page.until
+                if len(recorded) >= PAGES_AT_ONCE:
+                    await recorded[-PAGES_AT_ONCE].wait()
+    except BaseExceptionGroup as failures:
+        raise first_error(failures) from failures
+
+
+async def _send_page(
+    replicator: ObjectReplicator,
+    group: GroupId,
+    cursor: Stamp,
+    page: FeedAnswer,
+    *,
+    previous: asyncio.Event | None,
+    own: asyncio.Event,
+) -> None:
+    """Offers a page at once, but advances the cursor only after the previous page has. Then it sets `own`."""
+    try:
+        advance = await _offer_page(replicator, cursor, page)
+    except DwError:
+        if previous is not None:
+            await previous.wait()  # a page that always fails must not cancel those before it
+        raise
+    if previous is not None:
+        await previous.wait()
+    await replicator.context.meta.shard(group, advance, deadline=replicator.context.clock.monotonic() + LOCAL_SECONDS)
+    own.set()
+
+
+async def _offer_page(replicator: ObjectReplicator, cursor: Stamp, page: FeedAnswer) -> AdvanceFeed:
+    clock, bucket, region = replicator.context.clock, replicator.row.name, replicator.region.number
     owed: list[Debt] = []
     for parcel, answer in zip(page.parcels, await replicator.offer(page.parcels), strict=True):
         if answer.reception is not Reception.TAKEN:
@@ -54,20 +105,48 @@ async def send_feed(replicator: ObjectReplicator, group: GroupId, cursor: Stamp)
             owed.append(_again(Debt(slot=parcel.entry.slot, changed=parcel.entry.changed), answer, earliest))
     if cursor < page.sifted:
         owed = await vouch_for(replicator, owed, page.sifted)
-    advance = AdvanceFeed(bucket=bucket, region=region, after=cursor, until=page.until, owed=tuple(owed))
-    await meta.shard(group, advance, deadline=clock.monotonic() + LOCAL_SECONDS)
+    return AdvanceFeed(bucket=bucket, region=region, after=cursor, until=page.until, owed=tuple(owed))
 
 
 async def send_queued(replicator: ObjectReplicator, group: GroupId, *, large: bool) -> None:
     """Sends the entries that have been due longest. Raises as `ObjectReplicator` and `MetaClient` do."""
     meta, clock = replicator.context.meta, replicator.context.clock
     bucket, region = replicator.row.name, replicator.region.number
-    limit = LARGE_AT_ONCE if large else OFFERED_MAX
-    query = DueDebts(bucket=bucket, region=region, large=large, now_unix_ms=clock.unix_ms(), limit=limit)
-    due = await meta.read_group(group, query, deadline=clock.monotonic() + LOCAL_SECONDS)
+    batch_size = LARGE_AT_ONCE if large else OFFERED_MAX
+    sending: dict[asyncio.Task[None], list[Slot]] = {}
+    try:
+        async with asyncio.TaskGroup() as tasks:
+            while True:
+                batches = replicator.window.limit // BLOCK_BYTES if replicator.may_continue() else 1
+                limit = batch_size * (batches if large else min(batches, SMALL_BATCHES_MAX))
+                busy, pause = {slot for slots in sending.values() for slot in slots}, REFILL_SECONDS
+                if (free := limit - len(busy)) >= batch_size:
+                    query = DueDebts(
+                        bucket=bucket, region=region, large=large, now_unix_ms=clock.unix_ms(), limit=limit
+                    )
+                    due = await meta.read_group(group, query, deadline=clock.monotonic() + LOCAL_SECONDS)
+                    unsent = [pair for pair in zip(due.debts, due.entries, strict=True) if pair[0].slot not in busy]
+                    del unsent[free:]
+                    for first in range(0, len(unsent), batch_size):
+                        batch = unsent[first : first + batch_size]
+                        task = tasks.create_task(_send_batch(replicator, group, batch))
+                        sending[task] = [debt.slot for debt, _ in batch]
+                    pause = REFILL_SECONDS if unsent else REFILL_EMPTY_SECONDS
+                if sending:
+                    await asyncio.wait(sending, timeout=pause)
+                sending = {task: slots for task, slots in sending.items() if not task.done()}
+                if not sending or not replicator.may_continue():
+                    break
+    except BaseExceptionGroup as failures:
+        raise first_error(failures) from failures
+
+
+async def _send_batch(replicator: ObjectReplicator, group: GroupId, batch: Sequence[tuple[Debt, SharedEntry]]) -> None:
+    meta, clock = replicator.context.meta, replicator.context.clock
+    bucket, region, debts = replicator.row.name, replicator.region.number, [debt for debt, _ in batch]
     # Asking first costs a round trip, and saves the bytes that have come by another road.
-    answers = dict(zip(due.debts, await replicator.offer([Parcel(entry=one) for one in due.entries]), strict=True))
-    for debt in due.debts:
+    answers = dict(zip(debts, await replicator.offer([Parcel(entry=entry) for _, entry in batch]), strict=True))
+    for debt in debts:
         if has_outlived_bucket(debt.reason) and not debt.forced and answers[debt].reception is not Reception.TAKEN:
             answers[debt] = OUTLIVED_BUCKET
 

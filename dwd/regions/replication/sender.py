@@ -7,29 +7,40 @@ its turns in a task of its own: a region that is away, or a bucket that it refus
 from __future__ import annotations
 
 import asyncio
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from functools import partial
 from typing import NamedTuple
 
 import structlog
 
 from dwd.base import backoff
-from dwd.base.errors import DwError, InvariantViolation, VersionRefused
+from dwd.base.errors import Busy, DwError, InvariantViolation, VersionRefused
 from dwd.base.ids import GroupId, LogIndex, RegionId
-from dwd.base.regions import Federation, Region, RegionState
+from dwd.base.regions import Federation, Region
 from dwd.base.units import MIB
 from dwd.meta.core.control.commands import SetSetting
 from dwd.meta.core.control.queries import GetBucket
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.replication.commands import ShareBucket
+from dwd.meta.core.shard.replication.entries import not_shared
 from dwd.meta.core.shard.replication.rows import Feed, Share
 from dwd.objects.context import Context
 from dwd.regions.membership.ports import Links
 from dwd.regions.replication import send_queues, shard_config
-from dwd.regions.replication.object_replicator import LOCAL_SECONDS, SENT_UNCOUNTED, ObjectReplicator, awaited_count
+from dwd.regions.replication.delegation import Delegates
+from dwd.regions.replication.messages import Acknowledgement, SendBlock
+from dwd.regions.replication.object_replicator import (
+    HALTED,
+    LOCAL_SECONDS,
+    SENT_UNCOUNTED,
+    ObjectReplicator,
+    awaited_count,
+)
 from dwd.regions.replication.send_queues import SendQueue
+from dwd.regions.replication.send_window import SendWindow
 from dwd.regions.replication.throttle import Throttle
 from dwd.runtime.budget import ByteBudget
 from dwd.runtime.tasks import Tasks
@@ -39,8 +50,15 @@ LOOK_SECONDS = 0.1
 """How soon a change is noticed. What comes meanwhile shares a batch."""
 QUIET_SECONDS = 60.0
 """How often shards that have not changed are looked at: their tombstones grow old."""
-ROOM_BYTES = 16 * MIB
-"""Bytes under way from this node to one region."""
+ROOM_BYTES = 32 * MIB
+"""Bytes under way from this node to one region outside of the window: batches of changes, and reads by that region."""
+DELEGATED_BYTES_MAX = 64 * MIB
+"""Bytes that this node sends for other nodes at a time."""
+TURN_SECONDS = 30.0
+CONTENDED_TURN_SECONDS = {SendQueue.FEED: 0.0, SendQueue.SMALL: 1.0, SendQueue.LARGE: 5.0}
+"""A turn begins no more work after so long. The shorter times apply while other buckets wait for a turn."""
+PAUSED_SECONDS = 2.0
+"""If `work` was not called for so long, the worker is paused, and turns begin no more work."""
 TURNS_MAX = 4
 """Buckets that are sent to one region at one priority at a time."""
 BACKOFF_SECONDS_MIN, BACKOFF_SECONDS_MAX = 0.1, 5.0
@@ -48,7 +66,6 @@ QUIET_FAILURES = 5
 """So many failures in a row are usual while a new bucket reaches the other regions."""
 COUNT_SECONDS = 30.0
 """A region that learns of its fence sends nothing for so long, or until it has counted what it had not sent."""
-_HALTED = frozenset({RegionState.PAUSED, RegionState.REMOVED})
 
 _log = structlog.get_logger("dwd.geo")
 
@@ -92,6 +109,12 @@ class Sender:
         self._running: dict[Route, asyncio.Task[None]] = {}
         self._turns: dict[Route, _Turns] = {}
         self._budgets: dict[RegionId, ByteBudget] = {}
+        self._windows: defaultdict[RegionId, SendWindow] = defaultdict(SendWindow)
+        self.delegates: Delegates | None = None
+        """Without them, this node sends all blocks of its shards."""
+        self._delegated = ByteBudget(self._clock, DELEGATED_BYTES_MAX)
+        self._contended: set[tuple[RegionId, SendQueue]] = set()
+        self._scheduled_at = 0.0
         self._quiet: tuple[dict[GroupId, LogIndex], float] = ({}, 0.0)
         """Where the shards stood when there was nothing to do, and when to look all the same."""
         self._fence = ("", 0.0)
@@ -114,7 +137,25 @@ class Sender:
             region=region,
             row=row,
             identity=identity,
+            window=self._windows[region.number],
+            delegates=self.delegates,
         )
+
+    async def send_for_leader(self, order: SendBlock) -> Acknowledgement:
+        """Sends a block for another node. Raises DwError, and then that node sends it.
+
+        It never waits for memory: later blocks of the same version may hold it all, and wait for this one.
+        """
+        view = self._meta.view
+        row, federation = view.bucket(order.bucket), view.federation()
+        if row is None or federation is None or view.shared_bucket(order.bucket) != order.identity:
+            raise not_shared(order.bucket)
+        if (lease := self._delegated.take_now(order.placed.content.length)) is None:
+            raise Busy("budget.queue_full", "this node is already sending as many blocks for others as it may")
+        try:
+            return await self.replicator(federation.charter.numbered(order.region), row).send_for_leader(order)
+        finally:
+            lease.give()
 
     def troubles(self) -> dict[Route, DwError]:
         """Returns the routes whose last turn failed."""
@@ -134,7 +175,7 @@ class Sender:
         changed = await self._bring_up_to_date()
         waiting = dict(self._waiting())
         self._turns = {route: self._turns.get(route, _Turns()) for route in waiting}
-        if federation.own.state not in _HALTED and not await self._awaits_count():
+        if federation.own.state not in HALTED and not await self._awaits_count():
             self._begin_turns(federation, waiting)
         self._quiet = (led, 0.0 if changed or waiting else self._clock.monotonic() + QUIET_SECONDS)
         return Progress.BUSY if changed else Progress.IDLE
@@ -217,13 +258,16 @@ class Sender:
 
     def _begin_turns(self, federation: Federation, waiting: dict[Route, tuple[Feed, int]]) -> None:
         """Starts with the routes whose last turn is longest ago."""
-        regions = {region.number: region for region in federation.peers() if region.state not in _HALTED}
+        regions = {region.number: region for region in federation.peers() if region.state not in HALTED}
         busy = Counter((route.region, route.lane) for route in self._running)
         now, now_unix_ms = self._clock.monotonic(), self._clock.unix_ms()
+        self._contended, self._scheduled_at = set(), now
         for route, turns in sorted(self._turns.items(), key=lambda item: item[1].not_before):
             feed, due = waiting[route]
-            free = route not in self._running and busy[route.region, route.lane] < TURNS_MAX
-            if not free or route.region not in regions or due > now_unix_ms or turns.not_before > now:
+            if route in self._running or route.region not in regions or due > now_unix_ms or turns.not_before > now:
+                continue
+            if busy[route.region, route.lane] >= TURNS_MAX:
+                self._contended.add((route.region, route.lane))
                 continue
             row, share = self._meta.view.bucket(route.bucket), self._shares[route.group][1][route.bucket]
             if row is None or row.created != share.created:
@@ -235,6 +279,7 @@ class Sender:
 
     async def _turn(self, route: Route, replicator: ObjectReplicator, feed: Feed, turns: _Turns) -> None:
         began = self._clock.monotonic()
+        replicator = replace(replicator, has_time=partial(self._has_time, route, replicator.row, turns, began))
         try:
             if route.lane is SendQueue.FEED:
                 await send_queues.send_feed(replicator, route.group, feed.cursor)
@@ -253,6 +298,13 @@ class Sender:
             turns.not_before, turns.failures, turns.error = began + LOOK_SECONDS, 0, None
             if turns.not_before <= self._clock.monotonic():
                 self._wake()
+
+    def _has_time(self, route: Route, row: BucketRow, turns: _Turns, began: float) -> bool:
+        """The turn after a failure is short, so that its success soon clears the error."""
+        if turns.failures or route not in self._turns or self._meta.view.bucket(route.bucket) != row:
+            return False
+        seconds = CONTENDED_TURN_SECONDS[route.lane] if (route.region, route.lane) in self._contended else TURN_SECONDS
+        return self._clock.monotonic() < min(began + seconds, self._scheduled_at + PAUSED_SECONDS)
 
     def _soon(self) -> float:
         return self._clock.monotonic() + LOCAL_SECONDS

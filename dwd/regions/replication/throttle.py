@@ -10,9 +10,11 @@ from __future__ import annotations
 
 import asyncio
 from collections import defaultdict
+from contextlib import nullcontext
 
 from dwd.base.clock import Clock
 from dwd.base.ids import RegionId
+from dwd.base.limits import INLINE_BYTES_MAX
 from dwd.meta.client import MetaClient
 from dwd.regions.replication.lag_watch import LagWatch
 from dwd.regions.replication.schedule import BANDWIDTH, parse_schedule, rate_at
@@ -34,6 +36,7 @@ class Throttle:
         self._meta, self._lag, self._clock = meta, lag, clock
         self._tokens: dict[RegionId, TokenBucket] = {}
         self._lines: defaultdict[RegionId, asyncio.Lock] = defaultdict(asyncio.Lock)
+        self._bulk_lines: defaultdict[RegionId, asyncio.Lock] = defaultdict(asyncio.Lock)
 
     def limit(self, region: RegionId) -> int:
         """Returns the bytes a second that all nodes together may send there now; 0 where there is no limit."""
@@ -50,10 +53,10 @@ class Throttle:
         return led / len(sending) if led else 1 / (len(sending) + 1)
 
     async def admit(self, region: RegionId, size: int) -> None:
-        """Returns when so many bytes may be sent. The first to come goes first; a second's worth goes at once."""
+        """Returns when so many bytes may be sent. Small requests overtake all large ones but the first."""
         if not size or not self.limit(region):
             return
-        async with self._lines[region]:
+        async with self._bulk_lines[region] if size > INLINE_BYTES_MAX else nullcontext(), self._lines[region]:
             while rate := self.limit(region) * self.share(region):
                 tokens = self._tokens.setdefault(region, TokenBucket(self._clock, rate=rate, burst=rate))
                 tokens.set_rate(rate=rate, burst=rate)

@@ -4,6 +4,7 @@ isort:skip_file
 What regions say to each other about objects. It mirrors the dataclasses of dwd.regions.replication.messages and .doubts."""
 
 from collections import abc as _abc
+from dwd.pb.meta.v1 import shard_pb2 as _shard_pb2
 from dwd.pb.meta.v1 import shared_pb2 as _shared_pb2
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
@@ -197,19 +198,22 @@ class Acknowledgement(_message.Message):
     RECEPTION_FIELD_NUMBER: _builtins.int
     OFFSET_FIELD_NUMBER: _builtins.int
     REASON_FIELD_NUMBER: _builtins.int
+    ACCEPTS_EARLY_FIELD_NUMBER: _builtins.int
     reception: Global___Reception.ValueType
     offset: _builtins.int
     reason: _builtins.str
+    accepts_early: _builtins.bool
     def __init__(
         self,
         *,
         reception: Global___Reception.ValueType = ...,
         offset: _builtins.int = ...,
         reason: _builtins.str = ...,
+        accepts_early: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["offset", b"offset", "reason", b"reason", "reception", b"reception"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accepts_early", b"accepts_early", "offset", b"offset", "reason", b"reason", "reception", b"reception"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -274,6 +278,7 @@ class OfferPiece(_message.Message):
     WITHIN_FIELD_NUMBER: _builtins.int
     SALT_FIELD_NUMBER: _builtins.int
     PIECE_FIELD_NUMBER: _builtins.int
+    EARLY_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
     identity: _builtins.int
     dot: _builtins.int
@@ -281,6 +286,7 @@ class OfferPiece(_message.Message):
     part: _builtins.int
     within: _builtins.int
     salt: _builtins.bytes
+    early: _builtins.bool
     @_builtins.property
     def slot(self) -> _shared_pb2.Slot: ...
     @_builtins.property
@@ -297,11 +303,51 @@ class OfferPiece(_message.Message):
         within: _builtins.int = ...,
         salt: _builtins.bytes = ...,
         piece: Global___Piece | None = ...,
+        early: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["piece", b"piece", "slot", b"slot"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "dot", b"dot", "identity", b"identity", "part", b"part", "piece", b"piece", "salt", b"salt", "slot", b"slot", "storage_class", b"storage_class", "within", b"within"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "dot", b"dot", "early", b"early", "identity", b"identity", "part", b"part", "piece", b"piece", "salt", b"salt", "slot", b"slot", "storage_class", b"storage_class", "within", b"within"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___OfferPiece: _TypeAlias = OfferPiece  # noqa: Y015
+
+@_typing.final
+class SendBlock(_message.Message):
+    """The request of /dwd.geo.v1.Delegation/Send, between nodes of one region."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    REGION_FIELD_NUMBER: _builtins.int
+    BUCKET_FIELD_NUMBER: _builtins.int
+    IDENTITY_FIELD_NUMBER: _builtins.int
+    PLACED_FIELD_NUMBER: _builtins.int
+    WHOLE_FIELD_NUMBER: _builtins.int
+    STAGED_FIELD_NUMBER: _builtins.int
+    region: _builtins.int
+    bucket: _builtins.str
+    identity: _builtins.int
+    @_builtins.property
+    def placed(self) -> _shard_pb2.PlacedBlock: ...
+    @_builtins.property
+    def whole(self) -> Global___Offered: ...
+    @_builtins.property
+    def staged(self) -> Global___OfferPiece: ...
+    def __init__(
+        self,
+        *,
+        region: _builtins.int = ...,
+        bucket: _builtins.str = ...,
+        identity: _builtins.int = ...,
+        placed: _shard_pb2.PlacedBlock | None = ...,
+        whole: Global___Offered | None = ...,
+        staged: Global___OfferPiece | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["placed", b"placed", "staged", b"staged", "whole", b"whole"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "identity", b"identity", "placed", b"placed", "region", b"region", "staged", b"staged", "whole", b"whole"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___SendBlock: _TypeAlias = SendBlock  # noqa: Y015

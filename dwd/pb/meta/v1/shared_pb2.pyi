@@ -1302,8 +1302,10 @@ class GetArrived(_message.Message):
     SLOT_FIELD_NUMBER: _builtins.int
     DOT_FIELD_NUMBER: _builtins.int
     LIST_SIZES_FIELD_NUMBER: _builtins.int
+    ONLY_PART_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
     dot: _builtins.int
+    only_part: _builtins.int
     @_builtins.property
     def slot(self) -> Global___Slot: ...
     @_builtins.property
@@ -1315,12 +1317,15 @@ class GetArrived(_message.Message):
         slot: Global___Slot | None = ...,
         dot: _builtins.int = ...,
         list_sizes: _abc.Iterable[_builtins.int] | None = ...,
+        only_part: _builtins.int | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["slot", b"slot"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_only_part", b"_only_part", "only_part", b"only_part", "slot", b"slot"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "dot", b"dot", "list_sizes", b"list_sizes", "slot", b"slot"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_only_part", b"_only_part", "bucket", b"bucket", "dot", b"dot", "list_sizes", b"list_sizes", "only_part", b"only_part", "slot", b"slot"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__only_part: _TypeAlias = _typing.Literal["only_part"]  # noqa: Y015
+    _WhichOneofArgType__only_part: _TypeAlias = _typing.Literal["_only_part", b"_only_part"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__only_part) -> _WhichOneofReturnType__only_part | None: ...
 
 Global___GetArrived: _TypeAlias = GetArrived  # noqa: Y015
 

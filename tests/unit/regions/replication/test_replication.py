@@ -88,7 +88,10 @@ async def test_parts_stay_parts_when_an_encrypted_upload_travels(world: World) -
     assert await us.get("k", part_number=2) == bodies[1]
 
 
-async def test_no_block_is_sent_twice_when_the_link_breaks_after_each(world: World) -> None:
+async def test_no_block_is_sent_twice_when_the_link_breaks_after_each(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("dwd.regions.replication.send_window.REQUESTS_MAX", 1)
     eu, us = world.sites
     tries: list[int] = []
 

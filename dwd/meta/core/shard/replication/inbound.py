@@ -16,7 +16,7 @@ from dwd.meta.core.shard import blocks, classes, extents, lists, objects, part_c
 from dwd.meta.core.shard.commands import PARTS_MAX
 from dwd.meta.core.shard.replication import version_notes
 from dwd.meta.core.shard.replication.commands import MergeRemote, StageRemote
-from dwd.meta.core.shard.replication.queries import GetArrived
+from dwd.meta.core.shard.replication.queries import CLOSED, GetArrived
 from dwd.meta.core.shard.replication.rows import Content, Slot
 from dwd.meta.core.shard.state import Shard, check_facts, check_sealing
 from dwd.meta.core.tx import At, Reader
@@ -55,6 +55,9 @@ def stage(shard: Shard, command: StageRemote, at: At) -> Receipt:
 
 def arrived(reader: Reader, query: GetArrived) -> int:
     """Returns the first byte of the version that is not staged."""
+    if query.only_part is not None:
+        staged = _staged_bytes(reader, _list_id(query.bucket, query.slot, query.dot, query.only_part))
+        return CLOSED if staged is None else staged
     offset = 0
     for part, size in enumerate(query.list_sizes[:PARTS_MAX]):
         staged = _staged_bytes(reader, _list_id(query.bucket, query.slot, query.dot, part)) or 0

@@ -12,6 +12,8 @@ from dwd.meta.core.shard.replication.rows import Backlog, Debt, Parcel, Share, S
 
 PARCEL_BLOCKS_MAX = 16
 KEY_PAGE_MAX = 64
+CLOSED = -1
+"""The offset of a part that takes no more blocks: an object holds it, or it is being collected."""
 
 
 @frozen
@@ -163,6 +165,8 @@ class GetArrived(ShardQuery[ArrivedAnswer]):
     slot: Slot
     dot: Stamp
     list_sizes: tuple[int, ...]
+    only_part: int | None = None
+    """Asks for the offset within this part instead, or CLOSED. Nodes know it from version 20 on."""
 
 
 @frozen

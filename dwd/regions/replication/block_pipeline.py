@@ -1,0 +1,83 @@
+"""Sends the blocks of one version through the window, without waiting for the answer to each.
+
+Invariant: a block keeps its room in the window until it and all earlier blocks are acknowledged. The receiver resumes
+at its first gap, so a failure repeats at most what the window held.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Awaitable, Callable, Hashable
+from dataclasses import dataclass, field
+from functools import partial
+
+from dwd.base.errors import DwError
+from dwd.meta.core.shard.rows import PlacedBlock
+from dwd.regions.replication.messages import TAKEN, Acknowledgement
+from dwd.regions.replication.send_window import Reservation, SendWindow
+from dwd.runtime.concurrency import first_error
+
+
+@dataclass(slots=True)
+class BlockProgress:
+    """The steps of a block that the next block waits for."""
+
+    sent: asyncio.Event = field(default_factory=asyncio.Event)
+    acknowledged: asyncio.Event = field(default_factory=asyncio.Event)
+
+    @classmethod
+    def completed(cls) -> BlockProgress:
+        """Returns the predecessor of a first block."""
+        progress = cls()
+        progress.sent.set()
+        progress.acknowledged.set()
+        return progress
+
+
+SendOneBlock = Callable[[PlacedBlock, BlockProgress, BlockProgress], Awaitable[Acknowledgement]]
+"""Takes a block, the progress of the previous block, and its own, in which it sets `sent`."""
+
+
+class _NotTaken(Exception):
+    def __init__(self, answer: Acknowledgement) -> None:
+        self.answer = answer
+
+
+async def send_blocks(
+    blocks: AsyncIterator[PlacedBlock], send: SendOneBlock, window: SendWindow, flow: Hashable, *, pipelined: bool
+) -> Acknowledgement:
+    """Returns TAKEN, or returns or raises the failure of the earliest block. Later blocks are then cancelled.
+
+    Without `pipelined`, only one block is in flight.
+    """
+
+    async def deliver(placed: PlacedBlock, room: Reservation, previous: BlockProgress, own: BlockProgress) -> None:
+        try:
+            answer = await send(placed, previous, own)
+        except DwError:
+            await previous.acknowledged.wait()
+            raise
+        await previous.acknowledged.wait()
+        if answer != TAKEN:
+            raise _NotTaken(answer)
+        window.record_delivery(room)
+        own.acknowledged.set()
+
+    def release(room: Reservation, _task: object) -> None:
+        window.release(room)
+
+    previous = BlockProgress.completed()
+    try:
+        async with asyncio.TaskGroup() as tasks:
+            async for placed in blocks:
+                room, own = await window.reserve(placed.content.length, flow), BlockProgress()
+                # A callback also runs for a task that is cancelled before its first step.
+                tasks.create_task(deliver(placed, room, previous, own)).add_done_callback(partial(release, room))
+                previous = own
+                if not pipelined:
+                    await own.acknowledged.wait()
+    except BaseExceptionGroup as failures:
+        if isinstance(error := first_error(failures), _NotTaken):
+            return error.answer
+        raise error from failures
+    return TAKEN

@@ -1,0 +1,65 @@
+"""Has the other nodes of this region read and send blocks for a shard's leader, each over its own connections.
+
+The leader keeps the window and records all progress. It sends a block itself whenever another node fails to.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+
+import structlog
+
+from dwd.base.clock import Clock
+from dwd.base.errors import Busy, DwError, InvariantViolation
+from dwd.base.ids import NodeId, RegionId, hex_id
+from dwd.meta.core.control.rows import Liveness, NodeStanding
+from dwd.meta.view import ControlView
+from dwd.regions.replication.messages import PIPELINING_VERSION, Acknowledgement, SendBlock
+
+AVOID_SECONDS = 300.0
+"""A node that failed is left out for so long. One without a route to the region fails only after a timeout."""
+
+CallNode = Callable[[NodeId, SendBlock], Awaitable[Acknowledgement]]
+
+_log = structlog.get_logger("dwd.geo")
+
+
+class Delegates:
+    """Chooses among the nodes in turn, including this one."""
+
+    def __init__(self, *, node: NodeId, view: ControlView, call: CallNode, clock: Clock) -> None:
+        self._node, self._view, self._call, self._clock = node, view, call, clock
+        self._turns: dict[RegionId, int] = {}
+        self._avoided_until: dict[tuple[NodeId, RegionId], float] = {}
+
+    async def try_send(self, order: SendBlock) -> Acknowledgement | None:
+        """Returns the region's answer, or None if this node has to send the block."""
+        if (node := self._choose_node(order.region)) == self._node:
+            return None
+        try:
+            return await self._call(node, order)
+        except InvariantViolation:
+            raise
+        except Busy:
+            return None
+        except DwError as error:
+            _log.info("node failed to send a block to another region", node=hex_id(node), error=str(error))
+            self._avoided_until[node, order.region] = self._clock.monotonic() + AVOID_SECONDS
+            return None
+
+    def forget_failures(self, region: RegionId) -> None:
+        """Call it when this node cannot reach the region either, since the other nodes were then not at fault."""
+        self._avoided_until = {key: until for key, until in self._avoided_until.items() if key[1] != region}
+
+    def _choose_node(self, region: RegionId) -> NodeId:
+        now = self._clock.monotonic()
+        nodes = [
+            row.node
+            for row in self._view.topology().nodes
+            if row.liveness is Liveness.UP
+            and row.standing is NodeStanding.ACTIVE
+            and row.version_newest >= PIPELINING_VERSION
+            and self._avoided_until.get((row.node, region), now) <= now
+        ]
+        turn = self._turns[region] = self._turns.get(region, 0) + 1
+        return nodes[turn % len(nodes)] if nodes else self._node

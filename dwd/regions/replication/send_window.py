@@ -1,0 +1,141 @@
+"""Limits the blocks that are unacknowledged on the way to one region, to twice the link's bandwidth times its delay.
+
+The bandwidth is the highest recent rate of acknowledged bytes, and the delay is the shortest recent round trip. A queue
+raises neither, so a slow line, a bandwidth limit or a slow receiver keeps the window small.
+
+Invariants:
+* each flow may always have one request in flight. Apart from those, BYTES_MAX and REQUESTS_MAX hold;
+* the requests of a flow are admitted in order, and the flow with the fewest bytes in flight goes first.
+
+Source: Cardwell et al., "BBR: Congestion-Based Congestion Control" (2016), for the two estimates and the gain.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from collections import Counter, deque
+from collections.abc import Hashable
+from dataclasses import dataclass
+
+from dwd.base.limits import PACKED_BLOCK_BYTES_MAX
+from dwd.base.units import MIB
+
+BYTES_MIN = 2 * PACKED_BLOCK_BYTES_MAX
+BYTES_MAX = 128 * MIB
+REQUESTS_MAX = 96
+"""A node of the other region takes 256 calls from this one. The rest are left for small changes and revocations."""
+GAIN = 2
+STORAGE_SECONDS = 0.1
+"""The time that is allowed for reading a block here and writing it there. It adds to the delay."""
+RATE_SECONDS, ROUND_TRIP_SECONDS = 2.0, 10.0
+"""A worse sample replaces an estimate that is older than this."""
+
+
+@dataclass(slots=True, kw_only=True, eq=False)
+class Reservation:
+    """The place of one request in the window, with the window's counters at its admission."""
+
+    size: int
+    flow: Hashable
+    admitted: asyncio.Event
+    admitted_at: float = 0.0
+    acknowledged_before: int = 0
+    byte_seconds_before: float = 0.0
+
+
+class SendWindow:
+    """Is shared by all buckets and shards that a node sends to one region. Callers bound the number of waiters."""
+
+    def __init__(self) -> None:
+        self._waiting: dict[Hashable, deque[Reservation]] = {}
+        self._bytes_by_flow: Counter[Hashable] = Counter()
+        self._requests = self._acknowledged_bytes = 0
+        self._rate = self._round_trip = self._byte_seconds = 0.0
+        self._rate_expires = self._round_trip_expires = self._released_at = -math.inf
+
+    @property
+    def limit(self) -> int:
+        """The bytes that may be in flight now."""
+        return min(BYTES_MAX, BYTES_MIN + int(GAIN * self._rate * (self._round_trip + STORAGE_SECONDS)))
+
+    @property
+    def used(self) -> int:
+        """The bytes that are in flight."""
+        return self._bytes_by_flow.total()
+
+    async def reserve(self, size: int, flow: Hashable) -> Reservation:
+        """Waits for room. The caller must call `release` exactly once."""
+        self._reset_if_idle()
+        reservation = Reservation(size=size, flow=flow, admitted=asyncio.Event())
+        self._waiting.setdefault(flow, deque()).append(reservation)
+        self._admit_waiters()
+        try:
+            await reservation.admitted.wait()
+        except asyncio.CancelledError:
+            if reservation.admitted.is_set():
+                self.release(reservation)
+            else:
+                self._remove_waiter(reservation)
+                self._admit_waiters()
+            raise
+        return reservation
+
+    def release(self, reservation: Reservation) -> None:
+        """Frees the room of a request that was answered, has failed or was cancelled."""
+        self._bytes_by_flow[reservation.flow] -= reservation.size
+        self._requests -= 1
+        self._released_at = _now()
+        self._admit_waiters()
+
+    def record_delivery(self, reservation: Reservation) -> None:
+        """Samples the bandwidth: all that was acknowledged while this request was in flight.
+
+        Those bytes count for at least their mean time in flight. A large block that ends during a small request would
+        otherwise make a slow line look fast.
+        """
+        seconds = _now() - reservation.admitted_at
+        self._acknowledged_bytes += reservation.size
+        self._byte_seconds += reservation.size * seconds
+        delivered = max(1, self._acknowledged_bytes - reservation.acknowledged_before)
+        mean_seconds = (self._byte_seconds - reservation.byte_seconds_before) / delivered
+        rate = delivered / max(seconds, mean_seconds, STORAGE_SECONDS)
+        if rate >= self._rate or _now() > self._rate_expires:
+            self._rate, self._rate_expires = rate, _now() + RATE_SECONDS
+
+    def record_round_trip(self, seconds: float) -> None:
+        """Samples the delay, from a request without object data."""
+        self._reset_if_idle()
+        if seconds <= self._round_trip or _now() > self._round_trip_expires:
+            self._round_trip, self._round_trip_expires = seconds, _now() + ROUND_TRIP_SECONDS
+
+    def reset(self) -> None:
+        """Returns to the smallest window, since the link may be a different one after a failure or a pause."""
+        self._rate, self._round_trip_expires = 0.0, -math.inf
+
+    def _reset_if_idle(self) -> None:
+        if self._rate and not self._requests and _now() > self._released_at + RATE_SECONDS:
+            self.reset()
+
+    def _admit_waiters(self) -> None:
+        while self._waiting:
+            flow = min(self._waiting, key=self._bytes_by_flow.__getitem__)
+            reservation = self._waiting[flow][0]
+            is_full = self._requests >= REQUESTS_MAX or self.used + reservation.size > self.limit
+            if is_full and self._bytes_by_flow[flow]:
+                return
+            self._remove_waiter(reservation)
+            self._bytes_by_flow[flow] += reservation.size
+            self._requests += 1
+            reservation.admitted_at, reservation.acknowledged_before = _now(), self._acknowledged_bytes
+            reservation.byte_seconds_before = self._byte_seconds
+            reservation.admitted.set()
+
+    def _remove_waiter(self, reservation: Reservation) -> None:
+        self._waiting[reservation.flow].remove(reservation)
+        if not self._waiting[reservation.flow]:
+            del self._waiting[reservation.flow]
+
+
+def _now() -> float:
+    return asyncio.get_running_loop().time()

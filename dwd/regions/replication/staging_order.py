@@ -1,0 +1,62 @@
+"""Holds back the commit of a block that has overtaken an earlier block of its version.
+
+A shard stages blocks only in order, but any node may receive any block. So a node writes the block to its devices at
+once, and then watches the shard. The shard checks the order again, so a wrong decision here only repeats a block.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import suppress
+from weakref import WeakValueDictionary
+
+from dwd.base.clock import Clock
+from dwd.base.errors import Busy
+from dwd.base.limits import BLOCK_BYTES
+from dwd.meta.client import MetaClient
+from dwd.meta.core.shard.replication.queries import CLOSED, GetArrived
+from dwd.regions.replication.messages import OfferPiece
+from dwd.regions.replication.object_replicator import LOCAL_SECONDS
+
+WAIT_SECONDS = 300.0
+"""An earlier block may need minutes on a slow line. If it fails, the sender cancels the later ones."""
+POLL_SECONDS_PER_BLOCK, POLL_SECONDS_MAX = 0.01, 1.0
+
+
+class StagingOrder:
+    """Each node has one. It needs `PIPELINING_VERSION`."""
+
+    def __init__(self, meta: MetaClient, clock: Clock) -> None:
+        self._meta, self._clock = meta, clock
+        self._wakeups: WeakValueDictionary[tuple[GetArrived, int], asyncio.Event] = WeakValueDictionary()
+
+    async def await_turn(self, offer: OfferPiece) -> bool:
+        """Returns True when the block is next, and False if it is staged already. Raises Busy, Unavailable."""
+        query, staged_before = _make_query(offer), 0
+        began = progressed_at = self._clock.monotonic()
+        wakeup = self._wakeups.setdefault((query, offer.within), asyncio.Event())
+        while True:
+            wakeup.clear()
+            now = self._clock.monotonic()
+            answer = await self._meta.read_key(offer.bucket, offer.slot.key, query, deadline=now + LOCAL_SECONDS)
+            if answer.offset == CLOSED or answer.offset >= offer.within:
+                return answer.offset == offer.within
+            if answer.offset < staged_before or now > began + WAIT_SECONDS:
+                raise Busy("geo.piece_misplaced", "an earlier block of this version has not arrived")
+            if answer.offset > staged_before:
+                staged_before, progressed_at = answer.offset, now
+            blocks_missing = max(1, (offer.within - answer.offset) // BLOCK_BYTES)
+            pause = blocks_missing * POLL_SECONDS_PER_BLOCK + (now - progressed_at) / 4
+            with suppress(TimeoutError):
+                async with asyncio.timeout(min(pause, POLL_SECONDS_MAX)):
+                    await wakeup.wait()
+
+    def wake_next(self, offer: OfferPiece) -> None:
+        """Wakes the block after this staged one, if it waits on this node."""
+        end = offer.within + (offer.piece.plain or offer.piece.length)
+        if wakeup := self._wakeups.get((_make_query(offer), end)):
+            wakeup.set()
+
+
+def _make_query(offer: OfferPiece) -> GetArrived:
+    return GetArrived(bucket=offer.bucket, slot=offer.slot, dot=offer.dot, list_sizes=(), only_part=offer.part)
