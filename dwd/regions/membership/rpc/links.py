@@ -4,7 +4,7 @@ The listener trusts the authorities of all regions. That is why it is not the cl
 operators may do is served here. A channel to a region trusts that region's authorities alone.
 
 Large requests are spread over connections of their own. Linux buffers at most 4 MiB for a connection by default, and
-gRPC's window grows only gradually, so one connection cannot fill a long link. Small requests never queue behind them.
+gRPC's window starts at about as much, so one connection cannot fill a long link. Small requests use another.
 """
 
 from __future__ import annotations
@@ -51,8 +51,8 @@ LEAVE_SECONDS = 60.0
 KNOCK_SECONDS = 10.0
 LIMITS = Limits(calls_max=512, calls_per_peer_max=256, connections_max=256, wide_area=True)
 STRIPED_BYTES_MIN = 16 * KIB
-STRIPE_BYTES = 2 * MIB
-"""A connection with so many unanswered bytes is full, and the next one is used."""
+STRIPE_BYTES, STRIPE_REQUESTS = 2 * MIB, 8
+"""A request passes over a connection with so many unanswered bytes, or with so many times its own size."""
 STRIPES_MAX = 16
 """The connections for large requests from this node to one region."""
 STRIPES_PER_LISTENER = 96
@@ -248,7 +248,7 @@ class GrpcLinks:
     ) -> bytes:
         channel = self._channel(way)  # it connects only when it is used, and shows that the address was checked
         if way.bulk and len(encoded) >= STRIPED_BYTES_MIN:
-            way = self._choose_stripe(region, way)
+            way = self._choose_stripe(region, way, len(encoded))
             channel = self._channel(way)
         method: Any = channel.unary_unary(f"/{SERVICE}/{name}")
         self._unanswered_bytes[way] += len(encoded)
@@ -257,13 +257,14 @@ class GrpcLinks:
         finally:
             self._unanswered_bytes -= Counter({way: len(encoded)})
 
-    def _choose_stripe(self, region: Region, way: _Way) -> _Way:
+    def _choose_stripe(self, region: Region, way: _Way, size: int) -> _Way:
         """Returns the first connection that is not full, so that few are opened and TCP keeps their windows wide."""
         federation = self._federation()
         senders = max(1, self._count_nodes() * (1 if federation is None else len(federation.peers())))
         count = min(max(2, STRIPES_MAX // len(self._addresses(region))), STRIPES_PER_LISTENER // senders)
         stripes = (way._replace(stripe=number) for number in range(1, count + 1))
-        return min(stripes, key=lambda stripe: self._unanswered_bytes[stripe] // STRIPE_BYTES, default=way)
+        full_bytes = min(STRIPE_BYTES, STRIPE_REQUESTS * size)
+        return min(stripes, key=lambda stripe: self._unanswered_bytes[stripe] // full_bytes, default=way)
 
     def _metadata(self) -> tuple[tuple[str, str], ...]:
         federation = self._federation()

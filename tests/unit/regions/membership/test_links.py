@@ -189,7 +189,7 @@ async def test_next_endpoint_is_asked_after_an_error_of_one_node(
 async def test_large_requests_get_connections_of_their_own_as_far_as_the_listener_has_room(
     eu: Listening, monkeypatch: pytest.MonkeyPatch, nodes: int, stripes: int
 ) -> None:
-    monkeypatch.setattr("dwd.regions.membership.rpc.links.STRIPE_BYTES", 20_000)
+    monkeypatch.setattr("dwd.regions.membership.rpc.links.STRIPE_REQUESTS", 1)
     links = GrpcLinks(
         listen="",
         proxies={},
