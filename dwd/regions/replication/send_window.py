@@ -114,7 +114,7 @@ class SendWindow:
         self._rate, self._round_trip_expires = 0.0, -math.inf
 
     def _reset_if_idle(self) -> None:
-        if self._rate and not self._requests and _now() > self._released_at + RATE_SECONDS:
+        if not self._requests and _now() > self._released_at + RATE_SECONDS:
             self.reset()
 
     def _admit_waiters(self) -> None:

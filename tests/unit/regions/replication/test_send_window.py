@@ -25,6 +25,7 @@ class Link:
     def __init__(self, rate: float, trip: float) -> None:
         self.rate, self.trip, self.peak_bytes = rate, trip, 0
         self.window, self._wire = SendWindow(), asyncio.Lock()
+        self.window.record_round_trip(0)  # from an earlier route
         self.window.record_round_trip(trip)
 
     async def transfer(self, count: int, size: int = BLOCK_BYTES) -> float:
