@@ -16,6 +16,7 @@ PREFIX = "/dwd.admin.v1."
 NODE_SERVICES = (
     *(f"/dwd.{package}." for package in ("raft", "meta", "blocks", "addresses", "rpc", "slots")),
     "/dwd.upgrade.v1.Migrating/",
+    "/dwd.geo.v1.Delegation/",
 )
 """What nodes call among themselves, and nobody else."""
 

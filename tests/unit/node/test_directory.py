@@ -32,6 +32,7 @@ from dwd.pb.blocks.v1 import pins_pb2, rebuilds_pb2
 from dwd.pb.meta.v1 import meta_pb2
 from dwd.pb.raft.v1 import raft_pb2
 from dwd.regions.replication.drop_copies import DropCopiesKind
+from dwd.regions.replication.rpc import delegation
 from dwd.runtime.clock import SystemClock
 from dwd.runtime.config.paths import Paths
 from dwd.runtime.os_files import OsFiles
@@ -56,6 +57,7 @@ def wire_files() -> list[Any]:
 INNER = (
     *methods_of(raft_pb2, meta_pb2, addresses_pb2, rebuilds_pb2, pins_pb2),
     *(f"/{wire.SERVICE}/{name}" for name in ("Exchange", "Probe")),
+    f"/{delegation.SERVICE}/Send",
 )
 LISTED = tuple(METHODS)
 JOIN = f"{PREFIX}Admin/Join"
