@@ -51,6 +51,7 @@ QUICK = {
     "console": "--objects 50_000 --rounds 2 --seconds 10",
     "upgrade": "--nodes 3 --only second",
     "regions": "--quick",
+    "long_link": "--quick",
     "backup": "--large 16 --small 3_000 --no-small-peers",
     "abusive_clients": "--quick",
     "slow_clients": "--downloads 600 --uploads 150 --seconds 8 --ramp 3 --rest 0",

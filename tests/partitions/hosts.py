@@ -49,16 +49,16 @@ class Host(Node):
         ip(f"link set v-{name} master {BRIDGE} up")
         # Without gso_max_segs, a firewall would see packets of 64 KiB that no wire carries.
         for line in ("link set lo up", f"address add {address}/16 dev eth0", "link set eth0 gso_max_segs 1 up"):
-            subprocess.run(self._inside("ip", *line.split()), check=True)
+            subprocess.run(self.inside("ip", *line.split()), check=True)
 
     def dwd(self, *arguments: str, stdin: str = "") -> Ran:
-        command = self._inside(sys.executable, "-m", "dwd.node.cli", *arguments, "--config", str(self.config))
+        command = self.inside(sys.executable, "-m", "dwd.node.cli", *arguments, "--config", str(self.config))
         done = subprocess.run(command, input=stdin, capture_output=True, text=True, check=False, timeout=120)
         return Ran(code=done.returncode, out=done.stdout, err=done.stderr)
 
     def start(self) -> None:
         log = self._stack.enter_context((self.root / "dwd.log").open("ab"))
-        command = self._inside(sys.executable, "-m", "dwd.node.cli", "run", "--config", str(self.config))
+        command = self.inside(sys.executable, "-m", "dwd.node.cli", "run", "--config", str(self.config))
         self.process = self._stack.enter_context(_running(command, stdout=log, stderr=log))
 
     def kill(self) -> None:
@@ -78,12 +78,12 @@ class Host(Node):
         """Loses the incoming packets that match any of these nftables expressions, and no others."""
         chain = "".join(f"{rule} drop\n" for rule in rules)
         text = f"flush ruleset\ntable ip faults {{ chain input {{ type filter hook input priority 0;\n{chain}}}\n}}\n"
-        subprocess.run(self._inside("nft", "-f", "-"), input=text, text=True, check=True)
+        subprocess.run(self.inside("nft", "-f", "-"), input=text, text=True, check=True)
 
     @contextmanager
     def slow_link(self, peer: Host | None = None) -> Iterator[None]:
         """Limits the traffic with that peer, or all traffic, to 1 Mbit/s each way. Packets queue for up to 0.4 s."""
-        ends = ((self._inside("tc"), "eth0", "dst"), (["tc"], f"v-{self.name}", "src"))
+        ends = ((self.inside("tc"), "eth0", "dst"), (["tc"], f"v-{self.name}", "src"))
         for tc, device, side in ends:
             match = f"match ip {side} {peer.address if peer else '0.0.0.0/0'}"
             for line in (
@@ -100,7 +100,7 @@ class Host(Node):
     def await_dwctl(self, *arguments: str, from_outside: bool = False) -> None:
         """Runs a command that may take minutes, on this host or across its link. It must succeed."""
         command = [sys.executable, "-m", "dwctl.main", *arguments]
-        command = command if from_outside else self._inside(*command)
+        command = command if from_outside else self.inside(*command)
         done = subprocess.run(command, env=os.environ | self.env, capture_output=True, check=False, timeout=600)
         assert done.returncode == 0, (arguments, done.stderr)
 
@@ -111,7 +111,7 @@ class Host(Node):
         except (urllib.error.URLError, OSError):
             return False
 
-    def _inside(self, *command: str) -> list[str]:
+    def inside(self, *command: str) -> list[str]:
         return ["nsenter", f"--net={self._namespace}", *command]
 
 
