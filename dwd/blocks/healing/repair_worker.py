@@ -30,7 +30,7 @@ from dwd.meta.core.shard.rows import OwnedBlock
 from dwd.runtime.observability import metrics
 from dwd.runtime.observability.metrics import Audience
 from dwd.runtime.tasks import Tasks
-from dwd.runtime.worker import Progress
+from dwd.runtime.worker import UNTIL_CHANGE, Progress
 
 BATCH_SECONDS = BLOCK_COPY_SECONDS_MAX
 BATCHES_MAX = 24
@@ -87,6 +87,7 @@ class RepairWorker:
 
     name = "blocks.repair"
     idle_seconds = 5.0
+    quiet_seconds = UNTIL_CHANGE
 
     def __init__(
         self,
@@ -227,6 +228,7 @@ class ReportWorker:
 
     name = "blocks.reports"
     idle_seconds = 5.0
+    quiet_seconds = UNTIL_CHANGE
 
     def __init__(
         self,

@@ -43,6 +43,7 @@ from dwd.node.device_processes.rebuild_calls import RebuildOptions
 from dwd.node.device_processes.rebuild_dispatcher import RebuildDispatcher
 from dwd.node.network import Network
 from dwd.node.storage import Storage
+from dwd.runtime import changes
 
 
 @asynccontextmanager
@@ -58,6 +59,7 @@ async def open_healing(
     """Put together what heals blocks. Raises StorageFailed: the repair log cannot be opened."""
     settings, clock, meta = node_context.settings, node_context.clock, catalogue.client
     queue = HealQueue(clock)
+    store.reports.on_report = changes.notify  # also for those from gateway workers and device processes
     profiles = AutoProfiles(
         view=meta.view, topology=topology, store=store, get_version=lambda: meta.version(CONTROL_GROUP)
     )

@@ -19,7 +19,7 @@ from dwd.blocks.devices.core.scrub_schedule import PERIOD_DAYS, ScrubState
 from dwd.blocks.devices.device_facts import DeviceOptions
 from dwd.blocks.devices.marker import Marker
 from dwd.blocks.devices.purges import Purges
-from dwd.blocks.devices.scrub_worker import ScrubWorker
+from dwd.blocks.devices.scrub_worker import ScrubWorker, choose_quiet_seconds
 from dwd.blocks.devices.volume_workers import SHORT_SECONDS, CompactionWorker, IndexWorker
 from dwd.blocks.rpc.server import Context
 from dwd.net.rpc.bulk.listener import BulkListener
@@ -160,6 +160,10 @@ class _Scrub(_Steps):
     @property
     def period_days(self) -> float:
         return self._period_days()
+
+    @property
+    def quiet_seconds(self) -> float:
+        return choose_quiet_seconds(self.period_days)
 
     def states(self) -> dict[DeviceId, tuple[ScrubState, float]]:
         return {one.id: scrub for one in self._processes.values() if (scrub := one.status.scrub)}
