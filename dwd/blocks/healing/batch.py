@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from dwd.base.errors import DwError
+from dwd.base.former_paths import offer_moved_names
 from dwd.base.ids import GroupId
 from dwd.meta.catalogue import BlockCatalogue
 from dwd.meta.core.shard.commands import UpdateBlock
@@ -37,3 +38,6 @@ async def update_rows(
     for at in range(made, len(updates), SINGLES_AT_ONCE):
         found += await run_all([alone(update) for update in updates[at : at + SINGLES_AT_ONCE]])
     return found
+
+
+offer_moved_names(__name__)
