@@ -63,16 +63,8 @@ async def open_healing(
     profiles = AutoProfiles(
         view=meta.view, topology=topology, store=store, get_version=lambda: meta.version(CONTROL_GROUP)
     )
-    walker = Walker(
-        catalogue=catalogue,
-        topology=topology,
-        queue=queue,
-        presence=_build_presence(topology, store, router, catalogue, clock),
-        clock=clock,
-        dead_after_ms=int(settings.blocks.dead_after_seconds * 1000),
-        inventory=Inventory(meta=meta, profiles=profiles, passes=node_context.passes, clock=clock),
-        passes=node_context.passes,
-    )
+    presence = _build_presence(topology, store, router, catalogue, clock)
+    walker = _build_walker(node_context, topology, catalogue, queue, presence, profiles)
     converter = Converter(
         profiles=profiles,
         store=store,
@@ -110,6 +102,27 @@ async def open_healing(
     finally:
         log.flush(log.take(), clock.unix_ms())
         log.close()
+
+
+def _build_walker(
+    node_context: NodeContext,
+    topology: Topology,
+    catalogue: ClientCatalogue,
+    queue: HealQueue,
+    presence: Presence,
+    profiles: AutoProfiles,
+) -> Walker:
+    clock, passes = node_context.clock, node_context.passes
+    return Walker(
+        catalogue=catalogue,
+        topology=topology,
+        queue=queue,
+        presence=presence,
+        clock=clock,
+        dead_after_ms=int(node_context.settings.blocks.dead_after_seconds * 1000),
+        inventory=Inventory(meta=catalogue.client, profiles=profiles, passes=passes, clock=clock),
+        passes=passes,
+    )
 
 
 def _build_rebuilder(
