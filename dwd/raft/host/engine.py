@@ -190,7 +190,9 @@ class Engine:
             await asyncio.sleep(max(0.0, due - self._clock.monotonic()))
             if self.pulse.is_quiet:
                 await self.pulse.wait_until_active()
-                due = self._clock.monotonic() + period
+                # All nodes resume together. Each keeps its own phase, or candidates would split the vote more often.
+                earliest = max(self._clock.monotonic(), self.quiet.ticked_at + period)
+                due = earliest + (due - earliest) % period
                 continue
             now = self._clock.monotonic()
             lag = max(0.0, now - due)

@@ -189,6 +189,8 @@ class Hibernation:
             return
         replica.dormant = False
         replica.used()
+        if rest is not None and rest.leader:
+            silent_ticks = max(silent_ticks, self._silence(rest.leader))
         replica.core.woken(silent_ticks=silent_ticks, alive=self._members_on(replica, lambda n: n not in self._silent))
         self._stir(replica.group)
         if rest is None:

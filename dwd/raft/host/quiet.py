@@ -53,7 +53,7 @@ class QuietMode:
         self.partners: set[NodeId] = set()
         """The control leader, or on that node all others."""
         self._is_pulse_received = False
-        self._ticked_at = -inf
+        self.ticked_at = -inf
         self._reading_since = inf
 
     def resume(self, late: Collection[NodeId] = (), *, seconds: float = 0) -> None:
@@ -72,7 +72,7 @@ class QuietMode:
             self._idle_ticks += 1
         else:
             self.resume()
-        self._ticked_at = now
+        self.ticked_at = now
         is_idle = self._is_idle()
         if is_idle and self._leader == self._node and self.partners <= self._idle_nodes:
             self.pulse.is_quiet = True
@@ -122,16 +122,16 @@ class QuietMode:
 
     def send_pulse(self, now: float) -> int:
         """Sends the pulse, or the answer to it. Returns the number of ticks that it replaces."""
-        ticks = int(min(now - self._ticked_at, self._pulse_seconds) / self._tick_seconds)
-        self._ticked_at, self._is_pulse_received = now, False
+        ticks = int(min(now - self.ticked_at, self._pulse_seconds) / self._tick_seconds)
+        self.ticked_at, self._is_pulse_received = now, False
         self._idle_nodes.clear()
         self._hibernation.send_beats(self.partners, Activity.QUIET)
         return ticks
 
     def _pulse_deadline(self) -> float:
         if self._leader != self._node:
-            return self._ticked_at + self._pulse_seconds + self._grace_seconds
-        return self._ticked_at + (self._pulse_seconds if self.partners <= self._idle_nodes else self._grace_seconds)
+            return self.ticked_at + self._pulse_seconds + self._grace_seconds
+        return self.ticked_at + (self._pulse_seconds if self.partners <= self._idle_nodes else self._grace_seconds)
 
     def _is_idle(self) -> bool:
         return self._idle_ticks >= self._options.election_ticks
@@ -139,7 +139,7 @@ class QuietMode:
     def _is_steady(self, replica: Replica) -> bool:
         if replica.dormant:
             return True
-        if replica.group != CONTROL_GROUP and (replica.used_at >= self._ticked_at or len(replica.reads)):
+        if replica.group != CONTROL_GROUP and (replica.used_at >= self.ticked_at or len(replica.reads)):
             return False
         is_impaired = replica.quarantined is not None or replica.absent or replica.hindrance() is not None
         return not (is_impaired or replica.proposals.waiting()) and replica.core.is_steady()

@@ -16,7 +16,9 @@ from dwd.raft.host.engine import Engine
 from dwd.raft.options import HostOptions
 from dwd.raft.rpc import decode
 from dwd.raft.rpc.encode import Encoder
-from dwd.raft.transport import Activity, Beat
+from dwd.raft.rpc.silence import STEADY_LOOKS, SilenceDetector
+from dwd.raft.rpc.transport import PeerStream
+from dwd.raft.transport import NODES, Activity, Beat, Pace
 from tests.fakes import raft_cluster
 from tests.fakes.memory_transport import MemoryTransport
 from tests.fakes.raft_cluster import GROUP, TestCluster, soon
@@ -123,6 +125,45 @@ def test_leader_is_replaced_when_it_fails_just_after_a_pulse(run, group, is_kill
         assert cluster.node(3).host.last_contact(leader.id) > 3
 
     run(scenario)
+
+
+@pytest.mark.parametrize("group", GROUPS)
+def test_wait_for_a_pulse_counts_towards_the_election_timeout(run, monkeypatch, group):
+    async def scenario(cluster):
+        leader = await cluster.leader(group)
+        cluster.network.isolate(leader.id)
+        await until(lambda: set(cluster.leaders(group)) - {leader}, seconds=2.2)
+
+    monkeypatch.setattr(SeededRng, "below", lambda *_: 0)  # the shortest timeouts
+    run(scenario)
+
+
+def test_no_link_is_suspected_until_ticks_resume():
+    async def scenario():
+        missed = []
+        detector = SilenceDetector(missed.append)
+        for _ in range(STEADY_LOOKS):
+            detector.heard.add(2)
+            detector.look()
+        detector.pulse.is_quiet = True
+        task = asyncio.get_running_loop().create_task(detector.run())
+        await asyncio.sleep(10)
+        assert not missed
+        detector.pulse.is_quiet = False
+        detector.pulse.fire()
+        await until(lambda: missed == [2], seconds=0.6)
+        task.cancel()
+
+    run_virtually(scenario())
+
+
+@pytest.mark.parametrize(("activity", "is_sent"), [(Activity.IDLE, [True, False]), (Activity.QUIET, [True, True])])
+def test_beat_waits_for_the_next_frame_only_when_it_is_neither_news_nor_a_pulse(activity, is_sent):
+    stream = PeerStream(2, "urgent", channels=None, encoder=Encoder(1, int), versions=None, on_broken=None)
+    for expected in is_sent:
+        queued = stream.queued
+        stream.send(NODES, [Pace(sync_us=1), Beat(boot=1, resting=0, activity=activity)])
+        assert stream.queued == queued + 1 + expected
 
 
 def test_read_keeps_its_deadline_when_the_leader_is_cut_off(run):
