@@ -21,8 +21,8 @@ from perf.upgrade.wheels import export_commit, tagged_commit
 BASELINE = "1.2.0"
 CPU, WRITTEN, WAKE_UPS = "% of a core", "KiB written a second", "wake-ups a second"
 RATIOS_MAX = {CPU: 0.25, WRITTEN: 0.25}
-FULL_SECONDS, QUICK_SECONDS = (60, 180), (25, 20)
-"""To settle, and to measure. Groups hibernate after 15 seconds, and some workers write once a minute."""
+FULL_SECONDS, QUICK_SECONDS = (120, 180), (75, 60)
+"""To settle, and to measure. A new cluster is busy for a minute, and some workers write once a minute."""
 
 
 def read_usage(cluster: Cluster) -> Counter[str]:
@@ -52,7 +52,7 @@ def measure(clusters: list[Cluster], seconds: float) -> list[dict[str, float]]:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--quick", action="store_true", help="measure for 20 seconds, not 180")
+    parser.add_argument("--quick", action="store_true", help="measure for 60 seconds, not 180")
     parser.add_argument("--nodes", type=int, default=6)
     options = parser.parse_args()
     settle_seconds, seconds = QUICK_SECONDS if options.quick else FULL_SECONDS
