@@ -262,9 +262,13 @@ class GrpcLinks:
         federation = self._federation()
         senders = max(1, self._count_nodes() * (1 if federation is None else len(federation.peers())))
         count = min(max(2, STRIPES_MAX // len(self._addresses(region))), STRIPES_PER_LISTENER // senders)
-        stripes = (way._replace(stripe=number) for number in range(1, count + 1))
+        stripes = [way._replace(stripe=number) for number in range(1, count + 1)]
         full_bytes = min(STRIPE_BYTES, STRIPE_REQUESTS * size)
-        return min(stripes, key=lambda stripe: self._unanswered_bytes[stripe] // full_bytes, default=way)
+        chosen = min(stripes, key=lambda stripe: self._unanswered_bytes[stripe] // full_bytes, default=way)
+        for spare in stripes[chosen.stripe : 2 * chosen.stripe]:  # a handshake would stall the window as it doubles
+            if spare not in self._channels:
+                self._channel(spare).get_state(try_to_connect=True)
+        return chosen
 
     def _metadata(self) -> tuple[tuple[str, str], ...]:
         federation = self._federation()

@@ -185,7 +185,7 @@ async def test_next_endpoint_is_asked_after_an_error_of_one_node(
     assert calls.await_count == 2
 
 
-@pytest.mark.parametrize(("nodes", "stripes"), [(1, 3), (24, 2), (100, 0)])
+@pytest.mark.parametrize(("nodes", "stripes"), [(1, 2 * 3), (24, 2), (100, 0)])
 async def test_large_requests_get_connections_of_their_own_as_far_as_the_listener_has_room(
     eu: Listening, monkeypatch: pytest.MonkeyPatch, nodes: int, stripes: int
 ) -> None:
