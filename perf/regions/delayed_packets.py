@@ -44,13 +44,13 @@ class ReplicatedMinIO(Peer):
         folders = [self.folder / f"certs-{host.name}" for host in self._hosts]
         certificates = map(minio.write_certificates, folders, (host.address for host in self._hosts))
         trusted = "".join(certificate.read_text() for certificate in certificates)
-        self.authority = self.folder / "trusted.crt"
-        self.authority.write_text(trusted)
-        environment = {**minio.ENVIRONMENT, "SSL_CERT_FILE": str(self.authority), "MC_UPDATE": "off"}
+        (bundle := self.folder / "trusted.crt").write_text(trusted)
+        environment = {**minio.ENVIRONMENT, "SSL_CERT_FILE": str(bundle), "MC_UPDATE": "off"}
         for host, certs in zip(self._hosts, folders, strict=True):
             address, drive = f"{host.address}:{MINIO_PORT}", str(self._place(host.name))
             command = host.inside("minio", "server", f"--address={address}", f"--certs-dir={certs}", drive)
             self._spawn(host.name, command, environment=environment)
+            self.authority = certs / "public.crt"  # OpenSSL would try only one of two with the same subject
             self._answering(f"https://{address}/minio/health/cluster", until_ok=True)
             environment[f"MC_HOST_{host.name}"] = f"https://{ACCESS_KEY}:{SECRET_KEY}@{address}"
         for line in (
@@ -59,6 +59,7 @@ class ReplicatedMinIO(Peer):
         ):
             variables = {**os.environ, **environment, "HOME": str(self.folder)}
             subprocess.run(["mc", *line.split()], env=variables, stdout=subprocess.DEVNULL, check=True)
+        self.authority = folders[0] / "public.crt"
         self._serving(f"https://{self._hosts[0].address}:{MINIO_PORT}")
 
     def replicate(self, backlog: Backlog) -> None:
