@@ -1,4 +1,4 @@
-"""Limits the blocks that are unacknowledged on the way to one region, to twice the link's bandwidth times its delay.
+"""Limits the unacknowledged blocks on the way to one region, to a multiple of the link's bandwidth times its delay.
 
 The bandwidth is the highest recent rate of acknowledged bytes, and the delay is the shortest recent round trip. A queue
 raises neither, so a slow line, a bandwidth limit or a slow receiver keeps the window small.
@@ -7,7 +7,7 @@ Invariants:
 * each flow may always have one request in flight. Apart from those, BYTES_MAX and REQUESTS_MAX hold;
 * the requests of a flow are admitted in order, and the flow with the fewest bytes in flight goes first.
 
-Source: Cardwell et al., "BBR: Congestion-Based Congestion Control" (2016), for the two estimates and the gain.
+Source: Cardwell et al., "BBR: Congestion-Based Congestion Control" (2016), for the two estimates.
 """
 
 from __future__ import annotations
@@ -25,7 +25,8 @@ BYTES_MIN = 2 * PACKED_BLOCK_BYTES_MAX
 BYTES_MAX = 128 * MIB
 REQUESTS_MAX = 96
 """A node of the other region takes 256 calls from this one. The rest are left for small changes and revocations."""
-GAIN = 2
+GAIN = 3
+"""A block may need two round trips to pass the windows of TCP and gRPC. Only a higher gain then grows quickly."""
 STORAGE_SECONDS = 0.1
 """The time that is allowed for reading a block here and writing it there. It adds to the delay."""
 RATE_SECONDS, ROUND_TRIP_SECONDS = 2.0, 10.0

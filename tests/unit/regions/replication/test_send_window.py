@@ -11,7 +11,7 @@ import pytest
 from dwd.base.limits import BLOCK_BYTES
 from dwd.regions.replication.block_pipeline import send_blocks
 from dwd.regions.replication.messages import TAKEN
-from dwd.regions.replication.send_window import BYTES_MAX, BYTES_MIN, REQUESTS_MAX, SendWindow
+from dwd.regions.replication.send_window import BYTES_MAX, BYTES_MIN, GAIN, REQUESTS_MAX, SendWindow
 from dwd.regions.replication.throttle import Throttle
 from tests.fakes.virtual_time import VirtualClock, run_virtually
 
@@ -50,7 +50,7 @@ def test_link_is_filled_with_a_small_multiple_of_bandwidth_times_delay(rate: flo
     async def run() -> None:
         link = Link(rate, trip)
         assert await link.transfer(300) > 0.9 * rate
-        assert link.peak_bytes <= BYTES_MIN + 2.1 * rate * (trip + 0.1)
+        assert link.peak_bytes <= BYTES_MIN + 1.05 * GAIN * rate * (trip + 0.1)
 
     run_virtually(run())
 
