@@ -48,7 +48,7 @@ def prepare_process(options: ProcessOptions) -> DescriptorLimit:
     """
     if options.fips:
         require_fips(OpenSsl())
-    give_memory_back()
+    give_memory_back(arenas=1)  # one pool: the threads that read disks reuse what the event loop has freed
     choose_crc32c()
     limit = raise_limit()
     RESERVED.hold(RESERVE)

@@ -71,9 +71,9 @@ class _Mallinfo2(ctypes.Structure):
     )
 
 
-def give_memory_back() -> bool:
+def give_memory_back(arenas: int = ARENAS_MAX) -> bool:
     """Set this process up, before its threads start; False where malloc cannot be told."""
-    wanted = {_M_MMAP_THRESHOLD: MAPPED_FROM_BYTES, _M_TRIM_THRESHOLD: TRIMMED_FROM_BYTES, _M_ARENA_MAX: ARENAS_MAX}
+    wanted = {_M_MMAP_THRESHOLD: MAPPED_FROM_BYTES, _M_TRIM_THRESHOLD: TRIMMED_FROM_BYTES, _M_ARENA_MAX: arenas}
     return all(_set_option(option, value) for option, value in wanted.items())
 
 
