@@ -30,7 +30,7 @@ Dwctl = Callable[..., Ran]
 
 READ = """
     access explain; access show; group list; key list; key show; oidc list; policy list; policy show; role list;
-    role show; failover readiness;
+    role show; failover readiness; diff; export;
     audit export; audit key; audit prove; audit query; audit show; audit status; audit tail; audit verify;
     compliance certificate list; compliance certificate show; compliance classes; compliance crypto;
     compliance proposal list;
@@ -102,7 +102,7 @@ ADD_OR_TUNE = """
 """Verbs that make something, or set what the same verb sets back: nothing stored, nobody's access is lost by them."""
 
 
-TESTED_ELSEWHERE = {"user disable", "key disable", "migrate minio"}
+TESTED_ELSEWHERE = {"user disable", "key disable", "migrate minio", "apply"}
 SAMPLES = {
     ("compliance disable", "framework"): "hipaa",
     ("compliance enable", "framework"): "hipaa",

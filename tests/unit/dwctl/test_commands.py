@@ -119,6 +119,7 @@ def test_table_is_plain_columns_when_piped_and_whole_as_json(dwctl: Dwctl, node:
             "named_key": "",
             "packed_bytes": 0,
             "stored_bytes": 0,
+            "region_warning": None,
         }
     ]
 
