@@ -195,7 +195,7 @@ def main() -> None:
     console = Console(width=None if sys.stdout.isatty() else WIDTH_IN_FILES, highlight=False, markup=False)
     with tempfile.TemporaryDirectory(prefix="dwd-perf-") as scratch:
         costs = unit_costs.measure(Path(scratch))
-    rows, notes, stores = [], [], list[Store]()
+    rows, notes = [], []
     loads = list(product(options.sizes, options.concurrencies))
     for group in [loads] if options.quick else [[load] for load in loads]:
         with warm_stores(options) as stores:  # new ones, which frees the disk of the earlier cases
