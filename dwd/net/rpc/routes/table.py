@@ -225,6 +225,7 @@ class Routes:
             if await _first_success([first], HEAD_START_SECONDS):
                 return present
             still_open = tasks.spawn(self._still_answers(node, ChannelKind.BULK, TEST_SECONDS), name="test")
+            detour_works = tasks.spawn(self._is_working_detour(node, present), name="test")
             routes, winner = (present, *self._others(node, present, peer.failures)), None
             while winner is None:
                 for route in routes:  # one is tried again once its intermediary is reached in another way
@@ -233,7 +234,7 @@ class Routes:
                         tests[trying(route)] = route, self._clock.monotonic()
                 winner = await _first_success(tests, LOOK_SECONDS)
                 if winner is None and all(task.done() and not task.result() for task in tests):
-                    return None
+                    return present if await detour_works else None
             route, began = tests[winner]
             grace = max(HEAD_START_SECONDS, 2 * (self._clock.monotonic() - began))
             is_far = len(self._path(route)) > len(self._path(present)) + 1  # so long a way does not win by chance
@@ -285,6 +286,10 @@ class Routes:
         except DwError:
             return False
         return True
+
+    async def _is_working_detour(self, node: NodeId, route: Route) -> bool:
+        """Under load all handshakes may time out. That alone must not send traffic back to the broken link."""
+        return route != DIRECT and await self._still_answers(node, ChannelKind.URGENT, TEST_SECONDS)
 
     def _tunnel(self, node: NodeId, route: Route) -> Tunnel | None:
         if (via := route.via) is not None:

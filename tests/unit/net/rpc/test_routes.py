@@ -148,6 +148,23 @@ async def test_a_node_keeps_its_route_when_it_is_sound_dead_or_slow(net: Net, mo
     assert not net.routes[A].detours()
 
 
+@pytest.mark.slow
+async def test_a_detour_outlasts_failed_handshakes_while_its_open_connection_works(
+    net: Net, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def fail_handshake(*_: object, **__: object) -> bool:
+        return False
+
+    monkeypatch.setattr(table, "TEST_SECONDS", SECONDS)
+    net.cut(A, B, D)
+    await net.finds(A, B, Route(via=C))
+    monkeypatch.setattr(Routes, "_answers", fail_handshake)
+    assert await net.routes[A].test(B) == Route(via=C)
+    await net.servers[B].stop(0)
+    assert await net.routes[A].test(B) is None
+    assert B not in net.routes[A].detours()
+
+
 async def test_only_connections_to_a_suspected_node_retransmit_sooner(net: Net) -> None:
     def connected(node: NodeId) -> socket.socket:
         return net.stack.enter_context(socket.create_connection(net.world.members.addresses[node].split(":")))
