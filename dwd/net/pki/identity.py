@@ -17,6 +17,7 @@ import json
 import os
 from collections.abc import Iterable
 from dataclasses import field, replace
+from functools import lru_cache
 from pathlib import Path
 
 from dwd.base.clock import Clock
@@ -194,7 +195,13 @@ def certificate_life(identity: Identity) -> Life:
 
 def authority_lives(identity: Identity) -> dict[str, Life]:
     """Returns the validity period of every trusted authority, by name."""
-    return {authority_name(one): life_of(one) for one in authorities_of(identity.credential.authority)}
+    return dict(_parse_lives(identity.credential.authority))
+
+
+@lru_cache(maxsize=1)
+def _parse_lives(bundle: bytes) -> tuple[tuple[str, Life], ...]:
+    """Alerts and the metrics history ask about the same bundle every few seconds."""
+    return tuple((authority_name(authority), life_of(authority)) for authority in authorities_of(bundle))
 
 
 def issuer_name(identity: Identity) -> str:
