@@ -250,7 +250,7 @@ class Raft(Section):
         le=86_400.0,
         description=(
             "Idle time after which a shard hibernates: it stops heartbeats and closes its database until the next "
-            "request. 0 disables hibernation."
+            "request. 0 disables hibernation and keeps an idle cluster ticking."
         ),
     )
     hand_over_seconds: float = Field(
