@@ -7,12 +7,13 @@ from typing import TYPE_CHECKING
 
 from dwd.base.frozen import frozen
 from dwd.net.keys.fips import OpenSsl, require_fips
-from dwd.runtime.allocator import give_memory_back
+from dwd.runtime.allocator import choose_arenas, give_memory_back
 from dwd.runtime.clock import SystemClock
 from dwd.runtime.descriptors import RESERVE, RESERVED, DescriptorLimit, raise_limit
 from dwd.runtime.isal_library import choose_crc32c
 from dwd.runtime.observability import logs
 from dwd.runtime.process_metrics import watch_process
+from dwd.runtime.resources import cores
 
 if TYPE_CHECKING:
     from dwd.node.config.settings import Settings
@@ -48,7 +49,7 @@ def prepare_process(options: ProcessOptions) -> DescriptorLimit:
     """
     if options.fips:
         require_fips(OpenSsl())
-    give_memory_back(arenas=1)  # one pool: the threads that read disks reuse what the event loop has freed
+    give_memory_back(choose_arenas(cores()))
     choose_crc32c()
     limit = raise_limit()
     RESERVED.hold(RESERVE)

@@ -41,7 +41,7 @@ POOL_MEMORY_SHARE = 64
 """While large buffers are in demand, both limits rise to POOL_BYTES_MAX, or to this fraction of the memory if less."""
 DEMAND_BYTES_PER_SECOND = 2 * MIB
 """Large buffers are in demand until SETTLE_SECONDS after they were last allocated at this rate."""
-ARENAS_MAX = 4
+ARENAS_MAX, CORES_PER_ARENA = 4, 4
 LOOK_SECONDS = 2.0
 COLLECT_SECONDS = 600.0
 """The least time between two full garbage collections of a busy process. Each holds the event loop for a moment."""
@@ -69,6 +69,11 @@ class _Mallinfo2(ctypes.Structure):
             "keepcost",
         )
     )
+
+
+def choose_arenas(cores: float) -> int:
+    """Returns the number of heaps. Threads that share one reuse each other's memory, but wait for its lock."""
+    return max(1, min(ARENAS_MAX, int(cores) // CORES_PER_ARENA))
 
 
 def give_memory_back(arenas: int = ARENAS_MAX) -> bool:

@@ -99,3 +99,7 @@ async def test_freed_memory_is_kept_under_demand_and_returned_once_when_only_a_t
         allocate_write_once(mebibytes << 20)
         await worker.work()
     assert steps == [[128], [128], [], ["return"], []]
+
+
+def test_threads_share_one_heap_only_on_few_cores():
+    assert [allocator.choose_arenas(cores) for cores in (0.5, 4, 8, 32)] == [1, 1, 2, 4]
