@@ -31,6 +31,8 @@ STORAGE_SECONDS = 0.1
 """The time that is allowed for reading a block here and writing it there. It adds to the delay."""
 RATE_SECONDS, ROUND_TRIP_SECONDS = 2.0, 10.0
 """A worse sample replaces an estimate that is older than this."""
+DELAY_SECONDS_MAX = 2.0
+"""A longer round trip was spent in a queue. If that is the window's own, each sample would multiply the window."""
 
 
 @dataclass(slots=True, kw_only=True, eq=False)
@@ -107,6 +109,7 @@ class SendWindow:
     def record_round_trip(self, seconds: float) -> None:
         """Samples the delay, from a request without object data."""
         self._reset_if_idle()
+        seconds = min(seconds, DELAY_SECONDS_MAX)
         if seconds <= self._round_trip or _now() > self._round_trip_expires:
             self._round_trip, self._round_trip_expires = seconds, _now() + ROUND_TRIP_SECONDS
 

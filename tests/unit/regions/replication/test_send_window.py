@@ -101,3 +101,15 @@ def test_small_change_overtakes_the_blocks_that_wait_for_a_bandwidth_limit() -> 
         assert CLOCK.monotonic() - began >= 7
 
     run_virtually(run())
+
+
+def test_window_stays_small_when_round_trips_include_its_own_queue() -> None:
+    async def run() -> None:
+        link = Link(MEGABIT, 0.15)
+        transfer = asyncio.get_running_loop().create_task(link.transfer(50))
+        while not transfer.done():
+            await asyncio.sleep(30)
+            link.window.record_round_trip(link.window.used / MEGABIT)
+        assert link.peak_bytes <= BYTES_MIN + BLOCK_BYTES
+
+    run_virtually(run())
