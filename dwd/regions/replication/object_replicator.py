@@ -224,7 +224,7 @@ class ObjectReplicator:
         await previous.sent.wait()  # under a low limit, a block that overtook would wait there for minutes
         await self.throttle.admit(self.region.number, len(piece.data))
         own.sent.set()
-        return await self._send_piece(order, piece)
+        return WANTED if self.is_halted() else await self._send_piece(order, piece)
 
     def _should_delegate(self, placed: PlacedBlock) -> bool:
         """Only a backlog on a fast link is spread. A limit counts compressed bytes, which only their reader knows."""

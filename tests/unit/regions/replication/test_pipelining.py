@@ -13,11 +13,13 @@ from unittest.mock import Mock
 import pytest
 
 from dwd.base.errors import Unavailable
+from dwd.base.regions import RegionState
 from dwd.meta.codec import decode_value, encode_value
 from dwd.regions.replication import object_replicator, receiver, send_window
 from dwd.regions.replication.delegation import Delegates
 from dwd.regions.replication.messages import PIPELINING_VERSION, Offer, OfferPiece, SendBlock
 from dwd.regions.replication.sender import Sender
+from dwd.regions.replication.throttle import Throttle
 from tests.fakes.meta_nodes import CLOCK
 from tests.fakes.regions import World, federation
 from tests.fakes.short_blocks import SHORT_BYTES, force_short_blocks
@@ -146,3 +148,21 @@ async def test_cursor_does_not_pass_a_lost_page_when_later_pages_arrive(
     gate.set_exception(CUT)
     await world.converge()
     assert await us.get("a") == b"x"
+
+
+async def test_blocks_that_wait_for_a_bandwidth_limit_are_not_sent_after_a_pause(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    eu, _ = world.sites
+    paused = asyncio.Event()
+
+    async def admit(_throttle, _region, size):
+        if size:
+            for module in ("object_replicator", "sender"):
+                monkeypatch.setattr(f"dwd.regions.replication.{module}.HALTED", frozenset(RegionState))
+            paused.set()
+
+    monkeypatch.setattr(Throttle, "admit", admit)
+    await eu.put("k", BODY)
+    await until(lambda: paused.is_set() and not eu.parts.sender._running)
+    assert not list_pieces(world)
