@@ -24,7 +24,7 @@ from dwd.meta.core.shard.replication.commands import STEP_ROWS, AdvanceFeed, Set
 from dwd.meta.core.shard.replication.queries import DueDebts, FeedAnswer, FeedPage
 from dwd.meta.core.shard.replication.rows import HERE, Debt, Parcel, SharedEntry, Slot
 from dwd.regions.replication.horizon_check import OUTLIVED_BUCKET, has_outlived_bucket, vouch_for
-from dwd.regions.replication.messages import OFFERED_MAX, REASON_CHARACTERS_MAX, Acknowledgement, Reception
+from dwd.regions.replication.messages import OFFERED_MAX, REASON_CHARACTERS_MAX, WANTED, Acknowledgement, Reception
 from dwd.regions.replication.object_replicator import LOCAL_SECONDS, ObjectReplicator
 from dwd.runtime.concurrency import first_error, for_each_concurrent
 
@@ -129,7 +129,7 @@ async def send_queued(replicator: ObjectReplicator, group: GroupId, *, large: bo
                     del unsent[free:]
                     for first in range(0, len(unsent), batch_size):
                         batch = unsent[first : first + batch_size]
-                        task = tasks.create_task(_send_batch(replicator, group, batch))
+                        task = tasks.create_task(_send_batch(replicator, group, batch, large=large))
                         sending[task] = [debt.slot for debt, _ in batch]
                     pause = REFILL_SECONDS if unsent else REFILL_EMPTY_SECONDS
                 if sending:
@@ -141,11 +141,24 @@ async def send_queued(replicator: ObjectReplicator, group: GroupId, *, large: bo
         raise first_error(failures) from failures
 
 
-async def _send_batch(replicator: ObjectReplicator, group: GroupId, batch: Sequence[tuple[Debt, SharedEntry]]) -> None:
+async def _ask_first(
+    replicator: ObjectReplicator, batch: Sequence[tuple[Debt, SharedEntry]], *, large: bool
+) -> list[Acknowledgement]:
+    """Spends a round trip to save the bytes that the region got elsewhere.
+
+    A large version asks anyway, to learn where to resume. That is enough unless it failed before or is a replacement.
+    """
+    if large and not any(debt.reason or entry.register.replacement is not None for debt, entry in batch):
+        return [WANTED] * len(batch)
+    return await replicator.offer([Parcel(entry=entry) for _, entry in batch])
+
+
+async def _send_batch(
+    replicator: ObjectReplicator, group: GroupId, batch: Sequence[tuple[Debt, SharedEntry]], *, large: bool
+) -> None:
     meta, clock = replicator.context.meta, replicator.context.clock
     bucket, region, debts = replicator.row.name, replicator.region.number, [debt for debt, _ in batch]
-    # Asking first costs a round trip, and saves the bytes that have come by another road.
-    answers = dict(zip(debts, await replicator.offer([Parcel(entry=entry) for _, entry in batch]), strict=True))
+    answers = dict(zip(debts, await _ask_first(replicator, batch, large=large), strict=True))
     for debt in debts:
         if has_outlived_bucket(debt.reason) and not debt.forced and answers[debt].reception is not Reception.TAKEN:
             answers[debt] = OUTLIVED_BUCKET

@@ -13,6 +13,7 @@ from unittest.mock import Mock
 import pytest
 
 from dwd.base.errors import Unavailable
+from dwd.base.limits import BLOCK_BYTES
 from dwd.base.regions import RegionState
 from dwd.meta.codec import decode_value, encode_value
 from dwd.regions.replication import object_replicator, receiver, send_window
@@ -166,3 +167,11 @@ async def test_blocks_that_wait_for_a_bandwidth_limit_are_not_sent_after_a_pause
     await eu.put("k", BODY)
     await until(lambda: paused.is_set() and not eu.parts.sender._running)
     assert not list_pieces(world)
+
+
+async def test_large_version_is_offered_only_twice_before_its_blocks(world: World) -> None:
+    eu, _ = world.sites
+    await eu.put("k", bytes(BLOCK_BYTES + 1))
+    await until(lambda: list_pieces(world))
+    kinds = [type(request) for _, _, request in world.wires.carried]
+    assert kinds[: kinds.index(OfferPiece)].count(Offer) == 2
