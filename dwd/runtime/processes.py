@@ -16,7 +16,6 @@ from pathlib import Path
 
 from dwd.base.units import MIB
 
-_CORES = os.cpu_count() or 1
 NO_MEMORY = os.EX_OSERR
 SPARE_BYTES = 32 * MIB
 POLL_SECONDS = 0.05
@@ -69,14 +68,6 @@ def anonymous_bytes(process: int) -> int:
     except OSError:
         return 0
     return (int(resident) - int(shared)) * mmap.PAGESIZE
-
-
-def are_all_cores_busy() -> bool:
-    """Returns whether a thread of this machine is waiting for a core right now. Without /proc it returns False."""
-    try:
-        return int(Path("/proc/loadavg").read_bytes().split()[3].partition(b"/")[0]) > _CORES
-    except (OSError, ValueError, IndexError):
-        return False
 
 
 def cpu_seconds(process: int) -> float:

@@ -111,24 +111,17 @@ async def test_late_answer_serves_nobody_when_its_reads_gave_up(
     assert await read == 2
 
 
-async def test_crowd_is_batched_and_a_lone_client_does_not_wait(
+async def test_crowd_shares_a_round_and_the_next_read_waits_for_no_timer(
     daemon: Daemon, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    for name in ("SWEEP_SECONDS", "WAIT_SECONDS_PER_READ", "WAIT_SECONDS_MAX"):
-        monkeypatch.setattr(read_rounds, name, 3_600)
-    monkeypatch.setattr(read_rounds, "are_all_cores_busy", lambda: True)
-    worker, lone = await daemon.start_worker(), await daemon.start_worker()
-    await wait_until_heard(*[worker] * 20)
-    reads = []
-    for _ in range(10):
-        await wait_until_heard(lone)
-        assert daemon.rounds.empty()
-        reads.append(worker.join(SHARD, NEVER))
+    worker = await daemon.start_worker()
+    crowd = [worker.join(SHARD, NEVER) for _ in range(200)]
     await daemon.answer(1)
-    assert await asyncio.gather(*reads) == [1] * 10
-    monkeypatch.setattr(read_rounds, "are_all_cores_busy", lambda: False)
-    await wait_until_heard(*[worker] * 2)
-    monkeypatch.setattr(read_rounds, "are_all_cores_busy", lambda: True)
-    for seconds in (0, 0, 3_600, 3_600):  # it takes two batches to learn that the crowd has left
-        monkeypatch.setattr(read_rounds, "WAIT_SECONDS_MAX", seconds)
-        await wait_until_heard(worker)
+    assert set(await asyncio.gather(*crowd)) == {1}
+    delays: list[float] = []
+    with monkeypatch.context() as patch:
+        patch.setattr(asyncio.get_running_loop(), "call_later", lambda seconds, *_: delays.append(seconds))
+        read = worker.join(SHARD, NEVER)
+    assert set(delays) <= {read_rounds.SWEEP_SECONDS}
+    await daemon.answer(2)
+    assert await read == 2
