@@ -68,6 +68,7 @@ class DelegatingMachine(SqliteMachine):
         self._has_lost_reply = lost > 0
         results = super().apply(entries[lost:]) if entries[lost:] else ()
         self._has_lost_reply = False
+        self._note_replay(entries)
         return [*[b""] * lost, *results]
 
     def checkpoint(self) -> LogIndex | None:

@@ -79,9 +79,9 @@ class _DelegatedMachine(SqliteMachine):
 class MachineServer:
     """Any thread may call it. The daemon has at most one request in flight for each machine."""
 
-    def __init__(self, files: Files) -> None:
+    def __init__(self, files: Files, vfs: str = "") -> None:
         self.meter = Meter()
-        self._files = files
+        self._files, self._vfs = files, vfs
         self._machines: dict[int, _DelegatedMachine] = {}
         self._wal_bytes_max = math.inf
 
@@ -126,6 +126,7 @@ class MachineServer:
             cluster=request.cluster,
             group=request.group,
             files=self._files,
+            vfs=self._vfs,
             meter=self.meter,
             just_made=True,  # the daemon has checked the pages
             wal_bytes_max=lambda: self._wal_bytes_max,

@@ -19,13 +19,16 @@ from dwd.meta.store import database
 from dwd.meta.store.delegating_machine import DelegatingMachine
 from dwd.meta.store.machine_server import MachineServer
 from dwd.meta.store.row_hash import DEFINITION
+from dwd.runtime.failed_syncs import skip_closing_checkpoint
 from dwd.runtime.os_files import OsFiles
+from dwd.runtime.undo_log import UndoLog, drop_unsynced
+from dwd.testing.recording_vfs import RecordingVfs
 from tests.fakes.meta_group import CLUSTER, SHARD, Group
 
 
 class Process:
-    def __init__(self) -> None:
-        self.server, self.machines = MachineServer(OsFiles()), set[int]()
+    def __init__(self, vfs: str) -> None:
+        self.server, self.machines = MachineServer(OsFiles(), vfs), set[int]()
         self.dies = ""
         self.error: DwError | None = None
 
@@ -34,16 +37,18 @@ class Process:
             return [wire.encode(self.error)]
         reply = None if self.dies == "before" else self.server.handle(request)
         while self.dies and self.server._machines:
-            self.server._machines.popitem()[1].close()
+            connection = self.server._machines.popitem()[1]._connection
+            skip_closing_checkpoint(connection)  # a killed process syncs nothing
+            connection.close()
         return None if self.dies else reply
 
 
 class Shard(Group):
-    def __init__(self, directory: Path) -> None:
+    def __init__(self, directory: Path, vfs: str = "") -> None:
         super().__init__(directory)
         self.machine.close()
-        self.process = Process()
-        self.machine: Any = DelegatingMachine(directory, cluster=CLUSTER, group=SHARD, files=OsFiles())
+        self.process = Process(vfs)
+        self.machine: Any = DelegatingMachine(directory, cluster=CLUSTER, group=SHARD, files=OsFiles(), vfs=vfs)
         self.machine.choose_process = lambda _: None if self.process.dies else self.process
 
     def is_delegated(self) -> bool:
@@ -87,6 +92,29 @@ def test_state_is_that_of_a_plain_machine_whenever_the_process_dies(shard: Shard
         assert shard.is_delegated()
     assert scan.found is None
     plain.machine.close()
+
+
+@pytest.mark.parametrize("dies", ["", "before", "after"])
+def test_power_loss_keeps_what_a_checkpoint_let_the_log_drop(tmp_path: Path, dies: str) -> None:
+    vfs = RecordingVfs(UndoLog(tmp_path / "undo", [tmp_path / "shard"]), "delegated")
+    shard = Shard(tmp_path / "shard", "delegated")
+    shard.outcome(put("synced"))
+    shard.process.dies = dies
+    durable = shard.machine.checkpoint()
+    shard.process.dies = ""
+    shard.outcome(put("unsynced"))
+    assert shard.is_delegated()
+    shard.process.dies = "before"
+    shard.machine.close()
+    vfs.unregister()
+    drop_unsynced(tmp_path / "undo")
+    assert database.applied_in(shard.machine.live.path, "") == durable == 2
+
+
+def test_time_of_the_stop_counts_a_replayed_batch_whose_reply_was_lost(shard: Shard) -> None:
+    shard.machine._started_unix_ms, shard.process.dies = shard.now_ms + 1_000, "after"
+    shard.outcome(put("replayed"))
+    assert shard.machine.stopped_unix_ms == shard.now_ms
 
 
 def test_longer_batch_skips_what_a_dead_process_committed(shard: Shard, monkeypatch: pytest.MonkeyPatch) -> None:
