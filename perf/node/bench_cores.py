@@ -5,6 +5,9 @@
 Three nodes with gateway workers and device processes serve 240 clients over TLS, with objects of 4 KiB. Those processes
 can be multiplied, but a daemon cannot. So a node can use its share of all CPU time, over the time of the busiest daemon
 with all its threads. What the cluster uses at rest is subtracted. Figures are medians of the rounds.
+
+A shard has one process on each node, and all keys here are in one shard. So the aim is judged by the busiest daemon or
+shard process. The figure for daemons alone is an upper bound for keys that are spread over many shards.
 """
 
 from __future__ import annotations
@@ -23,7 +26,7 @@ from rich.console import Console
 from rich.table import Table
 
 from perf.harness.aims import KIB, judged
-from perf.harness.cluster import WITHOUT_NUMBER, Cluster, cpu_seconds
+from perf.harness.cluster import WITHOUT_NUMBER, Cluster, cpu_seconds, families
 
 NODES, CLIENTS, OBJECT_BYTES, STORED_OBJECTS = 3, 240, 4 * KIB, 960
 BUCKET = "cores"
@@ -35,18 +38,22 @@ REPORT_SECONDS = 1.0
 
 
 class Figures(NamedTuple):
-    """`total_ms` and `daemon_ms` are CPU time for one request; `lone_ms` is the latency of a lone client."""
+    """`lone_ms` is the latency of a lone client. The other times are CPU time for one request."""
 
     rate: float
     total_ms: float
     daemon_ms: float
+    shard_ms: float
     cores: float
+    daemon_cores: float
     lone_ms: float
 
 
 def read_times(cluster: Cluster) -> list[float]:
-    """Returns the clock, the CPU time of all processes, and that of each daemon."""
-    return [time.monotonic(), cluster.cpu_seconds(), *map(cpu_seconds, cluster.pids)]
+    """Returns the clock, the CPU time of all processes, that of each daemon, and that of each shard process."""
+    members = (pid for family in families(cluster.pids) for pid in family)
+    shard_processes = sorted(pid for pid in members if b"shard_processes" in Path(f"/proc/{pid}/cmdline").read_bytes())
+    return [time.monotonic(), cluster.cpu_seconds(), *map(cpu_seconds, [*cluster.pids, *shard_processes])]
 
 
 def measure_since(cluster: Cluster, before: list[float]) -> list[float]:
@@ -64,10 +71,11 @@ def measure_round(cluster: Cluster, verb: str, seconds: float, idle_shares: list
     if errors := lone.errors + crowd.errors:
         sys.exit(f"{len(errors)} requests failed: {errors[0]}\n{cluster.complaints()}")
     count = len(crowd.latencies)
-    total, *daemons = ((busy - idle * elapsed) / count * 1e3 for busy, idle in zip(used, idle_shares, strict=True))
-    if (daemon := max(daemons)) <= 0:
+    total, *costs = ((busy - idle * elapsed) / count * 1e3 for busy, idle in zip(used, idle_shares, strict=True))
+    if (daemon := max(costs[:NODES])) <= 0:
         sys.exit("the daemons used no more than at rest; measure on a quiet machine, or with more --seconds")
-    return Figures(count / crowd.seconds, total, daemon, total / NODES / daemon, median(lone.latencies) * 1e3)
+    shard, share, lone_ms = max([0.0, *costs[NODES:]]), total / NODES, median(lone.latencies) * 1e3
+    return Figures(count / crowd.seconds, total, daemon, shard, share / max(daemon, shard), share / daemon, lone_ms)
 
 
 def measure_cluster(cluster: Cluster, options: argparse.Namespace) -> dict[str, list[Figures]]:
@@ -104,7 +112,9 @@ def format_row(rounds: list[Figures], cores_min: int | None = None, total_ms_max
         f"{middle.rate:,.0f}",
         judged(middle.total_ms, most=total_ms_max, digits=3),
         f"{middle.daemon_ms:.3f}",
+        f"{middle.shard_ms:.3f}",
         f"{judged(middle.cores, least=cores_min, digits=1)} [{min(cores):.1f}, {max(cores):.1f}]",
+        f"{middle.daemon_cores:.1f}",
         f"{middle.lone_ms:.2f}",
     ]
 
@@ -121,8 +131,8 @@ def main() -> None:
     print(f"{os.cpu_count()} cores, load average {os.getloadavg()[0]:.2f}")
     ours = measure_tree(None, options)
     theirs = measure_tree(options.against.resolve(), options) if options.against else {}
-    heads = ("a second", "CPU ms in all (aim)", "in the busiest daemon", "cores (aim)", "lone client, ms")
-    table = Table("", *heads, box=None)
+    heads = ("a second", "CPU ms in all (aim)", "busiest daemon", "shard process", "cores (aim)", "by daemons alone")
+    table = Table("", *heads, "lone client, ms", box=None)
     for verb, rounds in ours.items():
         total_ms_max = round(median(figures.total_ms for figures in theirs[verb]), 3) if theirs else None
         table.add_row(verb.upper(), *format_row(rounds, CORES_MIN[verb], total_ms_max))
