@@ -28,7 +28,7 @@ def find_applying_process(daemon: int, *, other_than: int = 0) -> int:
 
 def test_each_write_takes_effect_once_while_processes_are_replaced(tmp_path: Path) -> None:
     cluster, done = Cluster(tmp_path, 1), Event()
-    cluster.env |= {"DWD_GATEWAY_WORKERS": "1", "DWD_GATEWAY_WORKER_SILENCE_SECONDS": "5"}
+    cluster.env |= {"DWD_GATEWAY_WORKERS": "1", "DWD_GATEWAY_WORKER_SILENCE_SECONDS": "600"}
 
     def write(writer: int) -> list[str]:
         keys: list[str] = []

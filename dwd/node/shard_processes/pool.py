@@ -31,6 +31,8 @@ from dwd.runtime.tasks import Tasks
 
 CONNECTIONS = 4
 """Requests that one process works on at a time, so that a shard's checkpoint does not hold up the others."""
+SILENCE_SECONDS = 4
+"""A silent process stalls its shards, and killing it aborts no request. So it gets less time than a gateway worker."""
 
 _REPLACED = metrics.counter(
     "dwd.shards.processes.replaced",
@@ -99,7 +101,8 @@ class ShardProcesses:
     """Has no processes outside of `running`. The writes that they apply are counted in `meter`."""
 
     def __init__(self, count: int, options: ProcessOptions, limits: Gateway, clock: Clock, meter: Meter) -> None:
-        self._count, self._options, self._limits, self._clock, self._meter = count, options, limits, clock, meter
+        self._count, self._options, self._clock, self._meter = count, options, clock, meter
+        self._limits = limits.model_copy(update={"worker_silence_seconds": SILENCE_SECONDS})
         self._supervisors: dict[int, WorkerProcess] = {}
         self._children: dict[int, _Child] = {}
         self._choices: list[_Child] = []
