@@ -167,6 +167,17 @@ groups:
       description: The processes that own the node's devices are crashing, hanging or being killed. Each time, a device is unavailable for some seconds.
       command: dwctl device list
       runbook: docs/how-to/serve-s3.md#use-more-cores
+  - alert: ShardProcessesDying
+    expr: sum by (cluster, node) (((dwd_shards_processes_replaced_total unless dwd_shards_processes_replaced_total offset 15m) and on (cluster, node) dwd_process_uptime_seconds offset 15m) or increase(dwd_shards_processes_replaced_total[15m])) >= 3
+    for: 1m
+    keep_firing_for: 1m
+    labels:
+      severity: warning
+    annotations:
+      summary: Shard processes on {{ $labels.node }} keep exiting
+      description: The processes that apply metadata writes are crashing, hanging or being killed. Each time, requests can stall for some seconds.
+      command: dwctl top --filter {{ $labels.node }}
+      runbook: docs/how-to/serve-s3.md#use-more-cores
   - alert: WorkerFailing
     expr: max by (cluster, node, worker) (dwd_runtime_worker_failures) >= 5
     for: 10m

@@ -458,6 +458,29 @@ def test_starved_and_killed_device_processes_raise_an_alert(alerts: AlertWatch) 
     alerts.resolve("DeviceProcessesDying")
 
 
+@pytest.fixture
+def without_faults(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A daemon that obeys a file of faults starts no shard processes."""
+    monkeypatch.setattr(Hurried, "command", faulty_daemon(*Hurried.daemon_options))
+
+
+@on(1, DWD_GATEWAY_WORKERS="1")
+@pytest.mark.usefixtures("without_faults")
+@proves("ShardProcessesDying")
+def test_killed_shard_processes_raise_an_alert(alerts: AlertWatch) -> None:
+    daemon = alerts.cluster.pid("n1")
+
+    def kill() -> None:
+        for child in Path(f"/proc/{daemon}/task/{daemon}/children").read_bytes().decode().split():
+            with suppress(OSError):
+                if b"shard_processes" in Path(f"/proc/{child}/cmdline").read_bytes():
+                    os.kill(int(child), signal.SIGKILL)
+
+    alerts.tune("ShardProcessesDying", 1)
+    alerts.fires("ShardProcessesDying", kill, node="n1")
+    alerts.resolve("ShardProcessesDying")
+
+
 @on(1, DWD_GATEWAY_WORKERS="1")
 @proves("GatewayWorkersDying", "WebhooksFailing", "AlertDeliveryFailed")
 def test_killed_workers_and_receivers_that_are_gone_raise_alerts(alerts: AlertWatch, tmp_path: Path) -> None:

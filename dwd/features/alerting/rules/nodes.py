@@ -299,6 +299,22 @@ RULES = (
         runbook="docs/how-to/serve-s3.md#use-more-cores",
     ),
     Rule(
+        name="ShardProcessesDying",
+        condition=Rate(
+            gain("dwd.shards.processes.replaced", NODE, seconds=15 * MINUTE), 3, "{value} processes were replaced"
+        ),
+        severity=Severity.WARNING,
+        for_seconds=MINUTE,
+        clear_seconds=MINUTE,
+        summary="Shard processes on {node} keep exiting",
+        meaning="The processes that apply metadata writes are crashing, hanging or being killed.",
+        impact="Each time, requests can stall for some seconds.",
+        diagnosis="Check the node's load, and its log for the reason each process exited.",
+        command="dwctl top --filter {node}",
+        mitigation="If the node swaps or the OOM killer stops them, add memory. Otherwise, report a bug with its log.",
+        runbook="docs/how-to/serve-s3.md#use-more-cores",
+    ),
+    Rule(
         name="WorkerFailing",
         condition=Threshold(
             level("dwd.runtime.worker.failures", NODE, "worker"),
