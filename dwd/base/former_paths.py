@@ -26,10 +26,10 @@ class FormerPathFinder:
             return None
         if ":" in current:
             return ModuleSpec(name, self)  # type: ignore[arg-type]
-        if (found := find_spec(current)) is None:
+        if (spec := find_spec(current)) is None:
             return None
         # A former package stays empty. Were it the current one, Python would load its modules a second time.
-        is_package = found.submodule_search_locations is not None or any(
+        is_package = spec.submodule_search_locations is not None or any(
             former.startswith(f"{name}.") for former in _table()
         )
         return ModuleSpec(name, self, is_package=is_package)  # type: ignore[arg-type]  # importlib.abc loads slowly

@@ -38,10 +38,10 @@ def frozen(*, kw_only: bool) -> Callable[[type[T]], type[T]]: ...
 @dataclass_transform(frozen_default=True, kw_only_default=True, field_specifiers=(field,))
 def frozen(kind: type[T] | None = None, /, *, kw_only: bool = True) -> type[T] | Callable[[type[T]], type[T]]:
     """Behaves like `dataclass(frozen=True, slots=True, kw_only=True)`. Methods that the class defines are kept."""
-    return partial(_with_slots, kw_only=kw_only) if kind is None else _with_slots(kind, kw_only=kw_only)
+    return partial(_rebuild_with_slots, kw_only=kw_only) if kind is None else _rebuild_with_slots(kind, kw_only=kw_only)
 
 
-def _with_slots(kind: type[T], *, kw_only: bool) -> type[T]:
+def _rebuild_with_slots(kind: type[T], *, kw_only: bool) -> type[T]:
     names = [name for name, annotation in kind.__annotations__.items() if "ClassVar[" not in str(annotation)]
     body = {name: value for name, value in vars(kind).items() if name not in {"__dict__", "__weakref__"}}
     defaults = {name: body.pop(name) for name in names if name in body}
@@ -54,7 +54,7 @@ def _with_slots(kind: type[T], *, kw_only: bool) -> type[T]:
 
 
 class _DeferredMember:
-    """Replaces itself, when it is first read, with what `dataclass` makes for a class with the same fields."""
+    """A descriptor that, on first access, replaces itself with the member that `dataclass` would generate."""
 
     __slots__ = ("_defaults", "_kind", "_kw_only", "_name")
 
@@ -71,12 +71,12 @@ class _DeferredMember:
         return member.__get__(instance, owner) if isinstance(member, FunctionType) else member
 
     def _template(self) -> type:
-        """It has no bases, so that it does not count as a subclass of them."""
+        """Builds a plain class with the same fields. It has no bases, so it is not listed among their subclasses."""
         kind = self._kind
-        inherited = {one.name: one for base in kind.__mro__[:0:-1] if is_dataclass(base) for one in fields(base)}
-        body: dict[str, object] = {name: one for name, one in inherited.items() if name not in kind.__annotations__}
+        inherited = {spec.name: spec for base in kind.__mro__[:0:-1] if is_dataclass(base) for spec in fields(base)}
+        body: dict[str, object] = {name: spec for name, spec in inherited.items() if name not in kind.__annotations__}
         body |= self._defaults
-        body["__annotations__"] = {name: one.type for name, one in inherited.items()} | kind.__annotations__
+        body["__annotations__"] = {name: spec.type for name, spec in inherited.items()} | kind.__annotations__
         # Without a docstring, `dataclass` would take the time to write one.
         body |= {"__module__": kind.__module__, "__qualname__": kind.__qualname__, "__doc__": kind.__name__}
         if hasattr(kind, "__post_init__"):

@@ -1,4 +1,4 @@
-"""The bytes in which metadata keeps what was said of an object: b"" for all defaults, else a format byte and JSON.
+"""Encodes an object's headers for the metadata store: b"" if all are defaults, otherwise a format byte and JSON.
 
     [1 format = 1][JSON array: content type, {system}, {user}]
     [1 format = 2][JSON array: content type, {system}, {user}, {more}]
@@ -29,24 +29,24 @@ class HeaderParts(NamedTuple):
 
 
 def join_headers(parts: HeaderParts) -> bytes:
-    """Returns the bytes to keep. What is empty in `more` is left out."""
+    """Encodes the headers for storage, omitting empty values in `more`."""
     more = {name: value for name, value in parts.more.items() if value}
     form, array = (FORMAT_WITH_MORE, (*parts[:3], more)) if more else (FORMAT, parts[:3])
-    return form + _json(array)
+    return form + _encode_json(array)
 
 
 def trace_of_tag(key: str, value: str) -> bytes:
-    """Returns bytes that the headers of every object with this tag hold. Those of other objects may hold them too."""
-    return _json({key: value})[1:-1]
+    """Returns a substring of the encoded headers of every object with this tag. False positives are possible."""
+    return _encode_json({key: value})[1:-1]
 
 
 def trace_of_origin(version: str) -> bytes:
-    """Returns bytes that the headers of an imported version hold, followed by its stamp. No user's text has them."""
-    return _json({"origin": [version, 0]})[1:-3]
+    """Returns the bytes that precede the timestamp in an imported version's headers. User text cannot contain them."""
+    return _encode_json({"origin": [version, 0]})[1:-3]
 
 
 def split_headers(encoded: bytes) -> HeaderParts:
-    """Raises VersionRefused (a later format), Corrupt."""
+    """Decodes stored headers. Raises VersionRefused for a newer format, or Corrupt."""
     if not encoded:
         return HeaderParts(CONTENT_TYPE_DEFAULT, {}, {}, {})
     if encoded[:1] not in {FORMAT, FORMAT_WITH_MORE}:
@@ -63,5 +63,5 @@ def damaged_headers() -> Corrupt:
     return Corrupt("objects.headers_damaged", "stored object headers cannot be read")
 
 
-def _json(value: object) -> bytes:
+def _encode_json(value: object) -> bytes:
     return json.dumps(value, separators=(",", ":"), ensure_ascii=False).encode()

@@ -22,7 +22,7 @@ Rows = tuple[tuple[str, str], ...]
 
 @frozen
 class Page:
-    """The facts about one noun or verb."""
+    """The help content of one command or command group."""
 
     name: str
     summary: str
@@ -39,9 +39,9 @@ class Page:
 
     @property
     def sections(self) -> list[tuple[str, Rows]]:
-        left = dict(self.commands)
-        parts = {title: tuple((name, left.pop(name)) for name in names) for title, names in self.groups.items()}
-        parts |= {"Commands": tuple(left.items()), "Arguments": self.arguments}
+        ungrouped = dict(self.commands)
+        parts = {title: tuple((name, ungrouped.pop(name)) for name in names) for title, names in self.groups.items()}
+        parts |= {"Commands": tuple(ungrouped.items()), "Arguments": self.arguments}
         parts |= {"Options": self.options, "Common options": self.common}
         return [(title, rows) for title, rows in parts.items() if rows]
 
@@ -51,44 +51,45 @@ def page_of(name: str, command: Any) -> Page:
 
     A command may give `Page.groups` as the "obj" of its context settings.
     """
-    shown = [one for one in command.params if not one.hidden]
-    arguments = [one for one in shown if one.param_type_name == "argument"]
-    options = [one for one in shown if one.param_type_name == "option"]
-    needed = [_option(one) for one in options if one.required]
-    usage = [name, *map(_argument, arguments), *needed, "[OPTIONS]"] if is_verb(command) else [name, "COMMAND"]
+    visible = [param for param in command.params if not param.hidden]
+    arguments = [param for param in visible if param.param_type_name == "argument"]
+    options = [param for param in visible if param.param_type_name == "option"]
+    required = [_format_option(param) for param in options if param.required]
+    usage = [name, *map(_format_argument, arguments), *required, "[OPTIONS]"] if is_verb(command) else [name, "COMMAND"]
     epilog = command.epilog or ""
     return Page(
         name=name,
         summary=summary(command),
         usage=" ".join(usage),
         paragraphs=tuple(" ".join(part.split()) for part in (command.help or "").split("\n\n") if part),
-        commands=tuple((word, summary(inner)) for word, inner in below(command).items()),
+        commands=tuple((word, summary(subcommand)) for word, subcommand in below(command).items()),
         groups=command.context_settings.get("obj", {}),
-        arguments=tuple((_argument(one).strip("[]"), _explained(one)) for one in arguments),
-        options=tuple((_option(one), _explained(one)) for one in options if one.opts[0] not in COMMON),
-        common=tuple((_option(one), _explained(one)) for one in options if one.opts[0] in COMMON),
+        arguments=tuple((_format_argument(param).strip("[]"), _format_help(param)) for param in arguments),
+        options=tuple((_format_option(param), _format_help(param)) for param in options if param.opts[0] not in COMMON),
+        common=tuple((_format_option(param), _format_help(param)) for param in options if param.opts[0] in COMMON),
         examples=tuple(re.split(r"; (?=dwctl |dwd |eval )", epilog[len(_EXAMPLE) :])) if _EXAMPLE in epilog else (),
         closing="" if _EXAMPLE in epilog else epilog,
     )
 
 
 def below(command: Any) -> dict[str, Any]:
+    """Returns the visible subcommands by name."""
     return {name: inner for name, inner in getattr(command, "commands", {}).items() if not inner.hidden}
 
 
 def is_verb(command: Any) -> bool:
-    """Whether the command does something. A noun may, when no verb follows it."""
+    """Returns whether the command can run without a subcommand."""
     return not hasattr(command, "commands") or bool(command.invoke_without_command)
 
 
 def asks_for_help(command: Any, words: Sequence[str]) -> bool:
     """Returns whether -h or --help appears as an option, and not as the value of one."""
-    valued = {name for one in command.params if not getattr(one, "is_flag", True) for name in one.opts}
+    value_options = {name for param in command.params if not getattr(param, "is_flag", True) for name in param.opts}
     remaining = iter(words)
     for word in remaining:
         if word in {*HELP, "--"}:
             return word in HELP
-        if word in valued:
+        if word in value_options:
             next(remaining, None)
     return False
 
@@ -100,16 +101,16 @@ def summary(command: Any) -> str:
 
 
 def choices(parameter: Any) -> list[str]:
-    return [str(getattr(one, "value", one)) for one in parameter.type_descriptor.choices or ()]
+    return [str(getattr(choice, "value", choice)) for choice in parameter.type_descriptor.choices or ()]
 
 
-def _argument(parameter: Any) -> str:
+def _format_argument(parameter: Any) -> str:
     name = (parameter.metavar or "|".join(choices(parameter)) or parameter.name.upper()).strip("_")
     name = re.sub(r"^\[(.*)\]|\.\.\.$", r"\1", name) + ("..." if parameter.nargs == -1 else "")
     return name if parameter.required else f"[{name}]"
 
 
-def _option(parameter: Any) -> str:
+def _format_option(parameter: Any) -> str:
     names = ", ".join((*parameter.opts, *parameter.secondary_opts))
     if parameter.is_flag:
         return names
@@ -118,7 +119,7 @@ def _option(parameter: Any) -> str:
     return f"{names} {parameter.metavar or '|'.join(choices(parameter)) or kind}"
 
 
-def _explained(parameter: Any) -> str:
+def _format_help(parameter: Any) -> str:
     default = getattr(parameter.default, "value", parameter.default)
     text = " ".join((parameter.help or "").split())
     if default is True and parameter.secondary_opts:

@@ -20,32 +20,32 @@ INDENT = "  "
 def help_text(page: Page, width: int, *, colours: bool = False) -> str:
     width = min(width, WIDTH_MAX)
     bold = "bold" if colours else ""
-    usage = "\n".join(_wrapped(f"Usage: {page.usage}", width, "", INDENT * 2))
+    usage = "\n".join(_wrap_lines(f"Usage: {page.usage}", width, "", INDENT * 2))
     parts = [usage.replace("Usage:", styled("Usage:", bold), 1)]
-    parts += ["\n".join(_wrapped(paragraph, width)) for paragraph in page.paragraphs]
-    parts += ["\n".join([styled(f"{title}:", bold), *_rows(rows, width)]) for title, rows in page.sections]
+    parts += ["\n".join(_wrap_lines(paragraph, width)) for paragraph in page.paragraphs]
+    parts += ["\n".join([styled(f"{title}:", bold), *_render_rows(rows, width)]) for title, rows in page.sections]
     if page.examples:
-        lines = (" \\\n".join(_wrapped(one, width - 2, INDENT, INDENT * 2)) for one in page.examples)
+        lines = (" \\\n".join(_wrap_lines(example, width - 2, INDENT, INDENT * 2)) for example in page.examples)
         parts.append("\n".join([styled("Examples:", bold), *lines]))
     if page.closing:
-        parts.append("\n".join(_wrapped(page.closing, width)))
+        parts.append("\n".join(_wrap_lines(page.closing, width)))
     return "\n\n".join(parts)
 
 
-def _rows(rows: Rows, width: int) -> Iterator[str]:
+def _render_rows(rows: Rows, width: int) -> Iterator[str]:
     short = [len(term) for term, _ in rows if len(term) <= TERM_CHARS_MAX]
     column = max(short, default=0) if width >= STACKED_BELOW else 0
     margin = INDENT + " " * column + INDENT
     for term, text in rows:
         if len(term) <= column:
-            yield from _wrapped(text, width, f"{INDENT}{term:<{column}}{INDENT}", margin) or [INDENT + term]
+            yield from _wrap_lines(text, width, f"{INDENT}{term:<{column}}{INDENT}", margin) or [INDENT + term]
         else:
-            yield from _wrapped(term, width, INDENT, INDENT)
-            yield from _wrapped(text, width, margin, margin)
+            yield from _wrap_lines(term, width, INDENT, INDENT)
+            yield from _wrap_lines(text, width, margin, margin)
 
 
-def _wrapped(text: str, width: int, first: str = "", later: str = "") -> list[str]:
-    """No word is broken, so that an example can be copied."""
+def _wrap_lines(text: str, width: int, first: str = "", later: str = "") -> list[str]:
+    """Wraps text without breaking words, so that examples can be copied."""
     return wrap(
         text, width, initial_indent=first, subsequent_indent=later, break_on_hyphens=False, break_long_words=False
     )

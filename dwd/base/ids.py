@@ -19,13 +19,13 @@ LogIndex = NewType("LogIndex", int)
 LayoutEpoch = NewType("LayoutEpoch", int)
 ShardEpoch = NewType("ShardEpoch", int)
 JobId = NewType("JobId", int)
-"""Log index of the command that made the job: ids grow, and people see j142."""
+"""The log index of the command that created the job, so IDs increase. It is displayed like j142."""
 RegionId = NewType("RegionId", int)
-"""The number of a region in its federation, from 1 on. It is never given twice."""
+"""A region's number in its federation, starting at 1. It is never reused."""
 ClusterId = NewType("ClusterId", str)
 """32 lower-case hex digits, minted once by `dwd init`."""
 BlockId = NewType("BlockId", bytes)
-"""16 bytes: 8 of stamp (big-endian, so ids sort by age), then 8 random ones, the first two of which place the block."""
+"""8 bytes of big-endian timestamp, so IDs sort by age, then 8 random bytes. The first two of those decide placement."""
 Stamp = NewType("Stamp", int)
 """Hybrid logical clock: 48 bits of Unix milliseconds, 16 bits of counter. Kulkarni et al. 2014."""
 
@@ -49,7 +49,7 @@ def group_kind(group: int) -> str:
 
 
 def hex_id(value: int) -> str:
-    """`value` as people see it: 16 lower-case hex digits."""
+    """Formats an ID as 16 lowercase hex digits."""
     return f"{value:016x}"
 
 
@@ -61,36 +61,36 @@ def parse_hex_id(text: str) -> int:
 
 
 def job_name(job: int) -> str:
-    """`job` as people see it: j142."""
+    """Formats a job ID for display, such as j142."""
     return f"j{job}"
 
 
 def parse_job_name(text: str) -> JobId:
     """The inverse of `job_name`. Raises InvalidArgument."""
-    found = _JOB.fullmatch(text)
-    if found is None or int(found[1]) >= 1 << ID_BITS:
+    match = _JOB.fullmatch(text)
+    if match is None or int(match[1]) >= 1 << ID_BITS:
         raise InvalidArgument("id.malformed", f"invalid job ID: {text[:40]!r}", hint="use an ID like j142")
-    return JobId(int(found[1]))
+    return JobId(int(match[1]))
 
 
 def event_name(event: int) -> str:
-    """Returns the number of an event as people see it: e142."""
+    """Formats an event number for display, such as e142."""
     return f"e{event}"
 
 
 def parse_event_name(text: str) -> int:
     """The inverse of `event_name`. Raises InvalidArgument."""
-    found = _EVENT.fullmatch(text)
-    if found is None:
+    match = _EVENT.fullmatch(text)
+    if match is None:
         raise InvalidArgument("id.malformed", f"invalid event ID: {text[:40]!r}", hint="use an ID like e142")
-    return int(found[1])
+    return int(match[1])
 
 
 def stamp_of(unix_ms: int) -> Stamp:
-    """The smallest stamp of that millisecond."""
+    """Returns the smallest hybrid logical timestamp in the given millisecond."""
     return Stamp(unix_ms << STAMP_COUNTER_BITS)
 
 
 def stamp_ms(stamp: Stamp) -> int:
-    """Unix milliseconds of a stamp."""
+    """Converts a hybrid logical timestamp to Unix milliseconds."""
     return stamp >> STAMP_COUNTER_BITS

@@ -1,4 +1,4 @@
-"""What is installed on a node, as its supervisor tells it and as upgrades ask for it."""
+"""Describes the releases installed on a node. The supervisor reports this for upgrades."""
 
 from __future__ import annotations
 
@@ -6,12 +6,12 @@ from dwd.base.frozen import frozen
 from dwd.base.releases import Release, Series
 
 SUPERVISOR_PORT_OFFSET = 2
-"""A supervisor listens so many ports above its node's gRPC listener. The port between them is usually for tokens."""
+"""The offset of the supervisor's port from the node's gRPC port. The port between them is usually for tokens."""
 
 
 @frozen
 class Installation:
-    """The releases on one node, and how its daemon has fared since the last switch."""
+    """The releases on one node, and the daemon's health since the last release switch."""
 
     active: Release
     installed: tuple[Release, ...]
@@ -19,16 +19,16 @@ class Installation:
     """Whether the daemon of the active release runs. During a switch the one before it may still serve."""
     ready: bool = False
     crashes: int = 0
-    """How often the daemon ended unasked since the last switch."""
+    """The number of unexpected daemon exits since the last switch."""
     went_back: str = ""
     """Why the node returned to the earlier release by itself since the last switch. Empty if it did not."""
     switched_unix_ms: int = 0
-    """When the active release was chosen, by anybody. It changes with every switch, and with no restart."""
+    """The time of the last release switch, whoever made it. A restart does not change it."""
 
 
 @frozen
 class Fitness:
-    """What a release that does not run yet says about one node."""
+    """The result of a new release's preflight check on one node."""
 
     series: Series
     faults: tuple[str, ...] = ()

@@ -1,4 +1,4 @@
-"""Parses instants, wherever a person types them. docs/values.md gives the grammar."""
+"""Parses user-entered times. docs/values.md gives the grammar."""
 
 from __future__ import annotations
 
@@ -18,12 +18,12 @@ _RELATIVE = re.compile(r"(?:now ?)?([+-]) ?(.+)|(in) (.+)|(.+) ago", re.IGNORECA
 
 
 def parse_time(text: str, now_unix_ms: int, *, ahead: bool = False, code: str = BAD_TIME) -> int:
-    """Returns the Unix ms, at least 1, of a time of ISO 8601, of "yesterday", or of "2h ago". The default zone is UTC.
+    """Parses an ISO 8601 time, "yesterday" or "2h ago" into Unix ms, at least 1. The default time zone is UTC.
 
     A bare duration counts back from now, or with `ahead` forward. Raises InvalidArgument with `code`.
     """
     with suppress(InvalidArgument):
-        if (unix_ms := _unix_ms(" ".join(text.split()), now_unix_ms, ahead=ahead)) <= UNIX_MS_MAX:
+        if (unix_ms := _parse_unix_ms(" ".join(text.split()), now_unix_ms, ahead=ahead)) <= UNIX_MS_MAX:
             return max(1, unix_ms)
     raise InvalidArgument(
         code, f"invalid time: {text[:40]!r}", hint="use a value like 2h, 7d, 2026-03-01 or 2026-03-01T22:00Z"
@@ -31,9 +31,9 @@ def parse_time(text: str, now_unix_ms: int, *, ahead: bool = False, code: str = 
 
 
 def parse_span(since: str, until: str, now_unix_ms: int) -> dict[str, int]:
-    """Returns `from_unix_ms` and `to_unix_ms` of times that `parse_time` reads, and 0 for an empty one.
+    """Parses a time range into `from_unix_ms` and `to_unix_ms`. An empty bound becomes 0.
 
-    A day at the end counts whole. Raises InvalidArgument.
+    If `until` is a day, the range includes that whole day. Raises InvalidArgument.
     """
     end = until.strip().lower()
     whole_day = DAY_MS if _DAY.fullmatch(end) or end in _DAYS_AHEAD else 0
@@ -44,7 +44,7 @@ def parse_span(since: str, until: str, now_unix_ms: int) -> dict[str, int]:
 
 
 def parse_since(text: str, now_unix_ms: int, *, code: str = BAD_TIME) -> int:
-    """Does as `parse_time` for the start of a search, which would find nothing if it lay in the future."""
+    """Parses the start of a search like `parse_time`, but rejects future times, which would match nothing."""
     if (unix_ms := parse_time(text, now_unix_ms, code=code)) > now_unix_ms:
         hint = f"it is now {format_instant(now_unix_ms)}; a time without a time zone is UTC"
         raise InvalidArgument(code, f"{text[:40]!r} is in the future", hint=hint)
@@ -52,7 +52,7 @@ def parse_since(text: str, now_unix_ms: int, *, code: str = BAD_TIME) -> int:
 
 
 def restore_point(text: str, now_unix_ms: int) -> str:
-    """Returns the instant of a restore as jobs keep it: empty, "latest", or a time of ISO 8601 with its zone.
+    """Normalizes a restore time for storage in a job: empty, "latest", or ISO 8601 with a time zone.
 
     Raises InvalidArgument.
     """
@@ -65,7 +65,7 @@ def restore_point(text: str, now_unix_ms: int) -> str:
 
 
 def interpretation(option: str, text: str, instant: str) -> str:
-    """Returns a sentence that says which `instant` a text was read as. It is empty if the text leaves no doubt."""
+    """Returns a notice that `text` was interpreted as `instant`, or "" if `text` is unambiguous."""
     if text.lower() in {"", LATEST} or _has_zone(text):
         return ""
     return f"{option} {text!r} is interpreted as {instant}: a time without a time zone is UTC, not local time"
@@ -77,7 +77,7 @@ def _has_zone(text: str) -> bool:
     return False
 
 
-def _unix_ms(text: str, now_unix_ms: int, *, ahead: bool) -> int:
+def _parse_unix_ms(text: str, now_unix_ms: int, *, ahead: bool) -> int:
     word = text.lower()
     if word == "now":
         return now_unix_ms
@@ -89,6 +89,6 @@ def _unix_ms(text: str, now_unix_ms: int, *, ahead: bool) -> int:
         with suppress(ValueError):
             moment = datetime.fromisoformat(re.sub(r" ?(UTC|GMT)$", "Z", text.upper()))
             return round(1000 * moment.replace(tzinfo=moment.tzinfo or UTC).timestamp())
-    if found := _RELATIVE.fullmatch(text):
-        ahead, text = found[1] == "+" or bool(found[3]), found[2] or found[4] or found[5]
+    if match := _RELATIVE.fullmatch(text):
+        ahead, text = match[1] == "+" or bool(match[3]), match[2] or match[4] or match[5]
     return now_unix_ms + (1 if ahead else -1) * int(exact_seconds(text) * 1000)

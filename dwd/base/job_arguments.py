@@ -18,18 +18,22 @@ from dwd.base.quantities import in_unit, plain_duration, plain_rate
 Rewrite = Callable[[str], str]
 
 
-def _word(*words: str) -> Rewrite:
+def _make_word_normalizer(*words: str) -> Rewrite:
     return partial(spelled_as, words=words)
 
 
-def _choice(text: str) -> str:
+def _normalize_choice(text: str) -> str:
     return text.strip().lower().replace("_", "-")
 
 
-_YES, _TRUE, _SECONDS = _word("yes", "no"), _word("true", "false"), partial(in_unit, unit="seconds")
+_YES, _TRUE, _SECONDS = (
+    _make_word_normalizer("yes", "no"),
+    _make_word_normalizer("true", "false"),
+    partial(in_unit, unit="seconds"),
+)
 _UPGRADE: Mapping[str, Rewrite] = {
-    "method": _choice,
-    "on_failure": _choice,
+    "method": _normalize_choice,
+    "on_failure": _normalize_choice,
     **dict.fromkeys(("soak", "auto_finalize", "leave"), _SECONDS),
 }
 _VALUES: Mapping[str, Mapping[str, Rewrite]] = {
@@ -38,7 +42,7 @@ _VALUES: Mapping[str, Mapping[str, Rewrite]] = {
     "bucket.copy": {"rate": plain_rate},
     "bucket.import": {"rate": plain_rate},
     "bucket.mirror": {"rate": plain_rate, "every": _SECONDS},
-    "class.dispose": {"class": _choice},
+    "class.dispose": {"class": _normalize_choice},
     "drill.run": dict.fromkeys(("rto", "rpo", "timeout"), plain_duration),
     "failover.node": {"drain": plain_duration},
     "failover.zone": {"drain": plain_duration},
@@ -48,33 +52,39 @@ _VALUES: Mapping[str, Mapping[str, Rewrite]] = {
 }
 _WORDS: Mapping[str, Mapping[str, Rewrite]] = {
     "backup.restore": {
-        "versions": _choice,
+        "versions": _normalize_choice,
         **dict.fromkeys(("overwrite", "accounts", "connect", "instant", "fresh", "drill"), _TRUE),
     },
     "backup.run": {"full": _TRUE},
     "backup.take_over": {"discard": _TRUE},
-    "backup.verify": {"depth": _choice},
-    "bucket.empty": {"versions": _choice},
-    "bucket.import": {"replace": _choice, "versions": _YES, "delete": _YES, "in_use": _YES, "best_effort": _YES},
+    "backup.verify": {"depth": _normalize_choice},
+    "bucket.empty": {"versions": _normalize_choice},
+    "bucket.import": {
+        "replace": _normalize_choice,
+        "versions": _YES,
+        "delete": _YES,
+        "in_use": _YES,
+        "best_effort": _YES,
+    },
     "bucket.mirror": {"outward": _YES, "delete": _YES, "versions": _YES},
-    "bucket.profile": {"tier": _choice, "criticality": _choice, "fallback": _YES, "convert": _YES},
+    "bucket.profile": {"tier": _normalize_choice, "criticality": _normalize_choice, "fallback": _YES, "convert": _YES},
     "cluster.verify": {"pages": _YES},
-    "drill.run": {"scenario": _choice},
+    "drill.run": {"scenario": _normalize_choice},
     "failover.node": {"return": _YES},
     "failover.zone": {"return": _YES},
-    "object.delete": {"versions": _choice},
-    "scrub": {"speed": _choice},
+    "object.delete": {"versions": _normalize_choice},
+    "scrub": {"speed": _normalize_choice},
 }
 
 
 def normalized(kind: str, arguments: Mapping[str, str], now_unix_ms: int) -> dict[str, str]:
-    """Does as `with_plain_values` and `with_plain_words`. Raises InvalidArgument."""
+    """Applies `with_plain_values` and then `with_plain_words`. Raises InvalidArgument."""
     return with_plain_words(kind, with_plain_values(kind, arguments, now_unix_ms))
 
 
 def with_plain_words(kind: str, arguments: Mapping[str, str]) -> dict[str, str]:
     """Rewrites the booleans and choices that jobs read in one spelling only."""
-    return _rewritten(arguments, _WORDS.get(kind, {}))
+    return _apply_rewrites(arguments, _WORDS.get(kind, {}))
 
 
 def with_plain_values(kind: str, arguments: Mapping[str, str], now_unix_ms: int) -> dict[str, str]:
@@ -82,8 +92,8 @@ def with_plain_values(kind: str, arguments: Mapping[str, str], now_unix_ms: int)
     rewrites = dict(_VALUES.get(kind, {}))
     if kind in {"backup.restore", "drill.run"}:
         rewrites["at"] = partial(restore_point, now_unix_ms=now_unix_ms)
-    return _rewritten(arguments, rewrites)
+    return _apply_rewrites(arguments, rewrites)
 
 
-def _rewritten(arguments: Mapping[str, str], rewrites: Mapping[str, Rewrite]) -> dict[str, str]:
+def _apply_rewrites(arguments: Mapping[str, str], rewrites: Mapping[str, Rewrite]) -> dict[str, str]:
     return {name: text and rewrites.get(name, str)(text) for name, text in arguments.items()}

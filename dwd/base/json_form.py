@@ -15,13 +15,13 @@ V = TypeVar("V")
 def to_json(value: object) -> bytes:
     """Returns the JSON of a dataclass."""
     shape: type = type(value)
-    return _adapter(shape).dump_json(value)
+    return _get_adapter(shape).dump_json(value)
 
 
 def from_json(shape: type[V], encoded: bytes) -> V:
-    """Reads what `to_json` wrote, and passes over fields that it does not know. Raises Corrupt."""
+    """Reads what `to_json` wrote, and ignores unknown fields. Raises Corrupt."""
     try:
-        value = _adapter(cast("type", shape)).validate_json(encoded)
+        value = _get_adapter(cast("type", shape)).validate_json(encoded)
     except ValidationError:  # its text quotes the input, which may be secret
         value = None
     if not isinstance(value, shape):
@@ -30,6 +30,6 @@ def from_json(shape: type[V], encoded: bytes) -> V:
 
 
 @cache
-def _adapter(shape: Any) -> TypeAdapter[Any]:
+def _get_adapter(shape: Any) -> TypeAdapter[Any]:
     # pydantic takes a configuration for a dataclass only where that stands inside another type.
     return TypeAdapter(shape | None, config=ConfigDict(ser_json_bytes="hex", val_json_bytes="hex"))

@@ -1,4 +1,4 @@
-"""Named maxima that more than one package must agree on. A limit of one package stands in that package."""
+"""Limits that several packages share. A limit used by only one package is defined there."""
 
 from __future__ import annotations
 
@@ -6,28 +6,28 @@ from dwd.base.errors import InvariantViolation
 from dwd.base.units import GIB, KIB, MIB, TIB
 
 COMMAND_BYTES_MAX = 1 * MIB
-"""A command in the log, encoded."""
+"""The maximum encoded size of a command in the Raft log."""
 INLINE_BYTES_DEFAULT = 16 * KIB
-"""Objects up to this size ride in their PutObject command."""
+"""Objects up to this size are stored inline in their PutObject command."""
 INLINE_BYTES_MAX = 256 * KIB
 BUNDLED_BYTES_MAX = 1 * MIB
 """Objects up to this size may share a block."""
 BLOCK_BYTES = 4 * MIB
 """Objects are cut into blocks of this size; the last one is shorter."""
 PACKED_BLOCK_BYTES_MAX = BLOCK_BYTES + 4 * KIB
-"""What a block may become by being sealed."""
+"""The maximum size of a block, including encryption overhead."""
 SMALL_BLOCK_BYTES = 128 * KIB
 """A Reed-Solomon profile stores blocks below this as M+1 copies."""
 BLOCKS_PER_ROW_MAX = 1_000
 OBJECT_BYTES_MAX = 5 * TIB
 ORPHAN_GRACE_SECONDS = 24 * 3600
-"""A fragment younger than this is nobody's orphan; blocks older than half of it cannot be named for the first time."""
+"""Younger fragments never count as orphans. A block must get its first reference within half of this time."""
 BLOCK_COPY_SECONDS_MAX = 180.0
-"""A repair, a new profile or a rewrite writes no fragment later than this after it began to read the block."""
+"""How long after starting to read a block a repair, profile change or rewrite may still write its fragments."""
 CALL_SECONDS = 10.0
 """The default deadline of one call to a Raft group or to another node."""
 SLOW_LINK_SECONDS = 6 * 3600.0
-"""The last resort for a block that crosses a slow link, or queues for it. A silent link is noticed much sooner."""
+"""The final deadline for sending a block over a slow link, including queueing. A dead link is detected much sooner."""
 SLOW_LINK_KEEPALIVE = (
     ("grpc.keepalive_time_ms", 10_000),
     ("grpc.keepalive_timeout_ms", 60_000),
@@ -38,12 +38,12 @@ SLOW_LINK_KEEPALIVE = (
 KEY_BYTES_MAX = 1_024
 LIST_PAGE_MAX = 1_000
 MESSAGE_BYTES_MAX = 8 * MIB
-"""One gRPC message, either way."""
+"""The maximum size of a gRPC message in either direction."""
 CHUNK_BYTES = 1 * MIB
-"""What streams (bodies, snapshots, fragments) move at a time."""
+"""The chunk size for streaming bodies, snapshots and fragments."""
 BULK_OBJECTS_MAX = 256
 BULK_BYTES_MAX = 4 * MIB
-"""What one call of the Bulk service carries of small objects."""
+"""The maximum total size of the small objects in one Bulk call."""
 
 if not INLINE_BYTES_DEFAULT <= INLINE_BYTES_MAX < COMMAND_BYTES_MAX:
     raise InvariantViolation("inline objects must fit a command")
@@ -62,10 +62,10 @@ def ballast_of(total: int) -> int:
 
 
 PROCESS_BYTES = 512 * MIB
-"""What a daemon or gateway worker takes at the peaks of docs/performance.md, rounded up."""
+"""The peak memory of a daemon or gateway worker in docs/performance.md, rounded up."""
 DEVICE_PROCESS_BYTES = 192 * MIB
 """An allowance for the process of a device: its idle memory, and its queues of reads and writes."""
 SHARD_PROCESS_BYTES = 96 * MIB
 """An allowance for a shard process, beyond the page caches that it takes over from the daemon."""
 SQL_BYTES_MIN = 768 * MIB
-"""What one query and the cache of SQL take with the default settings."""
+"""The memory that one query and the SQL cache use with default settings."""

@@ -1,6 +1,6 @@
-"""What all migrations have in common, whether they change a group's rows, a node's files or its configuration.
+"""Types shared by migrations of a group's rows, a node's files and its configuration.
 
-Invariant: a migration never changes once it was released. Whoever finds another checksum in a ledger refuses to go on.
+Invariant: a released migration never changes. A node refuses to continue if a ledger records a different checksum.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ class Kind(StrEnum):
     COMMAND = "command"
     """It takes effect in one entry of a group's log."""
     ONLINE = "online"
-    """It goes over the rows of a group in paced batches, beside the clients."""
+    """Processes a group's rows in throttled batches while clients are being served."""
     OFFLINE = "offline"
     """It changes a format on one node while nothing uses it."""
 
@@ -38,7 +38,7 @@ class Scope(StrEnum):
 
 @frozen
 class Description:
-    """A migration as people and ledgers know it. Those of groups count from 1, and those of nodes from 1001."""
+    """A migration's metadata. Group migrations are numbered from 1, and node migrations from 1001."""
 
     number: int
     name: str
@@ -46,30 +46,30 @@ class Description:
     kind: Kind
     scopes: tuple[Scope, ...]
     version: int
-    """The active version that brings it."""
+    """The active version that introduces the migration."""
     checksum: str
     irreversible: str = ""
-    """Why there is no way back, as a sentence. It is empty where the migration has a backward."""
+    """A sentence that explains why the migration cannot be reverted, or "" if it can."""
 
     def __str__(self) -> str:
         return f"migration {self.number} ({self.name})"
 
 
 def checksum_of(*parts: object) -> str:
-    """Returns the SHA-256, in hex, of what a migration is declared with: texts, numbers, and tuples of those."""
+    """Returns the hex SHA-256 of a migration's declaration, given as strings, numbers and tuples."""
     return hashlib.sha256(json.dumps(parts, separators=(",", ":")).encode()).hexdigest()
 
 
 def require_ordered(migrations: Sequence[Description]) -> None:
-    """Raises InvariantViolation unless numbers rise, versions never fall, and no name stands twice."""
-    numbers, versions = [one.number for one in migrations], [one.version for one in migrations]
-    names = {one.name for one in migrations}
+    """Raises InvariantViolation unless numbers increase, versions never decrease and names are unique."""
+    numbers, versions = [migration.number for migration in migrations], [migration.version for migration in migrations]
+    names = {migration.name for migration in migrations}
     if numbers != sorted(set(numbers)) or versions != sorted(versions) or len(names) < len(migrations):
         raise InvariantViolation(f"migrations are out of order or duplicated: {numbers}")
 
 
 def checksum_changed(what: str, where: str) -> VersionRefused:
-    """Returns the refusal of a migration that this binary has in another form than `where` has."""
+    """Returns the error for a migration whose checksum differs between this binary and `where`."""
     return VersionRefused(
         CHECKSUM_CHANGED,
         f"{what} has another checksum in this binary than in {where}",

@@ -23,7 +23,7 @@ OUTBOX_VERSION = 19
 """From this active version on, shards record every event. Before it, webhooks follow the change feed."""
 _CURSOR_CHARACTERS_MAX = 64
 _EXACT_NAMES = b"\n"
-"""Ends the rules that were put from OUTBOX_VERSION on. It is white space, because 1.1 refuses unknown fields."""
+"""A suffix that marks rules written since OUTBOX_VERSION. It is whitespace because 1.1 rejects unknown fields."""
 
 
 class Event(StrEnum):
@@ -46,11 +46,11 @@ class Event(StrEnum):
     RESTORE_EXPIRED = "ObjectRestore:Delete"
 
 
-_NAMES = {one: frozenset({f"s3:{one}", f"s3:{one.partition(':')[0]}:*"}) for one in Event}
+_NAMES = {event: frozenset({f"s3:{event}", f"s3:{event.partition(':')[0]}:*"}) for event in Event}
 OFFERED = frozenset(name for names in _NAMES.values() for name in names)
-"""What a rule may name."""
+"""The event names that a rule may use."""
 OFFERED_BY_FEED = _NAMES[Event.PUT] | _NAMES[Event.COMPLETED] | _NAMES[Event.DELETED] | _NAMES[Event.MARKED]
-"""What a rule may name before OUTBOX_VERSION."""
+"""The event names that a rule may use before OUTBOX_VERSION."""
 
 
 @frozen
@@ -65,7 +65,10 @@ class RequestOrigin:
 
 @frozen
 class Rule:
-    """`form` is the element it came in: TopicConfiguration, QueueConfiguration or CloudFunctionConfiguration."""
+    """A notification rule.
+
+    `form` is its XML element: TopicConfiguration, QueueConfiguration or CloudFunctionConfiguration.
+    """
 
     rule_id: str
     form: str
@@ -80,7 +83,7 @@ class Rule:
 
 
 def encode_rules(rules: Sequence[Rule]) -> bytes:
-    """As a bucket keeps them; empty for none."""
+    """Encodes the rules for storage. Returns b"" if there are none."""
     text = json.dumps([asdict(rule) for rule in rules], separators=(",", ":"))
     return text.encode() + _EXACT_NAMES if rules else b""
 
@@ -91,25 +94,25 @@ def with_legacy_names(kept: bytes) -> bytes:
 
 
 def has_exact_names(kept: bytes) -> bool:
-    """Returns False for rules of release 1.1, to which copies and forms are puts, and expirations are removals."""
+    """Returns False for rules from release 1.1, which treat copies and POSTs as puts, and expirations as removals."""
     return kept.endswith(_EXACT_NAMES)
 
 
 def decode_rules(kept: bytes) -> tuple[Rule, ...]:
     """The inverse of `encode_rules`. Raises Corrupt."""
     try:
-        return tuple(_rule(one) for one in json.loads(kept or b"[]"))
+        return tuple(_decode_rule(fields) for fields in json.loads(kept or b"[]"))
     except (ValueError, TypeError, KeyError) as error:
         raise Corrupt("notifying.rules_damaged", "the bucket's notification rules cannot be read") from error
 
 
 def cursor_name(webhook: str) -> str:
-    """Returns the name of the webhook's cursor in the change feed. A long path is there by its digest."""
+    """Returns the name of the webhook's cursor in the change feed. A long path is replaced by its digest."""
     return webhook if len(webhook) <= _CURSOR_CHARACTERS_MAX else hashlib.sha256(webhook.encode()).hexdigest()
 
 
-def _rule(fields: dict[str, Any]) -> Rule:
+def _decode_rule(fields: dict[str, Any]) -> Rule:
     rule = Rule(**{**fields, "events": tuple(fields["events"])})
     for text in (rule.rule_id, rule.webhook, rule.prefix, rule.suffix, *rule.events):
-        str.encode(text)  # raises for what is no text: shards must not fail on it in the middle of a command
+        str.encode(text)  # raises for invalid strings: shards must not fail on it in the middle of a command
     return rule

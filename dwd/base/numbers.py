@@ -1,4 +1,4 @@
-"""Numbers that clients and operators write as text: judged by their value, never by how many digits they have.
+"""Parses numbers from clients and operators, limiting their value but not their digit count.
 
 Hazard: AWS SDK for Java 1 asks for `bytes=5-9223372036854775806` when it means "to the end", and others pad with
 zeros. A limit on digits refuses both, or takes them for no number at all.
@@ -7,7 +7,7 @@ zeros. A limit on digits refuses both, or takes them for no number at all.
 from __future__ import annotations
 
 NUMBER_MAX = 2**63 - 1
-"""What a larger number is read as: more than anything here can have, so every comparison comes out the same."""
+"""Larger numbers are clamped to this. It exceeds every real quantity, so comparisons are unaffected."""
 
 _DIGITS_MAX = len(str(NUMBER_MAX))
 _HEX_DIGITS = b"0123456789abcdefABCDEF"
@@ -15,7 +15,7 @@ _HEX_DIGITS_MAX = 16
 
 
 def parse_number(text: str) -> int | None:
-    """The number that ASCII digits write, NUMBER_MAX for a larger one; None for anything else."""
+    """Parses ASCII digits and clamps the result to NUMBER_MAX. Returns None for other input."""
     if not (text.isascii() and text.isdigit()):
         return None
     if len(text) > _DIGITS_MAX:
@@ -26,7 +26,7 @@ def parse_number(text: str) -> int | None:
 
 
 def parse_hex(text: bytes) -> int | None:
-    """The number that hex digits write, NUMBER_MAX for a larger one; None for anything else."""
+    """Parses hex digits and clamps the result to NUMBER_MAX. Returns None for other input."""
     if not text or text.strip(_HEX_DIGITS):
         return None
     if len(text) > _HEX_DIGITS_MAX:

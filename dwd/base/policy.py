@@ -1,4 +1,4 @@
-"""What a bucket asks of the block store: a profile, or what to choose one by."""
+"""Defines a bucket's storage policy: a redundancy profile, or the criteria for choosing one."""
 
 from __future__ import annotations
 
@@ -7,14 +7,14 @@ from enum import IntEnum, StrEnum
 from dwd.base.frozen import frozen
 
 AUTO = "auto"
-"""The profile that is chosen from tier, criticality and failure domains, for every write anew."""
+"""Chooses a profile for each write from the tier, criticality and failure domains."""
 
 
 class Tier(IntEnum):
     """The kind of customer whose data it is."""
 
     CLUSTER = 0
-    """As the cluster's setting says."""
+    """Uses the cluster's setting."""
     INDIVIDUAL = 1
     SMB = 2
     ENTERPRISE = 3
@@ -23,7 +23,7 @@ class Tier(IntEnum):
 
 
 class Criticality(IntEnum):
-    """How bad it would be to lose it."""
+    """How serious losing the data would be."""
 
     NORMAL = 0
     LOW = 1
@@ -43,10 +43,11 @@ class Goal(StrEnum):
 
 @frozen
 class Policy:
-    """`profile` is a name of `dwd.blocks.placement.core.profiles`, AUTO or empty (which means AUTO). `allow_fallback`:
-    a write may use a weaker profile, to be made good later, rather than be refused for lack of devices. `thrifty`: of
-    what survives as much, store what costs least to keep, however much it costs to rebuild. `goal` comes from the
-    bucket's setting (`dwd.blocks.placement.goals`).
+    """A bucket's redundancy requirements.
+
+    `profile` is a name from `dwd.blocks.placement.core.profiles`, AUTO, or empty for AUTO. With `allow_fallback`, a
+    write that lacks devices uses a weaker profile and is upgraded later. `thrifty` picks the smallest of equally
+    durable profiles, regardless of rebuild cost. `goal` comes from the bucket's setting (`dwd.blocks.placement.goals`).
     """
 
     profile: str = AUTO
@@ -58,10 +59,10 @@ class Policy:
 
 
 TIERS = {tier.name.lower().replace("_", "-"): tier for tier in Tier if tier}
-"""By the names people use."""
+"""The tiers by their user-facing names."""
 CRITICALITIES = {criticality.name.lower(): criticality for criticality in Criticality}
 
 
 def tier_name(tier: Tier) -> str:
-    """Empty for the cluster's own."""
+    """Returns the tier's user-facing name, or "" for `Tier.CLUSTER`."""
     return tier.name.lower().replace("_", "-") if tier else ""

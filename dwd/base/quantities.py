@@ -41,16 +41,16 @@ def parse_bytes(text: str) -> int:
     """Returns the bytes of "4096", "1.5 TiB", "10G" (binary) or "10GB" (decimal). Raises InvalidArgument."""
     if text.isdecimal() and len(text) < len(str(NUMBER_MAX)):  # settings are stored so, and are read often
         return int(text)
-    found = _SIZE.fullmatch(_folded(text))
-    if found is None:
-        raise _bad_size(f"invalid size: {text[:40]!r}")
-    number, prefix, binary, unit = found.groups()
+    match = _SIZE.fullmatch(_normalize_text(text))
+    if match is None:
+        raise _size_error(f"invalid size: {text[:40]!r}")
+    number, prefix, binary, unit = match.groups()
     base = 1000 if unit and not binary else KIB
     count = int(Fraction(number) * base ** ("kmgtpe".index(prefix) + 1 if prefix else 0))
     if count > NUMBER_MAX:
-        raise _bad_size(f"{text[:40]!r} is too large: a size must be below 8 EiB")
+        raise _size_error(f"{text[:40]!r} is too large: a size must be below 8 EiB")
     if not count and Fraction(number):  # 0 often stands for no limit
-        raise _bad_size(f"{text[:40]!r} is less than a byte")
+        raise _size_error(f"{text[:40]!r} is less than a byte")
     return count
 
 
@@ -58,7 +58,7 @@ def parse_rate(text: str) -> int:
     """Returns the bytes a second of "50MiB", "50MiB/s", "400Mbit/s" or "400Mbps". Raises InvalidArgument."""
     size, per_second = _PER_SECOND.subn("", text.strip())
     if per_second and size.endswith("b") and not size.endswith("ib"):
-        raise _bad_size(
+        raise _size_error(
             f"{text[:40]!r} is ambiguous: it may mean bits or bytes", "use a value like 50MB/s or 400Mbit/s"
         )
     size, bits = _BITS.subn("B", size)
@@ -70,13 +70,13 @@ def parse_duration(text: str) -> int:
     """Returns the whole seconds of "90s", "1h30m", "2 weeks" or "P1D". Raises InvalidArgument."""
     seconds = exact_seconds(text)
     if seconds.denominator != 1:
-        raise _bad_duration(f"{text[:40]!r} is not a whole number of seconds")
+        raise _duration_error(f"{text[:40]!r} is not a whole number of seconds")
     return int(seconds)
 
 
 def exact_seconds(text: str) -> Fraction:
-    """Does as `parse_duration`, and keeps fractions. Whole years include their leap days."""
-    parts = _parts(text)
+    """Like `parse_duration`, but keeps fractions of a second. Whole years include their leap days."""
+    parts = _split_duration(text)
     seconds = Fraction(
         sum(
             years_seconds(int(count)) if unit == _YEAR_SECONDS and count.denominator == 1 else count * unit
@@ -84,12 +84,12 @@ def exact_seconds(text: str) -> Fraction:
         )
     )
     if seconds > DURATION_SECONDS_MAX:
-        raise _bad_duration(f"{text[:40]!r} is too long")
+        raise _duration_error(f"{text[:40]!r} is too long")
     return seconds
 
 
 def in_unit(text: str, unit: str) -> str:
-    """Rewrites a value for a number that has a unit of its own: "2h" in "minutes" is "120", "5%" in "percent" is "5".
+    """Converts a value to a bare number in `unit`: "2h" in "minutes" is "120", and "5%" in "percent" is "5".
 
     A bare number, and a value of another unit, stay as they are. Raises InvalidArgument.
     """
@@ -101,49 +101,49 @@ def in_unit(text: str, unit: str) -> str:
         return str(parse_bytes(text))
     if unit not in UNIT_SECONDS:
         return text
-    parts, size = _parts(text), UNIT_SECONDS[unit]
+    parts, size = _split_duration(text), UNIT_SECONDS[unit]
     number = parts[size] if parts.keys() == {size} else exact_seconds(text) / size
     return str(number if number.denominator == 1 else float(number))
 
 
 def plain_rate(text: str) -> str:
-    """Returns a rate in a spelling that every release reads; one that is so already stays. Raises InvalidArgument."""
+    """Rewrites a rate, if necessary, so that every release can parse it. Raises InvalidArgument."""
     count = parse_rate(text)
     return text if re.fullmatch(r"\d+(\.\d+)? *(([kmgt]i?)?b)?", text, re.IGNORECASE) else str(count)
 
 
 def plain_duration(text: str) -> str:
-    """Does for a duration what `plain_rate` does for a rate."""
+    """Rewrites a duration, if necessary, so that every release can parse it. Raises InvalidArgument."""
     return text if re.fullmatch(r"\d{1,9}[smhd]", text) else format_seconds(parse_duration(text))
 
 
-def _parts(text: str) -> dict[Fraction, Fraction]:
-    """Returns how many there are of each unit, by its seconds."""
-    folded = _folded(text)
+def _split_duration(text: str) -> dict[Fraction, Fraction]:
+    """Splits a duration into a count per unit, keyed by the unit's length in seconds."""
+    folded = _normalize_text(text)
     if folded == "0":
         return {}
     if iso := _ISO_DURATION.fullmatch(folded):
         folded = "".join(iso.groups(""))
-    found = _PART.findall(folded)
-    parts = {UNIT_SECONDS[unit]: Fraction(count) for count, unit in found if unit in UNIT_SECONDS}
-    if not parts or len(parts) != len(found) or _PART.sub("", folded):
-        raise _bad_duration(f"invalid duration: {text[:40]!r}")
-    may_be_months = any(unit == "m" for _, unit in found) and ("M" in text or UNIT_SECONDS["y"] in parts)
+    matches = _PART.findall(folded)
+    parts = {UNIT_SECONDS[unit]: Fraction(count) for count, unit in matches if unit in UNIT_SECONDS}
+    if not parts or len(parts) != len(matches) or _PART.sub("", folded):
+        raise _duration_error(f"invalid duration: {text[:40]!r}")
+    may_be_months = any(unit == "m" for _, unit in matches) and ("M" in text or UNIT_SECONDS["y"] in parts)
     if may_be_months and not iso and parts.keys().isdisjoint({1, HOUR_SECONDS}):
-        raise _bad_duration(
+        raise _duration_error(
             f"{text[:40]!r} is ambiguous: it may mean minutes or months",
             "write minutes like 6min, and months like 180d",
         )
     return parts
 
 
-def _folded(text: str) -> str:
+def _normalize_text(text: str) -> str:
     return " ".join(text.lower().split()) if len(text) <= _CHARACTERS_MAX else ""
 
 
-def _bad_size(message: str, hint: str = "use a value like 512KiB, 64MiB or 1GiB") -> InvalidArgument:
+def _size_error(message: str, hint: str = "use a value like 512KiB, 64MiB or 1GiB") -> InvalidArgument:
     return InvalidArgument("size.malformed", message, hint=hint)
 
 
-def _bad_duration(message: str, hint: str = "use a value like 30s, 10m, 1h or 1d") -> InvalidArgument:
+def _duration_error(message: str, hint: str = "use a value like 30s, 10m, 1h or 1d") -> InvalidArgument:
     return InvalidArgument("units.duration", message, hint=hint)

@@ -1,4 +1,4 @@
-"""Finds secrets in text, by the names they stand under and by their shapes, and takes them out.
+"""Redacts secrets in text, recognizing them by field name or format.
 
 Invariant: no pattern takes a quotation mark or half an escape with it, so JSON stays JSON.
 Hazard: a secret of no known shape, under no telling name, passes.
@@ -13,7 +13,7 @@ SECRET_NAME = (
     r"(?:secret|password|passphrase|passwd|token|authorization|signature|cookie|credentials?|private[_\-]?key"  # noqa: S105
     r"|secret[_\-]?(?:access[_\-]?)?key|key[_\-]?material|customer[_\-]?key)s?(?:[_\-.](?:key|value|hex|bytes))?"
 )
-"""How the name of a secret ends, whatever its case."""
+"""Matches the end of a secret's field name. It is used case-insensitively."""
 
 _NAMED = rf"(?i:{SECRET_NAME})"
 _WORD = r"[^\s\"'\\&]"

@@ -1,4 +1,4 @@
-"""Words for data that has no redundancy by design, which dwctl and the console share."""
+"""Describes data that intentionally has no redundancy, for dwctl and the console."""
 
 from __future__ import annotations
 

@@ -1,9 +1,9 @@
-"""The data classes of a bucket's objects, and what keeps objects of a class from being deleted.
+"""Defines the data classes of a bucket's objects, and the retentions and legal holds that prevent their deletion.
 
-A bucket has one such document in control. It is shared with the other regions, and saved in backups. Records of the
-same form keep it for a bucket that was deleted, and keep the retentions and holds for all buckets.
+The control group stores one such document per bucket. It is replicated to other regions and saved in backups. Records
+in the same format cover deleted buckets, and the retentions and holds that apply to all buckets.
 
-Invariant: an object has every class whose label matches it. So a label never lowers what another one gives.
+Invariant: an object has every class whose label matches it, so one label never weakens another.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from dwd.base.json_form import from_json, to_json
 CLASSIFICATION = "classification"
 """The kind of the document."""
 VERSION = 17
-"""From this version of control on, every node goes by the document."""
+"""The control group's version from which every node enforces the document."""
 RECORDS_VERSION = 19
 """From this version on, classifications and frameworks outlive their bucket, and regions merge them entry by entry."""
 RECORD_KIND = "classes"
@@ -38,7 +38,7 @@ class DataClass(StrEnum):
 
 Classes = frozenset[DataClass]
 REGULATED: Classes = frozenset({DataClass.PHI, DataClass.PCI})
-"""Every access to these is audited, and fails closed. Neither stands above the other."""
+"""Every access to these is audited, and fails closed. The two have equal rank."""
 _RANKS = {DataClass.PUBLIC: 0, DataClass.INTERNAL: 1, DataClass.CONFIDENTIAL: 2, DataClass.PHI: 3, DataClass.PCI: 3}
 
 
@@ -61,12 +61,12 @@ class Label:
 
 @frozen
 class Retention:
-    """No version of the class is deleted before it is so many `seconds` old."""
+    """Prevents deleting object versions of the class until they are `seconds` old."""
 
     data_class: DataClass
     seconds: int
     everywhere: bool = False
-    """It was set for all buckets, so a bucket that gains the class takes it over."""
+    """It was set for all buckets, so a bucket that gains the class inherits it."""
 
 
 @frozen
@@ -89,48 +89,52 @@ class Classification:
 
     @property
     def keeps(self) -> bool:
-        """Whether any object may be kept from deletion."""
+        """Whether any retention or legal hold is set."""
         return bool(self.retentions or self.holds)
 
     def of(self, key: str, tags: Mapping[str, str]) -> Classes:
-        """Returns the classes of an object. There are none where it is not classified."""
-        return frozenset(one.data_class for one in self.labels if one.matches(key, tags))
+        """Returns the classes of an object, or an empty set if it is unclassified."""
+        return frozenset(label.data_class for label in self.labels if label.matches(key, tags))
 
     def possible(self, key: str | None = None) -> Classes:
         """Returns the classes that an object at `key` may have, whatever its tags; without a key, any object."""
-        return frozenset(one.data_class for one in self.labels if key is None or key.startswith(one.prefix))
+        return frozenset(label.data_class for label in self.labels if key is None or key.startswith(label.prefix))
 
     def kept_until(self, classes: Classes, written_unix_ms: int) -> int:
         """Returns when the retention of a version of these classes ends; 0 where it has none."""
-        seconds = max((one.seconds for one in self.retentions if one.data_class in classes), default=0)
+        seconds = max(
+            (retention.seconds for retention in self.retentions if retention.data_class in classes), default=0
+        )
         return seconds and written_unix_ms + seconds * 1_000
 
     def seconds_of(self, data_class: DataClass) -> int:
         """Returns the retention of a class; 0 where it has none."""
-        return next((one.seconds for one in self.retentions if one.data_class is data_class), 0)
+        return next((retention.seconds for retention in self.retentions if retention.data_class is data_class), 0)
 
     def hold_on(self, classes: Classes) -> Hold | None:
         """Returns one of the legal holds on these classes."""
-        return next((one for one in self.holds if one.data_class in classes), None)
+        return next((hold for hold in self.holds if hold.data_class in classes), None)
 
 
 UNCLASSIFIED = Classification()
 
 
 def strictest(classes: Iterable[DataClass]) -> Classes:
-    """Returns the classes that no other one of them stands above. People call these the class of the object."""
-    found = frozenset(classes)
-    return frozenset(one for one in found if _RANKS[one] == max(_RANKS[other] for other in found))
+    """Returns the highest-ranked classes, which users see as the object's class."""
+    distinct = frozenset(classes)
+    return frozenset(
+        candidate for candidate in distinct if _RANKS[candidate] == max(_RANKS[data_class] for data_class in distinct)
+    )
 
 
 def lowers(before: Classes, after: Classes) -> bool:
     """Returns whether an object loses a class without gaining one above it."""
-    top = max((_RANKS[one] for one in after), default=-1)
-    return any(_RANKS[one] >= top for one in before - after)
+    highest_rank = max((_RANKS[data_class] for data_class in after), default=-1)
+    return any(_RANKS[data_class] >= highest_rank for data_class in before - after)
 
 
 def parse_class(text: str) -> DataClass:
-    """Raises InvalidArgument classification.no_such_class."""
+    """Parses a data class name. Raises InvalidArgument classification.no_such_class."""
     return parse_choice(DataClass, text, "data class", "classification.no_such_class")
 
 
@@ -140,5 +144,5 @@ def encode_classification(value: Classification) -> bytes:
 
 @lru_cache(maxsize=_DECODED_MAX)
 def decode_classification(document: bytes) -> Classification:
-    """Raises Corrupt, so that what cannot be read is never taken for unclassified."""
+    """Decodes the document. Raises Corrupt, so that an unreadable document is never treated as unclassified."""
     return from_json(Classification, document) if document else UNCLASSIFIED

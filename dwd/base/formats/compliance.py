@@ -13,9 +13,9 @@ from dwd.base.frozen import frozen
 from dwd.base.units import format_time
 
 REFUSAL = "compliance.refused."
-"""The code of an enforcer's refusal is this, followed by the id of its check."""
+"""The error code prefix for refused requests. The check's ID follows it."""
 PURPOSE_HEADER = "x-dwd-purpose"
-"""In this header a request says why it reads protected data."""
+"""The header in which a request states why it reads protected data."""
 
 
 class Framework(StrEnum):
@@ -26,7 +26,7 @@ class Framework(StrEnum):
 
     @property
     def label(self) -> str:
-        """The name as people write it."""
+        """The framework's display name."""
         return {"hipaa": "HIPAA", "pci": "PCI-DSS", "soc2": "SOC 2", "iso27001": "ISO 27001"}[self.value]
 
 
@@ -81,10 +81,10 @@ class Scope:
 
 @frozen
 class CheckFinding:
-    """What a probe found that keeps a check from being enforced.
+    """A probe's explanation of why a check is not enforced.
 
-    `why` is a clause: "the bucket phi is not encrypted". It holds no figure that moves by itself, such as an age,
-    for every new text is a new entry of the history. `hint` says what to do.
+    `why` is a clause, such as "the bucket phi is not encrypted". It must not contain a changing figure such as an age,
+    because each new text adds a history entry. `hint` says what to do.
     """
 
     state: State
@@ -97,10 +97,13 @@ class NotRefused(DwError):
 
 
 class Check(Protocol):
-    """Both methods run on the leader of control, under a deadline. Any other DwError means "not assessed"."""
+    """A compliance check. Both methods run on the control group's leader, under a deadline.
+
+    Any DwError other than NotRefused means "not assessed".
+    """
 
     async def probe(self, scope: Scope) -> CheckFinding | None:
-        """Looks at how things stand, and returns None where nothing is wrong.
+        """Inspects the current state and returns a finding, or None if nothing is wrong.
 
         It runs every minute, so it reads this node's copy of control and wakes no group. It also runs before the
         framework is enabled, to say what is missing.
@@ -116,6 +119,6 @@ class Check(Protocol):
 
 
 def state_words(state: str, since_unix_ms: int, why: str) -> str:
-    """Returns a state as reports and dwctl tell it: "violated since TIME: WHY"."""
+    """Formats a state for reports and dwctl: "violated since TIME: WHY"."""
     since = f" since {format_time(since_unix_ms)}" if since_unix_ms else ""
     return f"{state}{since}" + (f": {why}" if why else "")

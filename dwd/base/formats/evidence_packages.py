@@ -35,29 +35,31 @@ _METHODS = (zipfile.ZIP_STORED, zipfile.ZIP_DEFLATED)
 """zipfile unpacks the other methods without a bound on memory."""
 
 Signed = Callable[[bytes, bytes], bool]
-"""Tells whether a signature is that of a message, under the pinned key."""
+"""Checks a message's signature against the pinned key."""
 
 
 def verify(stream: IO[bytes], signed: Signed, trail: Callable[[Iterator[bytes]], object]) -> dict[str, Any]:
-    """Returns the manifest of a package that is whole. `trail` is given the export of the audit trail to verify.
+    """Verifies a package and returns its manifest. Calls `trail` to verify the exported audit log.
 
     Raises Corrupt, whose code names the fault, VersionRefused, OSError, and what `trail` raises.
     """
     try:
-        with zipfile.ZipFile(_Bounded(stream)) as archive:
-            manifest = _manifest(archive, signed)
-            _compare(archive, {one["name"]: one for one in manifest["members"]})
+        with zipfile.ZipFile(_BoundedStream(stream)) as archive:
+            manifest = _read_manifest(archive, signed)
+            _verify_members(archive, {member["name"]: member for member in manifest["members"]})
             if not _is_sealed(stream, signed):
-                raise _fault("repacked", "all files match the signed manifest, but the zip file itself was changed")
+                raise _corrupt_error(
+                    "repacked", "all files match the signed manifest, but the zip file itself was changed"
+                )
             with archive.open(TRAIL) as export:
                 trail(iter(lambda: export.read(MIB), b""))
     except (zipfile.BadZipFile, zlib.error, EOFError, ValueError, RuntimeError, OverflowError) as error:
-        raise _fault("damaged", "the zip file is incomplete or corrupt") from error
+        raise _corrupt_error("damaged", "the zip file is incomplete or corrupt") from error
     return manifest
 
 
-class _Bounded:
-    """Keeps zipfile from reading a directory of any size into memory, and from seeking where a file cannot."""
+class _BoundedStream:
+    """Wraps a stream so that zipfile cannot load an oversized directory or seek outside the file."""
 
     def __init__(self, stream: IO[bytes]) -> None:
         self._stream, self._size = stream, stream.seek(0, os.SEEK_END)
@@ -70,41 +72,44 @@ class _Bounded:
 
     def read(self, count: int = -1) -> bytes:
         if count > MANIFEST_BYTES_MAX + MIB:
-            raise _fault("too_large", "the zip directory is larger than any that dwd writes")
+            raise _corrupt_error("too_large", "the zip directory is larger than any that dwd writes")
         return self._stream.read(count if count >= 0 else MIB)
 
 
-def _manifest(archive: zipfile.ZipFile, signed: Signed) -> dict[str, Any]:
-    names = Counter(one.orig_filename for one in archive.infolist())
-    if doubled := [name for name, count in names.items() if count > 1]:
-        raise _fault("doubled", f"the package contains {_named(doubled)} more than once")
-    if other := [one.filename for one in archive.infolist() if one.compress_type not in _METHODS]:
-        raise _fault("altered", f"{_named(other)} uses a compression method that dwd does not use")
+def _read_manifest(archive: zipfile.ZipFile, signed: Signed) -> dict[str, Any]:
+    names = Counter(member.orig_filename for member in archive.infolist())
+    if duplicates := [name for name, count in names.items() if count > 1]:
+        raise _corrupt_error("doubled", f"the package contains {_format_names(duplicates)} more than once")
+    if unsupported := [member.filename for member in archive.infolist() if member.compress_type not in _METHODS]:
+        raise _corrupt_error("altered", f"{_format_names(unsupported)} uses a compression method that dwd does not use")
     if missing := {MANIFEST, SIGNATURE} - set(names):
-        raise _fault("missing", f"the package is missing {_named(missing)}")
+        raise _corrupt_error("missing", f"the package is missing {_format_names(missing)}")
     with archive.open(MANIFEST) as content, archive.open(SIGNATURE) as signature:
         body = content.read(MANIFEST_BYTES_MAX)
         if not signed(signature.read(SEAL_BYTES), MANIFEST_PREFIX + body):
-            raise _fault("signature", "the manifest was altered, or signed with another key")
+            raise _corrupt_error("signature", "the manifest was altered, or signed with another key")
     manifest: dict[str, Any] = json.loads(body)
     if manifest["format"] != FORMAT:
         raise VersionRefused("evidence.format", "the package has a newer format", hint="use a newer dwctl")
     return manifest
 
 
-def _compare(archive: zipfile.ZipFile, listed: dict[str, Any]) -> None:
-    present = {one.orig_filename for one in archive.infolist()} - {MANIFEST, SIGNATURE}
+def _verify_members(archive: zipfile.ZipFile, listed: dict[str, Any]) -> None:
+    present = {entry.orig_filename for entry in archive.infolist()} - {MANIFEST, SIGNATURE}
     if missing := listed.keys() - present:
-        raise _fault("missing", f"the package is missing {_named(missing)}")
+        raise _corrupt_error("missing", f"the package is missing {_format_names(missing)}")
     if added := present - listed.keys():
-        raise _fault("added", f"the manifest does not list {_named(added)}")
+        raise _corrupt_error("added", f"the manifest does not list {_format_names(added)}")
     for name, member in listed.items():
-        if archive.getinfo(name).file_size != member["size"] or _digest(archive, name) != member["sha256"]:
-            raise _fault("altered", f"{name} was altered")
+        if archive.getinfo(name).file_size != member["size"] or _hash_member(archive, name) != member["sha256"]:
+            raise _corrupt_error("altered", f"{name} was altered")
 
 
-def _digest(archive: zipfile.ZipFile, name: str) -> str:
-    """Zipfile unpacks no more than the size in the directory, which the caller has compared."""
+def _hash_member(archive: zipfile.ZipFile, name: str) -> str:
+    """Returns a member's SHA-256, or "" if it is corrupt.
+
+    zipfile unpacks at most the size in the directory, which the caller has already checked.
+    """
     try:
         with archive.open(name) as member:
             return hashlib.file_digest(member, "sha256").hexdigest()  # type: ignore[arg-type]
@@ -113,20 +118,20 @@ def _digest(archive: zipfile.ZipFile, name: str) -> str:
 
 
 def _is_sealed(stream: IO[bytes], signed: Signed) -> bool:
-    digest, left = hashlib.sha256(), stream.seek(0, os.SEEK_END) - SEAL_BYTES
+    digest, remaining = hashlib.sha256(), stream.seek(0, os.SEEK_END) - SEAL_BYTES
     stream.seek(0)
-    while piece := stream.read(min(left, MIB)):
+    while piece := stream.read(min(remaining, MIB)):
         digest.update(piece)
-        left -= len(piece)
+        remaining -= len(piece)
     seal = stream.read(SEAL_BYTES)
     return not seal.strip(b"0123456789abcdef") and signed(bytes.fromhex(seal.decode()), SEAL_PREFIX + digest.digest())
 
 
-def _named(names: Iterable[str]) -> str:
+def _format_names(names: Iterable[str]) -> str:
     return first_few((repr(name[:80]) for name in sorted(names)), 3)
 
 
-def _fault(code: str, message: str) -> Corrupt:
+def _corrupt_error(code: str, message: str) -> Corrupt:
     return Corrupt(
         f"evidence.{code}", message, hint="do not trust this package; check the key, and request the package again"
     )

@@ -1,4 +1,4 @@
-"""Where the signature of a report stands: in a line at the file's end, which its readers pass over.
+"""Embeds a report's signature in a line at the end of the file, which viewers ignore.
 
     JSON    "signature": "HEX"}
     HTML  <!-- signature HEX -->
@@ -28,29 +28,29 @@ _PDF_SIGNATURE = re.compile(rb"([0-9a-f]{128})(\nstartxref\n[0-9]+\n%%EOF\n)")
 
 
 def with_signature(body: bytes, form: str, sign: Callable[[bytes], bytes]) -> bytes:
-    """Returns the whole file."""
-    return _whole(body, form, sign(_message(form, body)))
+    """Signs `body` and returns the file with the signature embedded."""
+    return _embed_signature(body, form, sign(_build_message(form, body)))
 
 
 async def with_awaited_signature(body: bytes, form: str, sign: Callable[[bytes], Awaitable[bytes]]) -> bytes:
-    """Returns the whole file, for a signer that has to fetch its key."""
-    return _whole(body, form, await sign(_message(form, body)))
+    """Like `with_signature`, but for an asynchronous signer that has to fetch its key."""
+    return _embed_signature(body, form, await sign(_build_message(form, body)))
 
 
 def signature_of(content: bytes) -> tuple[bytes, bytes]:
-    """Returns a file's signature, and the message that it must be of. Raises Corrupt."""
+    """Extracts a file's signature and the signed message. Raises Corrupt."""
     for form, (before, after) in FORMS.items():
         body, _, rest = content.rpartition(before)
-        if found := re.fullmatch(b"([0-9a-f]{128})" + re.escape(after), rest):
-            return bytes.fromhex(found[1].decode()), _message(form, body, version=1)
-        if form == "pdf" and (found := _PDF_SIGNATURE.fullmatch(rest)):
-            return bytes.fromhex(found[1].decode()), _message(form, body + found[2])
+        if match := re.fullmatch(b"([0-9a-f]{128})" + re.escape(after), rest):
+            return bytes.fromhex(match[1].decode()), _build_message(form, body, version=1)
+        if form == "pdf" and (match := _PDF_SIGNATURE.fullmatch(rest)):
+            return bytes.fromhex(match[1].decode()), _build_message(form, body + match[2])
     raise Corrupt(
         "report.unsigned", "the file does not end with a signature", hint="download the report from the cluster again"
     )
 
 
-def _whole(body: bytes, form: str, signature: bytes) -> bytes:
+def _embed_signature(body: bytes, form: str, signature: bytes) -> bytes:
     before, after = FORMS[form]
     if form == "pdf":
         end = body.rindex(_PDF_END)
@@ -58,6 +58,6 @@ def _whole(body: bytes, form: str, signature: bytes) -> bytes:
     return body + before + signature.hex().encode() + after
 
 
-def _message(form: str, body: bytes, version: int | None = None) -> bytes:
+def _build_message(form: str, body: bytes, version: int | None = None) -> bytes:
     version = version or (2 if form == "pdf" else 1)
     return f"dwd report {version} {form}\n".encode() + body

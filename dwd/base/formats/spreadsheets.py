@@ -1,4 +1,4 @@
-"""Guards CSV, so that a spreadsheet runs no cell as a formula.
+"""Escapes CSV cells that a spreadsheet would run as formulas.
 
 Source: RFC 4180; CWE-1236.
 """
