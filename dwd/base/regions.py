@@ -1,4 +1,4 @@
-"""Regions of a federation, as every part of a node knows them."""
+"""Types that describe a federation and its regions."""
 
 from __future__ import annotations
 
@@ -20,15 +20,15 @@ class RegionState(IntEnum):
     """What a region may do."""
 
     ACTIVE = 0
-    """It takes writes, and exchanges changes with the others."""
+    """Accepts writes and replicates with the other regions."""
     PAUSED = 1
-    """It takes writes, but no objects travel to it or from it."""
+    """Accepts writes, but object replication is paused in both directions."""
     DRAINING = 2
-    """It takes no writes, and exchanges changes: before a planned failover, or before it leaves."""
+    """Rejects writes but still replicates. This precedes a planned failover or leaving the federation."""
     FENCED = 3
-    """It was failed over without its consent. It takes no writes until what it had not sent is merged."""
+    """Was forcibly failed over. It rejects writes until its unreplicated changes are merged."""
     REMOVED = 4
-    """It is refused, serves no clients, and nobody waits for it. Its number is never given again."""
+    """Serves no clients. Other regions reject it and do not wait for it. Its number is never reused."""
 
 
 @frozen
@@ -38,7 +38,7 @@ class Region:
     number: RegionId
     name: str
     epoch: int = 1
-    """Rises when the region is fenced. Whoever speaks under an older one is refused."""
+    """Increases when the region is fenced. Requests with an older epoch are rejected."""
     state: RegionState = RegionState.ACTIVE
     witness: bool = False
     """It votes, and stores no objects."""
@@ -50,15 +50,15 @@ class Region:
     """The certificates of its authorities, in PEM."""
     labels: tuple[str, ...] = ()
     s3_url: str = ""
-    """Where its clients find S3."""
+    """The region's S3 endpoint for clients."""
     joined_unix_ms: int = 0
     """When it was admitted; 0 for the founder. It has to be seeded with the buckets that are older."""
     token: str = ""
-    """The id of the invitation that it came by."""
+    """The ID of the invitation with which it joined."""
     successor: int = 0
-    """The traffic hint: the region that its clients were sent to. It is a secondary while it has one."""
+    """The region to which its clients were redirected. While this is set, the region is a secondary."""
     seeding: bool = False
-    """It has joined, and does not hold yet what the others had. No clients are sent there."""
+    """The region has joined but is still copying existing data. No clients are sent there."""
 
     @property
     def takes_writes(self) -> bool:
@@ -68,7 +68,7 @@ class Region:
 
 @frozen
 class Invitation:
-    """What the holder of the token of this id may become."""
+    """Allows the holder of a token to join as the described region. `token` is the token's ID."""
 
     token: str
     name: str
@@ -82,38 +82,40 @@ class FederationConfig:
     """The configuration that the regions agree on. `regions` is sorted by number, and includes removed ones."""
 
     identity: str
-    """The id of the cluster that founded the federation, with a suffix if it did so by seceding."""
+    """The id of the cluster that founded the federation, with a suffix if it did so by leaving another."""
     revision: int
     regions: tuple[Region, ...] = ()
     invitations: tuple[Invitation, ...] = ()
     failovers: tuple[Failover, ...] = ()
     """The latest ones, oldest first."""
     auto_failover_seconds: int = 0
-    """A region that nobody has heard for so long is failed over. 0: never."""
+    """A region that is unreachable for this long is failed over. 0 disables automatic failover."""
     roster_revision: int = 0
     """The revision that last changed who is trusted (`dwd.regions.membership.core.data_regions`)."""
     pacts: tuple[Pact, ...] = ()
 
     def pact_of(self, bucket: str, identity: int) -> Pact | None:
-        """Returns the pact of a bucket that is strong, or about to begin or end being so."""
+        """Returns the bucket's strong-consistency configuration, if that mode is on or is being turned on or off."""
         return next((pact for pact in self.pacts if pact.identity == identity and pact.bucket == bucket), None)
 
     def strong_only_in(self, region: Region, *, but_not: Region) -> list[str]:
-        """Returns the strong buckets that the region serves, and the other does not."""
-        return [one.bucket for one in self.pacts if region.number in one.holders and but_not.number not in one.holders]
+        """Returns the strongly consistent buckets that `region` serves and `but_not` does not."""
+        return [
+            pact.bucket for pact in self.pacts if region.number in pact.holders and but_not.number not in pact.holders
+        ]
 
     def stand_ins(self, region: Region) -> list[Region]:
-        """Returns the regions that could take the clients of this one, the best first."""
-        others = [one for one in self.regions if one.takes_writes and one.number != region.number]
+        """Returns the failover targets for `region`, best first."""
+        targets = [target for target in self.regions if target.takes_writes and target.number != region.number]
         return sorted(
-            others,
-            key=lambda one: (
-                one.seeding,
-                one.number != region.successor,
-                one.state,
-                len(self.strong_only_in(region, but_not=one)),
-                bool(one.successor),
-                -one.priority,
+            targets,
+            key=lambda target: (
+                target.seeding,
+                target.number != region.successor,
+                target.state,
+                len(self.strong_only_in(region, but_not=target)),
+                bool(target.successor),
+                -target.priority,
             ),
         )
 
@@ -123,16 +125,16 @@ class FederationConfig:
 
     def named(self, name: str) -> Region:
         """Returns the member of that name. Raises NotFound geo.no_such_region."""
-        return _first((region for region in self.members() if region.name == name), name[:64])
+        return _require_region((region for region in self.members() if region.name == name), name[:64])
 
     def numbered(self, number: int) -> Region:
         """Returns the region of that number, even a removed one. Raises NotFound geo.no_such_region."""
-        return _first((region for region in self.regions if region.number == number), number)
+        return _require_region((region for region in self.regions if region.number == number), number)
 
 
 @frozen
 class Federation:
-    """The federation as one of its regions knows it."""
+    """One region's view of the federation. `charter` is the configuration that all regions agree on."""
 
     own: Region
     charter: FederationConfig
@@ -146,35 +148,37 @@ class Federation:
         return tuple(region for region in self.others() if not region.witness)
 
     def uncounted_fence(self) -> Failover | None:
-        """Returns the failover that has fenced this region, until the region has counted what it had not sent."""
+        """Returns the failover that fenced this region, if its unreplicated changes have not been counted yet."""
         if self.own.state is not RegionState.FENCED:
             return None
-        done = (one for one in reversed(self.charter.failovers) if one.outcome is Outcome.DONE)
-        last = next((one for one in done if one.source == self.own.number), None)
+        done = (failover for failover in reversed(self.charter.failovers) if failover.outcome is Outcome.DONE)
+        last = next((failover for failover in done if failover.source == self.own.number), None)
         return None if last is None or last.is_risk_known else last
 
     def is_switching(self) -> bool:
         """Returns whether a planned failover or failback has closed this region, and will open it again."""
         return self.own.state is RegionState.DRAINING and any(
-            one.source == self.own.number and one.outcome is Outcome.RUNNING and one.manner is not FailoverKind.DRAIN
-            for one in self.charter.failovers
+            failover.source == self.own.number
+            and failover.outcome is Outcome.RUNNING
+            and failover.manner is not FailoverKind.DRAIN
+            for failover in self.charter.failovers
         )
 
     def why_closed(self) -> str:
-        """Returns why this region takes no writes, and where to write instead. Empty: it takes them."""
+        """Returns why this region rejects writes and where to write instead, or "" if it accepts them."""
         if self.own.takes_writes:
             return ""
         state = "a witness" if self.own.witness else self.own.state.name.lower()
-        instead = "".join(f"; write to region {one.name}" for one in self.charter.stand_ins(self.own)[:1])
+        instead = "".join(f"; write to region {region.name}" for region in self.charter.stand_ins(self.own)[:1])
         return f"region {self.own.name} is {state} and does not accept writes{instead}"
 
 
 def region_closed(why: str) -> Unavailable:
-    """Returns the refusal of a write. `why` comes from `Federation.why_closed`."""
+    """Returns the error for a rejected write. `why` comes from `Federation.why_closed`."""
     return Unavailable(REGION_CLOSED, why, hint="`dwctl region health` shows which regions take writes")
 
 
-def _first(regions: Iterable[Region], wanted: str | int) -> Region:
+def _require_region(regions: Iterable[Region], wanted: str | int) -> Region:
     for region in regions:
         return region
     raise NotFound(

@@ -32,15 +32,15 @@ class Release:
 
     @property
     def series(self) -> str:
-        """Like "1.1"."""
+        """The version without its patch number, such as "1.1"."""
         return f"{self.major}.{self.minor}"
 
     @classmethod
     def parse(cls, text: str) -> Release:
-        """Raises InvalidArgument."""
-        if (found := _RELEASE.fullmatch(text)) is None:
+        """Parses a version such as "1.1.0". Raises InvalidArgument."""
+        if (match := _RELEASE.fullmatch(text)) is None:
             raise InvalidArgument("release.malformed", "invalid release number", hint="use a value like 1.1.0")
-        return cls(*map(int, found.groups()))
+        return cls(*map(int, match.groups()))
 
 
 def releases_among(names: Iterable[str]) -> tuple[Release, ...]:
@@ -54,7 +54,7 @@ class Series:
 
     name: str
     follows: str
-    """The series whose daemons it runs beside during a rolling upgrade. The first follows none."""
+    """The previous series, which may run alongside this one during a rolling upgrade. Empty for the first."""
     version: int
     """The active version of a cluster that is finalised at this series (`dwd.meta.core.versions`)."""
 
@@ -65,7 +65,7 @@ SERIES = (
     Series(name="1.2", follows="1.1", version=19),
     Series(name="1.3", follows="1.2", version=20),
 )
-"""Oldest first. A row never changes once it was released. A later binary tells its own row: `dwd examine`."""
+"""All known series, oldest first. Released rows never change. A newer binary reports its row with `dwd examine`."""
 
 THIS = Release.parse(VERSION)
 THIS_SERIES = next(series for series in SERIES if series.name == THIS.series)
@@ -80,14 +80,15 @@ def series_at(version: int) -> Series:
 
 def skips_a_series(source: Release, target: Release) -> bool:
     """Returns whether a series that this binary knows lies between those of the two releases."""
-    between = (Release.parse(f"{one.name}.0") for one in SERIES if one.name != target.series)
-    return any(source < one < target for one in between)
+    between = (Release.parse(f"{series.name}.0") for series in SERIES if series.name != target.series)
+    return any(source < release < target for release in between)
 
 
 def require_not_later(version: int, what: str, *, series: str = "") -> None:
-    """Raises VersionRefused if that active version is of a later series than this binary.
+    """Raises VersionRefused if the active version belongs to a newer series than this binary.
 
-    `what` has the version, like "the data". `series` is its name, which a later binary may have left.
+    `what` is the subject of the message, such as "the data". `series` is the series name, if a newer binary recorded
+    it.
     """
     if version > THIS_SERIES.version:
         later = f"dwd {series}" if series else "a newer dwd"

@@ -1,4 +1,4 @@
-"""Checks the lines that people type for the record, such as the reason for a change or the note of a review."""
+"""Validates and redacts free-text remarks, such as the reason for a change or a review note."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ _RUNS = tuple(map(re.compile, ("[A-Z]+", "[a-z]+", "[0-9]+")))
 _ID = re.compile(r"[0-9a-f]{8,}|[0-9A-Z]{12,}")
 _NAME = re.compile(r".{,7}|[a-z]+|(?>(?=(?i:[^aeiouy])[a-z]*[aeiouy]|[AEIOUY])[A-Z][a-z]+|[A-Z]*(?:[0-9]+|$))+")
 """One part of a name: it is short, or made of words with vowels and of numbers, as NodeDiskIsFullOnN2 is."""
-_ANNOUNCED = re.compile(
+_LABELED_SECRET = re.compile(
     r"((?i:(?:password|passphrase|passwd|secret)(?: is| was| ?[:=])) "
     r"|(?i:password|passphrase|passwd) (?![A-Z]{2,}[0-9]|\S*-))"  # tickets and names follow the bare word too
     r"(?=\S*[A-Za-z])(?=\S*(?:[0-9@#%^&]|!\S))\S{6,}"
@@ -26,7 +26,7 @@ _ANNOUNCED = re.compile(
 def kept_remark(
     text: str, code: str, what: str = "a reason", *, most: int = CHARACTERS_MAX, required: bool = False
 ) -> str:
-    """Returns the text as it is kept, `without_secrets`. Raises InvalidArgument with that code."""
+    """Validates a remark and returns it redacted for storage. Raises InvalidArgument with `code`."""
     if required and not text.strip():
         raise InvalidArgument(code, f"{what} is required", hint="pass --reason")
     if len(text) > most or not text.isprintable():
@@ -40,7 +40,7 @@ def without_secrets(text: str) -> str:
 
     Hazard: a secret that looks like ordinary words or like an id passes.
     """
-    text = _ANNOUNCED.sub(rf"\1{REDACTED}", redact_text(mask_card_numbers(text))[0])
+    text = _LABELED_SECRET.sub(rf"\1{REDACTED}", redact_text(mask_card_numbers(text))[0])
     return _LONG_WORD.sub(lambda word: REDACTED if _looks_random(word[0]) else word[0], text)
 
 

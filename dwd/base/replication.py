@@ -1,4 +1,4 @@
-"""What a bucket asks of the federation. Control keeps it as a document of the bucket, which every region gets."""
+"""A bucket's cross-region replication settings. The control group stores them in a document that every region gets."""
 
 from __future__ import annotations
 
@@ -16,38 +16,38 @@ from dwd.base.units import DAY_MS
 REPLICATION = "replication"
 """The kind of the document."""
 SEEDED = "seeded"
-"""The kind of a document that stays in its region: the name of the last seeding that has ended there."""
+"""The kind of the region-local document that names the last completed seeding (initial copy)."""
 RECENT_MS = 6 * DAY_MS
 """Deletions that are younger still have their tombstones, with a day to spare."""
 _DECODED_MAX = 1_000
 
 
 class Consistency(StrEnum):
-    """When a write is answered, and what a read sees."""
+    """Decides when a write is acknowledged and what a read sees."""
 
     EVENTUAL = "eventual"
     """Reads take the nearest copy as it is."""
     LOCAL = "local"
-    """Reads see every write that their region has answered."""
+    """Reads see every write that their region has acknowledged."""
     QUORUM = "quorum"
     """Writes and reads go to a majority of the bucket's regions."""
     STRONG = "strong"
-    """A majority of regions decides each change. The charter says which buckets are so, never their document."""
+    """A majority of regions decides each change. This is set in the federation configuration, never in the document."""
 
 
 class Strategy(StrEnum):
-    """What becomes of a write that lost against one which had not seen it. Its bytes are kept until that is done."""
+    """How to handle the losing write of a conflict. Its data is kept until the conflict is resolved."""
 
     LAST_WRITER = "last-writer"
-    """It goes after some days."""
+    """The losing write is deleted after some days."""
     PRIORITY = "priority"
-    """It takes the winner's place if its region has the higher priority."""
+    """The losing write replaces the winner if its region has the higher priority."""
     MANUAL = "manual"
-    """It waits for an operator."""
+    """An operator resolves the conflict."""
     MERGE = "merge"
-    """A webhook makes one object of both."""
+    """A webhook merges the two objects."""
     KEEP_ALL = "keep-all"
-    """It becomes an object of its own, whose key has a suffix."""
+    """The losing write becomes a separate object, with a suffix on its key."""
 
 
 class RpoGuard(StrEnum):
@@ -60,7 +60,7 @@ class RpoGuard(StrEnum):
 
 @frozen
 class Rule:
-    """Has a region get the objects that have the prefix and all of the tags. Name and priority are only kept."""
+    """Replicates objects with the prefix and all the tags to a region. `name` and `priority` have no effect."""
 
     region: str
     prefix: str = ""
@@ -77,7 +77,7 @@ class Replication:
     regions: tuple[str, ...] = ()
     """The regions that hold its objects, by name. Empty: all but witnesses."""
     rules: tuple[Rule, ...] = ()
-    """What some of those regions get. One that no rule names gets everything."""
+    """Per-region filters. A region without a rule gets every object."""
     consistency: Consistency = Consistency.LOCAL
     strategy: Strategy = Strategy.LAST_WRITER
     hook: str = ""
@@ -90,9 +90,9 @@ class Replication:
     redirect: bool = False
     """A region that does not serve a request of S3 answers 307, and names one that does."""
     added: tuple[tuple[str, int], ...] = ()
-    """The regions that came to hold all of it by a change of these settings, each with the Unix ms of that."""
+    """The regions that became full replicas through a settings change, each with the change's time in Unix ms."""
     sources: tuple[str, ...] = ()
-    """The regions that held all of it before, and may have objects that the added ones lack."""
+    """The regions that were full replicas before, and may have objects that the added ones lack."""
     moved_unix_ms: int = 0
     """When its regions or rules were last set."""
 
@@ -106,7 +106,7 @@ class Replication:
 
     def is_filtered(self, region: Region) -> bool:
         """Returns whether rules leave objects out for the region."""
-        narrow = [not one.enabled or one.prefix or one.tags for one in self.rules if one.region == region.name]
+        narrow = [not rule.enabled or rule.prefix or rule.tags for rule in self.rules if rule.region == region.name]
         return bool(narrow) and all(narrow)
 
     def filters(self, region: Region) -> str:
@@ -114,18 +114,18 @@ class Replication:
         if not self.is_filtered(region):
             return ""
         return json.dumps(
-            sorted({(one.prefix, one.tags) for one in self.rules if one.region == region.name and one.enabled})
+            sorted({(rule.prefix, rule.tags) for rule in self.rules if rule.region == region.name and rule.enabled})
         )
 
     def seeding(self, region: Region, identity: int) -> str:
-        """Returns the name of the seeding by which the region gets the bucket; empty where it has always had it."""
+        """Returns the name of the initial copy that brings the bucket to the region, or "" if none is needed."""
         joined = region.joined_unix_ms if stamp_ms(Stamp(identity)) < region.joined_unix_ms else 0
         if not (joined or self.added) or not identity or not self.holds_all(region):
             return ""
         return str(dict(self.added).get(region.name, joined) or "")
 
     def lenders(self, federation: Federation, *, seeding: bool) -> tuple[Region, ...]:
-        """Returns the other regions that are asked for what this one lacks."""
+        """Returns the regions from which this one fetches missing objects."""
         return tuple(
             region
             for region in federation.peers()
@@ -134,22 +134,24 @@ class Replication:
         )
 
     def succeeding(self, before: Replication, federation: Federation, now_unix_ms: int) -> Replication:
-        """Returns these settings with a note of the regions that have to be seeded because they replace `before`."""
+        """Returns these settings as the successor of `before`, recording the regions to seed and their sources."""
         members = federation.charter.members()
-        new = {one.name: now_unix_ms for one in members if self.holds_all(one) and not before.holds_all(one)}
-        after, held = replace(self, moved_unix_ms=now_unix_ms), list(filter(before.holds_all, members))
-        if not new and all(map(self.holds_all, held)):
+        added = {
+            region.name: now_unix_ms for region in members if self.holds_all(region) and not before.holds_all(region)
+        }
+        after, holders = replace(self, moved_unix_ms=now_unix_ms), list(filter(before.holds_all, members))
+        if not added and all(map(self.holds_all, holders)):
             return after if self.sources else self
-        earlier = () if new and any(map(after.is_established, held)) else before.sources
-        sources = tuple(sorted({*earlier, *(one.name for one in held)}))
-        return replace(after, added=tuple(sorted((dict(before.added) | new).items())), sources=sources)
+        earlier = () if added and any(map(after.is_established, holders)) else before.sources
+        sources = tuple(sorted({*earlier, *(region.name for region in holders)}))
+        return replace(after, added=tuple(sorted((dict(before.added) | added).items())), sources=sources)
 
     def is_established(self, region: Region) -> bool:
-        """Returns whether the region came so long before the last move that it is relied on to seed others."""
+        """Returns whether the region was added long enough before the last placement change to seed other regions."""
         return dict(self.added).get(region.name, region.joined_unix_ms) + RECENT_MS < self.moved_unix_ms
 
     def knows_all(self, region: Region) -> bool:
-        """Returns whether the region has held everything for so long that an old version it lacks is suspect."""
+        """Returns whether the region has been a full replica long enough that an old version it lacks is suspect."""
         return self.holds_all(region) and (region.name not in dict(self.added) or self.is_established(region))
 
     def peers(self, federation: Federation) -> tuple[Region, ...]:
@@ -158,7 +160,7 @@ class Replication:
 
 
 def parse_consistency(text: str) -> Consistency:
-    """Raises InvalidArgument geo.invalid_level."""
+    """Parses a consistency level. Raises InvalidArgument geo.invalid_level."""
     name, offered = text.strip().lower(), ", ".join(Consistency)
     try:
         return Consistency(name)
@@ -179,11 +181,11 @@ def decode_replication(document: bytes) -> Replication:
     if not document:
         return Replication()
     try:
-        said = json.loads(document)
-        said["rules"] = tuple(Rule(**{**one, "tags": tuple(map(tuple, one["tags"]))}) for one in said["rules"])
-        said["added"], said["sources"] = tuple(map(tuple, said["added"])), tuple(said["sources"])
-        kinds = {"regions": tuple, "consistency": Consistency, "strategy": Strategy, "rpo_guard": RpoGuard}
-        return Replication(**{**said, **{name: kind(said[name]) for name, kind in kinds.items()}})
+        fields = json.loads(document)
+        fields["rules"] = tuple(Rule(**{**rule, "tags": tuple(map(tuple, rule["tags"]))}) for rule in fields["rules"])
+        fields["added"], fields["sources"] = tuple(map(tuple, fields["added"])), tuple(fields["sources"])
+        converters = {"regions": tuple, "consistency": Consistency, "strategy": Strategy, "rpo_guard": RpoGuard}
+        return Replication(**{**fields, **{name: convert(fields[name]) for name, convert in converters.items()}})
     except (ValueError, TypeError, KeyError) as error:
         raise VersionRefused(
             "geo.settings_unknown", "cannot read a bucket's replication settings", hint="upgrade this region"

@@ -55,43 +55,49 @@ def interpreter_faults() -> Iterator[str]:
 
 
 def dependency_faults(directories: Sequence[str]) -> Iterator[str]:
-    """Judges the packages in `directories`. A source tree that was never installed has no bounds to judge by."""
-    found = _distributions(directories)
+    """Yields a message for each missing or incompatible dependency in `directories`.
+
+    A source tree that was never installed has no metadata, so nothing is checked.
+    """
+    installed = _find_distributions(directories)
     text = ""
     with suppress(KeyError, OSError):
-        text = Path(found["dwd"], "METADATA").read_text(encoding="utf-8").partition("\n\n")[0]
+        text = Path(installed["dwd"], "METADATA").read_text(encoding="utf-8").partition("\n\n")[0]
     for name, bounds in _REQUIREMENT.findall(text):
-        place = found.get(_normal(name))
-        version = Path(place).stem.partition("-")[2] if place else _version_in_other_form(name, directories)
+        dist_info = installed.get(_normalize_name(name))
+        version = Path(dist_info).stem.partition("-")[2] if dist_info else _find_egg_info_version(name, directories)
         if not version:
             yield f"{name} is not installed"
-        elif not all(_COMPARISONS[how](_numbers(version), _numbers(bound)) for how, bound in _BOUND.findall(bounds)):
+        elif not all(
+            _COMPARISONS[operator](_parse_version(version), _parse_version(bound))
+            for operator, bound in _BOUND.findall(bounds)
+        ):
             yield f"{name} {version} is installed, but dwd needs {name}{bounds}"
 
 
-def _distributions(directories: Sequence[str]) -> dict[str, str]:
+def _find_distributions(directories: Sequence[str]) -> dict[str, str]:
     """Returns the `.dist-info` directory of each package. As in an import, the first one counts."""
-    found: dict[str, str] = {}
+    paths: dict[str, str] = {}
     for directory in directories:
         with suppress(OSError):
             for entry in os.listdir(directory or "."):  # noqa: PTH208 - a Path for each entry would triple the time
                 if entry.endswith(".dist-info"):
-                    found.setdefault(_normal(entry.partition("-")[0]), f"{directory or '.'}/{entry}")
-    return found
+                    paths.setdefault(_normalize_name(entry.partition("-")[0]), f"{directory or '.'}/{entry}")
+    return paths
 
 
-def _version_in_other_form(name: str, directories: Sequence[str]) -> str:
+def _find_egg_info_version(name: str, directories: Sequence[str]) -> str:
     """Finds what a Linux distribution installed as `.egg-info`. The result is empty for a missing package."""
     from importlib.metadata import distributions  # noqa: PLC0415 - it is slow, and seldom needed
 
-    return next((one.version for one in distributions(name=name, path=list(directories))), "")
+    return next((package.version for package in distributions(name=name, path=list(directories))), "")
 
 
-def _normal(name: str) -> str:
+def _normalize_name(name: str) -> str:
     return name.lower().replace("-", "_").replace(".", "_")
 
 
-def _numbers(version: str) -> tuple[int, ...]:
+def _parse_version(version: str) -> tuple[int, ...]:
     """Returns the release's numbers, padded so that 2.0 equals 2.0.0. A pre-release counts as its release."""
     release = re.split(r"[^\d.]", version)[0]
     return (*(int(part) for part in release.split(".") if part), 0, 0, 0, 0)[:4]

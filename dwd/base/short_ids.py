@@ -1,4 +1,4 @@
-"""Ids as people type them: whole, or so much of one that no other begins alike, as tables show them."""
+"""Resolves IDs that users type in full or as a unique prefix, as tables show them."""
 
 from __future__ import annotations
 
@@ -7,21 +7,21 @@ from collections.abc import Mapping
 from dwd.base.errors import InvalidArgument, NotFound
 
 SHORT_CHARS_MIN = 4
-"""How much of an id must be said. Less is more likely a slip than an id, and verbs that remove things take ids."""
+"""The minimum prefix length. A shorter one is probably a typo, and destructive commands take IDs."""
 LISTED_MAX = 8
 
 
 def chosen_id(wanted: str, known: Mapping[str, str], *, what: str, see: str) -> str:
-    """The id of `known` that `wanted` is, or begins. `known` says what people call each; `see`: the command that lists
-    them.
+    """Returns the ID in `known` that equals or starts with `wanted`.
 
-    Raises NotFound; InvalidArgument when several begin alike, listing them, or when too little was said.
+    `known` maps IDs to display names, and `see` is the command that lists them. Raises NotFound, or InvalidArgument if
+    the prefix is ambiguous or too short.
     """
     text = wanted.strip().lower()
     if text in known:
         return text
-    found = sorted(known_id for known_id in known if text and known_id.startswith(text))
-    if not found:
+    matches = sorted(known_id for known_id in known if text and known_id.startswith(text))
+    if not matches:
         raise NotFound(f"{what}.not_found", f"{what} {wanted[:63]!r} not found", hint=f"run `{see}` to list them")
     if len(text) < SHORT_CHARS_MIN:
         raise InvalidArgument(
@@ -29,10 +29,10 @@ def chosen_id(wanted: str, known: Mapping[str, str], *, what: str, see: str) -> 
             f"the ID prefix {text!r} is too short",
             hint=f"specify at least {SHORT_CHARS_MIN} characters",
         )
-    if len(found) > 1:
-        listed = ", ".join(f"{one} ({known[one]})" if known[one] else one for one in found[:LISTED_MAX])
-        more = f" and {len(found) - LISTED_MAX} more" if len(found) > LISTED_MAX else ""
+    if len(matches) > 1:
+        listed = ", ".join(f"{match} ({known[match]})" if known[match] else match for match in matches[:LISTED_MAX])
+        more = f" and {len(matches) - LISTED_MAX} more" if len(matches) > LISTED_MAX else ""
         raise InvalidArgument(
-            f"{what}.ambiguous", f"{len(found)} IDs start with {text}: {listed}{more}", hint="specify a longer prefix"
+            f"{what}.ambiguous", f"{len(matches)} IDs start with {text}: {listed}{more}", hint="specify a longer prefix"
         )
-    return found[0]
+    return matches[0]

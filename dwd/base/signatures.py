@@ -7,7 +7,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
 
 
 def is_signed(public_key: bytes, signature: bytes, message: bytes) -> bool:
-    """The key is given as its 32 raw bytes. Anything else has signed nothing."""
+    """Returns whether the signature is valid. Returns False unless `public_key` is 32 raw bytes."""
     try:
         Ed25519PublicKey.from_public_bytes(public_key).verify(signature, message)
     except (InvalidSignature, ValueError):

@@ -20,33 +20,33 @@ td {{overflow-wrap: anywhere; white-space: pre-wrap}}
 
 
 def as_html(sheet: Sheet) -> bytes:
-    title = _plain(sheet.title)
+    title = _escape_text(sheet.title)
     lines = [
         _HEAD,
         f"<title>{title}</title>",
-        f'<h1>{title}: <span style="color: {colour(sheet.verdict)}">{_plain(sheet.verdict)}</span></h1>',
-        f"<p>{_plain(sheet.summary)}</p>",
-        *(line for section in sheet.filled() for line in _table(section)),
-        *([f"<footer><p>{_plain(sheet.footer)}</footer>"] if sheet.footer else []),
+        f'<h1>{title}: <span style="color: {colour(sheet.verdict)}">{_escape_text(sheet.verdict)}</span></h1>',
+        f"<p>{_escape_text(sheet.summary)}</p>",
+        *(line for section in sheet.filled() for line in _render_table(section)),
+        *([f"<footer><p>{_escape_text(sheet.footer)}</footer>"] if sheet.footer else []),
         "</html>",
     ]
     return "\n".join(lines).encode()
 
 
-def _table(section: Section) -> Iterator[str]:
-    note = section.note and f"<p>{_plain(section.note)}</p>"
-    yield f"<h2>{_plain(section.title)}</h2>{note}<table>" + "".join(
-        f'<col style="width: {one}%">' for one in section.shares
+def _render_table(section: Section) -> Iterator[str]:
+    note = section.note and f"<p>{_escape_text(section.note)}</p>"
+    yield f"<h2>{_escape_text(section.title)}</h2>{note}<table>" + "".join(
+        f'<col style="width: {share}%">' for share in section.shares
     )
     if section.head:
-        yield "<tr>" + "".join(f"<th>{_plain(text)}</th>" for text in section.head)
+        yield "<tr>" + "".join(f"<th>{_escape_text(text)}</th>" for text in section.head)
     for number, row in enumerate(section.rows):
-        yield "<tr>" + "".join(f'<td style="color: {colour(text)}">{_plain(text)}</td>' for text in row)
+        yield "<tr>" + "".join(f'<td style="color: {colour(text)}">{_escape_text(text)}</td>' for text in row)
         if section.bars:
             bar = section.bars[number]
             yield f'<td><div style="height: 1em; width: {bar.share:.0%}; background: {colour(bar.verdict)}"></div></td>'
     yield "</table>"
 
 
-def _plain(text: str) -> str:
+def _escape_text(text: str) -> str:
     return html.escape(visible(text, keep="\n"))

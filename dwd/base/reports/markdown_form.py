@@ -19,23 +19,30 @@ _MARKUP = re.compile(
 
 
 def as_markdown(sheet: Sheet) -> bytes:
-    lines = [f"# {_plain(sheet.title)}: {_plain(sheet.verdict)}", "", _plain(sheet.summary)]
+    lines = [f"# {_escape_text(sheet.title)}: {_escape_text(sheet.verdict)}", "", _escape_text(sheet.summary)]
     for section in sheet.filled():
-        lines += ["", f"## {_plain(section.title)}", "", *([_plain(section.note), ""] if section.note else [])]
-        lines += _table(section)
+        lines += [
+            "",
+            f"## {_escape_text(section.title)}",
+            "",
+            *([_escape_text(section.note), ""] if section.note else []),
+        ]
+        lines += _render_table(section)
     if sheet.footer:
-        lines += ["", _plain(sheet.footer)]
+        lines += ["", _escape_text(sheet.footer)]
     return "\n".join([*lines, ""]).encode()
 
 
-def _table(section: Section) -> Iterator[str]:
+def _render_table(section: Section) -> Iterator[str]:
     columns = len(section.shares)
-    head, *rows = ([_plain(text) for text in row] for row in (section.head[:columns] or [""] * columns, *section.rows))
+    head, *rows = (
+        [_escape_text(text) for text in row] for row in (section.head[:columns] or [""] * columns, *section.rows)
+    )
     widths = [max(3, *map(len, column)) for column in zip(head, *rows, strict=True)]
     for row in (head, ["-" * width for width in widths], *rows):
         yield "| " + " | ".join(text.ljust(width) for text, width in zip(row, widths, strict=True)) + " |"
 
 
-def _plain(text: str) -> str:
-    """Escapes markup, and keeps the text on one line that cannot steer a terminal."""
+def _escape_text(text: str) -> str:
+    """Escapes markup and control characters, and joins the text into one line."""
     return _MARKUP.sub(r"\\\g<0>", visible(text.replace("\n", " ")))

@@ -27,8 +27,8 @@ from dwd.base.reports.sheet import INK, RULE, Section, Sheet, colour
 _MARGIN = 44
 _PADDING = 6
 _WIDTH = A4[0] - 2 * (_MARGIN + _PADDING)
-_OPENING = 160
-"""A section begins on a new page unless so many points are left for its heading and its first rows."""
+_SECTION_HEIGHT_MIN = 160
+"""A section begins on a new page unless this many points are left for its heading and its first rows."""
 _ROW_LINES = 20
 """A longer row is divided, so that a page can end within it. reportlab's own division fails for some heights."""
 
@@ -50,20 +50,20 @@ _FOOT = _Style("Helvetica", 7.5, 9)
 
 def as_pdf(sheet: Sheet) -> bytes:
     fonts, stream = SystemFonts(), BytesIO()
-    story: list[Any] = [_title(fonts, sheet), _text(fonts, sheet.summary, _BODY)]
+    story: list[Any] = [_build_title(fonts, sheet), _build_text(fonts, sheet.summary, _BODY)]
     for section in sheet.filled():
-        story += [CondPageBreak(_OPENING), _text(fonts, section.title, _HEADING)]
-        story += [*([_text(fonts, section.note, _BODY)] if section.note else []), _table(fonts, section)]
+        story += [CondPageBreak(_SECTION_HEIGHT_MIN), _build_text(fonts, section.title, _HEADING)]
+        story += [*([_build_text(fonts, section.note, _BODY)] if section.note else []), _build_table(fonts, section)]
     margins: dict[str, Any] = {f"{side}Margin": _MARGIN for side in ("left", "right", "top", "bottom")}
     title = visible(sheet.title)
     document = SimpleDocTemplate(stream, pagesize=A4, title=title, author="dwd", invariant=True, **margins)
-    foot = partial(_foot, fonts, sheet.footer)
+    foot = partial(_draw_footer, fonts, sheet.footer)
     document.build(story, onFirstPage=foot, onLaterPages=foot, canvasmaker=TextCanvas)
     return stream.getvalue()
 
 
 class _Text(Flowable):
-    """Lines that are set already. Each is a list of parts, with the colour of each part."""
+    """Typeset lines, each a list of (part, color) pairs."""
 
     def __init__(self, lines: Sequence[list[tuple[Line, str]]], style: _Style, width: float) -> None:
         super().__init__()
@@ -89,22 +89,22 @@ class _Text(Flowable):
                 x += width_of(part) * size / EM
 
 
-def _text(fonts: SystemFonts, text: str, style: _Style, width: float = _WIDTH) -> _Text:
+def _build_text(fonts: SystemFonts, text: str, style: _Style, width: float = _WIDTH) -> _Text:
     lines = lines_of(text, style.font, fonts, width * EM / style.size)
     return _Text([[(line, colour(text))] for line in lines], style, width)
 
 
-def _title(fonts: SystemFonts, sheet: Sheet) -> _Text:
-    room = _WIDTH * EM / _TITLE.size
-    lines = [[(line, INK)] for line in lines_of(f"{sheet.title}: ", _TITLE.font, fonts, room)]
-    for verdict in lines_of(sheet.verdict, _TITLE.font, fonts, room):
-        if sum(width_of(part) for part, _ in lines[-1]) + width_of(verdict) > room:
+def _build_title(fonts: SystemFonts, sheet: Sheet) -> _Text:
+    width_max = _WIDTH * EM / _TITLE.size
+    lines = [[(line, INK)] for line in lines_of(f"{sheet.title}: ", _TITLE.font, fonts, width_max)]
+    for verdict in lines_of(sheet.verdict, _TITLE.font, fonts, width_max):
+        if sum(width_of(part) for part, _ in lines[-1]) + width_of(verdict) > width_max:
             lines.append([])
         lines[-1].append((verdict, colour(sheet.verdict)))
     return _Text(lines, _TITLE, _WIDTH)
 
 
-def _foot(fonts: SystemFonts, text: str, canvas: Any, document: Any) -> None:
+def _draw_footer(fonts: SystemFonts, text: str, canvas: Any, document: Any) -> None:
     if text:
         (line,) = lines_of(text.replace("\n", " "), _FOOT.font, fonts, math.inf)
         canvas.draw_line(line, _MARGIN + _PADDING, _MARGIN / 2, _FOOT.size)
@@ -112,18 +112,18 @@ def _foot(fonts: SystemFonts, text: str, canvas: Any, document: Any) -> None:
         canvas.drawRightString(_MARGIN + _PADDING + _WIDTH, _MARGIN / 2, f"Page {document.page}")
 
 
-def _table(fonts: SystemFonts, section: Section) -> Any:
+def _build_table(fonts: SystemFonts, section: Section) -> Any:
     widths = [_WIDTH * share / 100 for share in section.shares]
-    room = _WIDTH - sum(widths)
-    widths += [room] if section.bars else []
+    bar_width = _WIDTH - sum(widths)
+    widths += [bar_width] if section.bars else []
 
     def cells(row: Sequence[str], style: _Style) -> list[list[Any]]:
-        return [_text(fonts, text, style, widths[column] - _PADDING).parts() for column, text in enumerate(row)]
+        return [_build_text(fonts, text, style, widths[column] - _PADDING).parts() for column, text in enumerate(row)]
 
     body = [cells(row, _BODY) for row in section.rows]
     for row, bar in zip(body, section.bars, strict=bool(section.bars)):
         paint: dict[str, Any] = {"fillColor": HexColor(colour(bar.verdict)), "strokeColor": None}
-        row.append([Drawing(room, 10, Rect(0, 0, room * bar.share, 8, **paint))] if bar.share else [])
+        row.append([Drawing(bar_width, 10, Rect(0, 0, bar_width * bar.share, 8, **paint))] if bar.share else [])
     head = [cells(section.head, _BOLD)] if section.head else []
     style: list[Any] = [("VALIGN", (0, 0), (-1, -1), "TOP"), ("LEFTPADDING", (0, 0), (-1, -1), 0)]
     rows: list[list[Any]] = []

@@ -1,4 +1,4 @@
-"""A report as plain text in tables. The forms only lay it out, and each of them escapes every text."""
+"""A format-independent report made of plain-text tables. Each renderer lays it out and escapes all text."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ _COLOURS = {
 
 @frozen(kw_only=False)
 class Bar:
-    """Its length is a share of its column, and its colour is that of the verdict."""
+    """A chart bar. `share` is the fraction of the column that it fills, and `verdict` selects its color."""
 
     share: float
     verdict: str
@@ -49,7 +49,7 @@ class Sheet:
 
     def filled(self) -> list[Section]:
         """Returns the tables that have rows."""
-        return [one for one in self.sections if one.rows]
+        return [section for section in self.sections if section.rows]
 
 
 def colour(text: str) -> str:

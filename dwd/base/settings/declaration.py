@@ -23,7 +23,7 @@ T = TypeVar("T")
 
 
 class Stored(Protocol):
-    """What operators have set. The `Topology` of control is one."""
+    """A source of the values that operators have set, such as the control group's `Topology`."""
 
     def setting(self, name: str) -> str:
         """Returns the text under a key; it is empty where nothing is set."""
@@ -32,7 +32,7 @@ class Stored(Protocol):
 
 @frozen
 class Layer(Generic[T]):
-    """The value that one level gives. `key` is empty for the default and the tier, which control does not keep."""
+    """A setting's value at one level. `key` is empty for the default and tier levels, which are not stored."""
 
     level: Level
     value: T
@@ -41,7 +41,7 @@ class Layer(Generic[T]):
 
 @frozen(kw_only=False)
 class Values:
-    """Resolves any setting for one scope. Rules between settings look through it."""
+    """Resolves any setting for one scope. Rules use it to read related settings."""
 
     stored: Stored
     scope: Scope = CLUSTER
@@ -51,7 +51,7 @@ class Values:
 
 
 Rule = Callable[[Values], str]
-"""Returns a clause that says what is wrong, or nothing."""
+"""Returns a clause that says what is wrong, or an empty string."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True, eq=False)
@@ -62,21 +62,21 @@ class Setting(Generic[T]):
     kind: Kind[T]
     default: T
     affects: str
-    """Whole sentences for operators: what the value decides, and from when on."""
+    """Describes to operators, in whole sentences, what the setting controls and when a change takes effect."""
     tiers: Mapping[Tier, T] = field(default_factory=dict)
-    """The tiers that call for something else than the default."""
+    """Per-tier overrides of the default."""
     per: Level | None = None
-    """NODE, BUCKET or REGION, where one of those may have a value of its own."""
+    """The level that may override the cluster's value: NODE, BUCKET or REGION."""
     contradiction: Rule | None = None
-    """Says why the value does not fit other settings. No change that brings this about is accepted."""
+    """Explains a conflict with other settings. A change that causes one is rejected."""
     ineffective: Rule | None = None
-    """Says why the value does nothing while other settings are as they are. Setting it then is refused."""
+    """Explains why other settings leave this one without effect. Setting it is then rejected."""
     danger: Rule | None = None
-    """Says what the value does that no rollback takes back. An operator is asked before it comes to hold."""
+    """Describes the value's irreversible effects. The operator must confirm them first."""
     portable: bool = True
-    """The cluster's value means the same in another cluster, so backups hold it."""
+    """Whether the cluster-level value is meaningful in another cluster, and so is included in backups."""
     former_default: tuple[int, T] | None = None
-    """An active version, and what the default means below it. Finalizing stores that value, so clusters keep it."""
+    """An active version, and the default before it. Finalizing stores that value, so clusters keep it."""
 
     def __post_init__(self) -> None:
         for value in (self.default, *self.tiers.values()):
@@ -84,7 +84,7 @@ class Setting(Generic[T]):
                 raise InvariantViolation(f"{self.name} does not allow its own default {value!r}")
 
     def of(self, stored: Stored, *, node: NodeId | None = None, bucket: str = "", region: RegionId | None = None) -> T:
-        """Returns the value that holds for the node, the bucket or the region; without one, for the cluster."""
+        """Returns the effective value for the given node, bucket or region, or else for the cluster."""
         return self.resolve(stored, Scope(node=node, bucket=bucket, region=region) if self.per else CLUSTER).value
 
     def find_former_default(self, stored: Stored, active_version: int) -> T | None:
@@ -95,14 +95,14 @@ class Setting(Generic[T]):
         return value if active_version < changed_at else None
 
     def resolve(self, stored: Stored, scope: Scope = CLUSTER) -> Layer[T]:
-        """Returns the value that holds, and where it comes from."""
+        """Returns the effective value and the level that it comes from."""
         return next(self.layers(stored, scope))
 
     def layers(self, stored: Stored, scope: Scope = CLUSTER) -> Iterator[Layer[T]]:
-        """Yields every level that gives a value, the one that holds first."""
-        if self.per and (own := scope.suffix(self.per)):
-            for value in self._read(stored.setting(self.name + own)):
-                yield Layer(level=self.per, value=value, key=self.name + own)
+        """Yields every level that provides a value, highest precedence first."""
+        if self.per and (suffix := scope.suffix(self.per)):
+            for value in self._read(stored.setting(self.name + suffix)):
+                yield Layer(level=self.per, value=value, key=self.name + suffix)
         for value in self._read(stored.setting(self.name)):
             yield Layer(level=Level.CLUSTER, value=value, key=self.name)
         if self.tiers and (tier := TIER.of(stored)) in self.tiers:
@@ -110,15 +110,15 @@ class Setting(Generic[T]):
         yield Layer(level=Level.DEFAULT, value=self.default)
 
     def key(self, *, node: NodeId | None = None, bucket: str = "", region: RegionId | None = None) -> str:
-        """Returns the key of the value of the node, the bucket or the region; without one, of the cluster."""
+        """Returns the storage key for the given node, bucket or region, or else for the cluster."""
         return self.key_in(Scope(node=node, bucket=bucket, region=region))
 
     def key_in(self, scope: Scope) -> str:
-        """Does what `key` does, for a scope."""
+        """Returns the storage key for a scope."""
         return self.name + scope.suffix(self.per)
 
     def parse(self, text: str, *, code: str = BAD_VALUE) -> T:
-        """Reads what an operator wrote. Raises InvalidArgument with `code`."""
+        """Parses an operator's input. Raises InvalidArgument with `code`."""
         try:
             return self.kind.parse(text.strip())
         except (InvalidArgument, ValueError) as error:
@@ -128,7 +128,7 @@ class Setting(Generic[T]):
             raise InvalidArgument(code, message, hint=f"allowed: {self.kind.allowed}") from None
 
     def shown(self, text: str) -> str:
-        """Returns a stored text as people read it, or as it is where it cannot be read."""
+        """Formats a stored value for display. An unparsable value is returned unchanged."""
         return next((self.kind.show(value) for value in self._read(text)), text)
 
     def _read(self, text: str) -> tuple[T, ...]:

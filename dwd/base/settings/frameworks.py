@@ -1,4 +1,4 @@
-"""The switches that say which frameworks of compliance hold for the cluster and for each bucket.
+"""The settings that enable compliance frameworks for the cluster and for each bucket.
 
 They stand this low because the doors, the audit trail and the classes of data all read them.
 
@@ -29,14 +29,16 @@ _FRAMEWORKS = {switch.name: framework for framework, switch in ENABLED.items()}
 
 
 def scope_of(key: str) -> Scope | None:
-    """Returns the framework and the bucket that a key of the settings switches; None for any other key."""
-    name, at = split_key(key)
-    return Scope(framework=_FRAMEWORKS[name], bucket=at.bucket) if name in _FRAMEWORKS else None
+    """Returns the framework and bucket that a settings key enables, or None for an unrelated key."""
+    name, scope = split_key(key)
+    return Scope(framework=_FRAMEWORKS[name], bucket=scope.bucket) if name in _FRAMEWORKS else None
 
 
 def frameworks_of(stored: Stored, bucket: str = "") -> frozenset[Framework]:
-    """Returns the frameworks that hold for a bucket; without one, those of the whole cluster.
+    """Returns the frameworks enabled for a bucket, or for the cluster if no bucket is given.
 
-    It takes some microseconds. On the path of requests, keep the answer until the topology is another object.
+    This takes a few microseconds. On the request path, cache the result until the topology object is replaced.
     """
-    return frozenset(one for one, switch in ENABLED.items() if switch.of(stored) or switch.of(stored, bucket=bucket))
+    return frozenset(
+        framework for framework, switch in ENABLED.items() if switch.of(stored) or switch.of(stored, bucket=bucket)
+    )

@@ -1,4 +1,4 @@
-"""The keys under which control keeps the values that operators set.
+"""Defines the keys under which the control group stores settings.
 
     heal.pace                    for the cluster
     heal.pace@node/1f03…         for one node, by its id
@@ -16,7 +16,7 @@ from enum import StrEnum
 from dwd.base.frozen import frozen
 from dwd.base.ids import NodeId, RegionId, hex_id
 
-_OWNED = re.compile(r"(.+?)(?:@node/([0-7][0-9a-f]{15})|@bucket/(.+)|\.([0-9]{1,9}))")
+_SCOPED_KEY = re.compile(r"(.+?)(?:@node/([0-7][0-9a-f]{15})|@bucket/(.+)|\.([0-9]{1,9}))")
 
 
 class Level(StrEnum):
@@ -32,7 +32,7 @@ class Level(StrEnum):
 
 @frozen
 class Scope:
-    """Whom a value is for. With nothing named, that is the whole cluster."""
+    """The node, bucket or region to which a value applies. An empty scope means the whole cluster."""
 
     node: NodeId | None = None
     bucket: str = ""
@@ -40,10 +40,10 @@ class Scope:
 
     @property
     def level(self) -> Level:
-        return next((one for one in (Level.NODE, Level.BUCKET, Level.REGION) if self.suffix(one)), Level.CLUSTER)
+        return next((level for level in (Level.NODE, Level.BUCKET, Level.REGION) if self.suffix(level)), Level.CLUSTER)
 
     def suffix(self, level: Level | None) -> str:
-        """Returns how keys end for the node, the bucket or the region; it is empty where the scope names none."""
+        """Returns the key suffix for `level`, or "" if the scope names nothing at that level."""
         if level is Level.NODE and self.node is not None:
             return f"@node/{hex_id(self.node)}"
         if level is Level.BUCKET and self.bucket:
@@ -57,11 +57,11 @@ CLUSTER = Scope()
 
 
 def split_key(key: str) -> tuple[str, Scope]:
-    """Returns the name of the setting, and whom the value under that key is for."""
-    found = _OWNED.fullmatch(key)
-    if found is None:
+    """Splits a storage key into the setting's name and scope."""
+    match = _SCOPED_KEY.fullmatch(key)
+    if match is None:
         return key, CLUSTER
-    name, node, bucket, region = found.groups()
+    name, node, bucket, region = match.groups()
     return name, Scope(
         node=NodeId(int(node, 16)) if node else None,
         bucket=bucket or "",

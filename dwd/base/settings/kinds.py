@@ -24,18 +24,18 @@ class Kind(ABC, Generic[T]):
     @property
     @abstractmethod
     def allowed(self) -> str:
-        """What may be written, as the end of the sentence "It takes ..."."""
+        """Describes the allowed values, such as "1 to 60 minutes"."""
 
     @abstractmethod
     def parse(self, text: str) -> T:
-        """Raises InvalidArgument or ValueError where the text is no such value, or is out of bounds."""
+        """Parses a value. Raises InvalidArgument or ValueError if it is malformed or out of bounds."""
 
     def store(self, value: T) -> str:
-        """Returns the form that control keeps. It is never empty."""
+        """Formats the value for storage. The result is never empty."""
         return str(value)
 
     def show(self, value: T) -> str:
-        """Returns the form that people read. `parse` reads it too."""
+        """Formats the value for display, in a form that `parse` accepts."""
         return self.store(value)
 
 
@@ -142,7 +142,7 @@ class OneOf(Kind[T]):
         return self.words[word]
 
     def store(self, value: T) -> str:
-        return next(word for word, meant in self.words.items() if meant == value)
+        return next(word for word, candidate in self.words.items() if candidate == value)
 
 
 @frozen(kw_only=False)

@@ -1,7 +1,7 @@
-"""Judges a change of settings before it is made: which values it moves, and which rules it breaks.
+"""Evaluates a proposed settings change: which values it affects and which rules it breaks.
 
-Invariants: only what the change itself brings about counts against it. Settings that contradict each other already,
-say since an upgrade brought a new rule, never stand in the way of another change.
+Invariant: a change is rejected only for problems that it causes. Existing conflicts, such as those from a rule added by
+an upgrade, never block it.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ class Texts:
 
 @frozen
 class Effect:
-    """A value that holds in a scope, or its origin, is another one afterwards."""
+    """A change to a setting's effective value, or to its source level, in one scope."""
 
     setting: AnySetting
     scope: Scope
@@ -36,7 +36,7 @@ class Effect:
 
 
 class Proposal:
-    """`edits` holds the texts that keys are to have; an empty one removes its key."""
+    """A proposed settings change. `edits` maps keys to new values, and an empty value removes its key."""
 
     def __init__(
         self, catalogue: Mapping[str, AnySetting], stored: Mapping[str, str], edits: Mapping[str, str]
@@ -49,39 +49,47 @@ class Proposal:
         ]
 
     def effects(self) -> Iterator[Effect]:
-        """Yields them by name. A node, bucket or region that merely follows the cluster has none of its own."""
-        places = [(setting, CLUSTER) for setting in self._catalogue.values()]
-        places += [(one, scope) for one, scope in self._stored if scope != CLUSTER and one.key_in(scope) in self.edits]
-        for setting, scope in sorted(places, key=lambda place: place[0].name):
+        """Yields the effects by setting name, omitting scopes that only inherit the cluster's value."""
+        targets = [(setting, CLUSTER) for setting in self._catalogue.values()]
+        targets += [
+            (setting, scope)
+            for setting, scope in self._stored
+            if scope != CLUSTER and setting.key_in(scope) in self.edits
+        ]
+        for setting, scope in sorted(targets, key=lambda place: place[0].name):
             before, after = setting.resolve(self.before, scope), setting.resolve(self.after, scope)
             if before != after:
                 yield Effect(setting=setting, scope=scope, before=before, after=after)
 
     def unmoved(self) -> Iterator[tuple[AnySetting, Layer[Any]]]:
-        """Yields the settings that would follow a new tier, and what they would be, had nobody set them."""
+        """Yields each setting whose explicit value overrides a changed tier default, together with that default."""
         for setting in self._catalogue.values():
-            before, after = (_beneath(setting, texts) for texts in (self.before, self.after))
+            before, after = (_resolve_default(setting, texts) for texts in (self.before, self.after))
             if before.value != after.value != setting.of(self.after):
                 yield setting, after
 
     def dangers(self) -> list[str]:
-        """Returns what the change does that no rollback takes back."""
-        moved = (effect for effect in self.effects() if effect.before.value != effect.after.value)
-        return [said for effect in moved if (said := _ask(effect.setting.danger, self.after, effect.scope))]
+        """Returns warnings about the change's irreversible effects."""
+        changed = (effect for effect in self.effects() if effect.before.value != effect.after.value)
+        return [
+            warning
+            for effect in changed
+            if (warning := _evaluate_rule(effect.setting.danger, self.after, effect.scope))
+        ]
 
     def silenced(self) -> Iterator[tuple[AnySetting, str]]:
-        """Yields the values that operators set and that do nothing any more, each with the reason."""
+        """Yields the explicitly set settings that this change makes ineffective, each with the reason."""
         for setting, scope in self._stored:
-            why = self.after.setting(setting.key_in(scope)) and _ask(setting.ineffective, self.after, scope)
-            if why and not _ask(setting.ineffective, self.before, scope):
+            why = self.after.setting(setting.key_in(scope)) and _evaluate_rule(setting.ineffective, self.after, scope)
+            if why and not _evaluate_rule(setting.ineffective, self.before, scope):
                 yield setting, why
 
     def require_consistent(self) -> None:
-        """Raises InvalidArgument settings.contradiction."""
+        """Raises InvalidArgument settings.contradiction if the change introduces a conflict."""
         for scope in dict.fromkeys((CLUSTER, *(scope for _, scope in self._stored))):
             for setting in self._catalogue.values():
-                why = _ask(setting.contradiction, self.after, scope)
-                if why and not _ask(setting.contradiction, self.before, scope):
+                why = _evaluate_rule(setting.contradiction, self.after, scope)
+                if why and not _evaluate_rule(setting.contradiction, self.before, scope):
                     raise InvalidArgument(
                         "settings.contradiction",
                         f"the settings would conflict: {why}",
@@ -92,23 +100,25 @@ class Proposal:
     def require_effective(self) -> None:
         """Raises InvalidArgument settings.ineffective for a value that is set here and would do nothing."""
         for setting, scope in self._stored:
-            if self.edits.get(setting.key_in(scope)) and (why := _ask(setting.ineffective, self.after, scope)):
+            if self.edits.get(setting.key_in(scope)) and (
+                why := _evaluate_rule(setting.ineffective, self.after, scope)
+            ):
                 raise without_effect(
                     setting, why, hint="change that setting first, or change both in one `dwctl settings set`"
                 )
 
 
 def without_effect(setting: AnySetting, why: str, *, hint: str) -> InvalidArgument:
-    """Returns the refusal of a value that would do nothing."""
+    """Returns the error for a value that would have no effect."""
     return InvalidArgument(
         "settings.ineffective", f"{setting.name} would have no effect: {why}", hint=hint, setting=setting.name
     )
 
 
-def _ask(rule: Rule | None, texts: Texts, scope: Scope) -> str:
+def _evaluate_rule(rule: Rule | None, texts: Texts, scope: Scope) -> str:
     return rule(Values(texts, scope)) if rule else ""
 
 
-def _beneath(setting: AnySetting, texts: Texts) -> Layer[Any]:
-    """Returns what would hold if no operator had set it."""
+def _resolve_default(setting: AnySetting, texts: Texts) -> Layer[Any]:
+    """Returns the layer that would apply without an explicit value."""
     return next(layer for layer in setting.layers(texts) if not layer.key)

@@ -23,38 +23,38 @@ Item = TypeVar("Item")
 
 def levels_of(text: str) -> list[int]:
     """Returns the level of each character. An odd level runs from right to left."""
-    kinds = "L" + "".join(_CLASSES.get(unicodedata.bidirectional(one), " ") for one in text)
+    kinds = "L" + "".join(_CLASSES.get(unicodedata.bidirectional(character), " ") for character in text)
     kinds = re.sub("(.)m+", lambda run: run[1] * len(run[0]), kinds)  # W1
     kinds = re.sub("A[^LR]*", lambda run: run[0].replace("E", "N"), kinds).replace("A", "R")  # W2, W3
     kinds = re.sub("(?<=N),(?=N)", "N", re.sub("(?<=E)[+,](?=E)", "E", kinds))  # W4
     kinds = re.sub("[$E]+", lambda run: "E" * len(run[0]) if "E" in run[0] else run[0], kinds)  # W5
     kinds = re.sub("L[^R]*", lambda run: run[0].replace("E", "L"), re.sub("[+$,]", " ", kinds))  # W6, W7
-    for start, end in _bracket_pairs(" " + text):  # N0
+    for start, end in _find_bracket_pairs(" " + text):  # N0
         if inside := kinds[start:end].strip():
             side = "L" if "L" in inside or kinds[:start].rstrip()[-1] == "L" else "R"
             kinds = kinds[:start] + side + kinds[start + 1 : end] + side + kinds[end + 1 :]
     kinds = re.sub("(?<=[REN]) +(?=[REN])", lambda run: "R" * len(run[0]), kinds)  # N1
-    return [{"R": 1, "E": 2, "N": 2}.get(one, 0) for one in kinds[1:]]  # N2, I1
+    return [{"R": 1, "E": 2, "N": 2}.get(kind, 0) for kind in kinds[1:]]  # N2, I1
 
 
 def in_visual_order(line: Sequence[Item], level_of: Callable[[Item], int]) -> list[Item]:
     """Returns the items of one line from left to right (L2)."""
     ordered: list[Item] = []
-    for _, span in groupby(line, lambda one: level_of(one) > 0):
+    for _, span in groupby(line, lambda item: level_of(item) > 0):
         runs = [list(run)[:: -1 if level % 2 else 1] for level, run in groupby(span, level_of)]
-        ordered += (one for run in reversed(runs) for one in run)
+        ordered += (item for run in reversed(runs) for item in run)
     return ordered
 
 
-def _bracket_pairs(text: str) -> list[tuple[int, int]]:
-    pairs, awaited = [], ""
+def _find_bracket_pairs(text: str) -> list[tuple[int, int]]:
+    pairs, closers = [], ""
     starts: list[int] = []
-    for position, one in enumerate(text):
-        if one in _CLOSING:
+    for position, character in enumerate(text):
+        if character in _CLOSING:
             if len(starts) == BRACKET_DEPTH_MAX:
                 break
-            starts, awaited = [*starts, position], awaited + _CLOSING[one]
-        elif (depth := awaited.rfind(one)) >= 0:
+            starts, closers = [*starts, position], closers + _CLOSING[character]
+        elif (depth := closers.rfind(character)) >= 0:
             pairs.append((starts[depth], position))
-            starts, awaited = starts[:depth], awaited[:depth]
+            starts, closers = starts[:depth], closers[:depth]
     return sorted(pairs)

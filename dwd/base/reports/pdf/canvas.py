@@ -19,7 +19,7 @@ from dwd.base.reports.pdf.fonts import EM, Cluster
 from dwd.base.reports.pdf.typesetting import STANDARD_ENCODING, Line, Piece
 
 GLYPHS_PER_FONT = 100
-"""One block of a character map has at most so many entries."""
+"""The maximum number of entries in one block of a character map."""
 MAPPED_CHARACTERS_MAX = 32
 """Readers refuse a glyph that stands for a longer text."""
 _FIRST_CODE = 33
@@ -50,57 +50,59 @@ class TextCanvas(Canvas):
         self._glyphs: dict[Cluster, int] = {}
 
     def draw_line(self, line: Line, x: float, y: float, size: float) -> None:
-        shown = (
+        operations = (
             f"{font} {size} Tf ({escapePDF(b''.join(codes for _, codes in run))}) Tj"
-            for font, run in groupby(map(self._encoded, line), lambda pair: pair[0])
+            for font, run in groupby(map(self._encode_piece, line), lambda pair: pair[0])
         )
-        self.addLiteral(f"BT {x:.2f} {y:.2f} Td {' '.join(shown)} ET")
+        self.addLiteral(f"BT {x:.2f} {y:.2f} Td {' '.join(operations)} ET")
 
     def save(self) -> None:
         clusters = list(self._glyphs)
         for number, start in enumerate(range(0, len(clusters), GLYPHS_PER_FONT)):
-            font = self._font(clusters[start : start + GLYPHS_PER_FONT])
+            font = self._build_font(clusters[start : start + GLYPHS_PER_FONT])
             self._doc.idToObject["BasicFonts"].dict[f"T{number}"] = self._doc.Reference(font)
         super().save()
 
-    def _encoded(self, piece: Piece) -> tuple[str, bytes]:
+    def _encode_piece(self, piece: Piece) -> tuple[str, bytes]:
         if piece.font:
             return self._doc.getInternalFontName(piece.font), piece.cluster.text.encode(STANDARD_ENCODING)
         number, code = divmod(self._glyphs.setdefault(piece.cluster, len(self._glyphs)), GLYPHS_PER_FONT)
         return f"/T{number}", bytes([_FIRST_CODE + code])
 
-    def _font(self, clusters: Sequence[Cluster]) -> PDFDictionary:
+    def _build_font(self, clusters: Sequence[Cluster]) -> PDFDictionary:
         coded = dict(enumerate(clusters, _FIRST_CODE))
         entries = (
-            f"<{code:02x}> <{one.text[:MAPPED_CHARACTERS_MAX].encode('utf-16-be').hex()}>"
-            for code, one in coded.items()
+            f"<{code:02x}> <{cluster.text[:MAPPED_CHARACTERS_MAX].encode('utf-16-be').hex()}>"
+            for code, cluster in coded.items()
         )
         names = PDFArray([_FIRST_CODE, *(f"/g{code}" for code in coded)])
         return PDFDictionary(
             {
                 "Type": "/Font",
                 "Subtype": "/Type3",
-                "FontBBox": PDFArray(_bounds("\n".join(one.outline for one in clusters))),
+                "FontBBox": PDFArray(_compute_bounds("\n".join(cluster.outline for cluster in clusters))),
                 "FontMatrix": PDFArray([1 / EM, 0, 0, 1 / EM, 0, 0]),
                 "FirstChar": _FIRST_CODE,
                 "LastChar": max(coded),
-                "Widths": PDFArray([one.width for one in clusters]),
+                "Widths": PDFArray([cluster.width for cluster in clusters]),
                 "Encoding": PDFDictionary({"Type": "/Encoding", "Differences": names}),
-                "CharProcs": PDFDictionary({f"g{code}": self._stream(_glyph(one)) for code, one in coded.items()}),
+                "CharProcs": PDFDictionary(
+                    {f"g{code}": self._add_stream(_render_glyph(cluster)) for code, cluster in coded.items()}
+                ),
                 "Resources": PDFDictionary({}),
-                "ToUnicode": self._stream(_CHARACTER_MAP.format(count=len(coded), entries="\n".join(entries))),
+                "ToUnicode": self._add_stream(_CHARACTER_MAP.format(count=len(coded), entries="\n".join(entries))),
             }
         )
 
-    def _stream(self, content: str) -> Any:
+    def _add_stream(self, content: str) -> Any:
         return self._doc.Reference(PDFStream(content=content, filters=[PDFZCompress]))
 
 
-def _glyph(cluster: Cluster) -> str:
-    head = " ".join(map(str, (cluster.width, 0, *_bounds(cluster.outline), "d1")))
+def _render_glyph(cluster: Cluster) -> str:
+    head = " ".join(map(str, (cluster.width, 0, *_compute_bounds(cluster.outline), "d1")))
     return f"{head}\n{cluster.outline}\nf" if cluster.outline else head
 
 
-def _bounds(outline: str) -> list[int]:
+def _compute_bounds(outline: str) -> list[int]:
     numbers = [int(word) for word in outline.split() if not word.isalpha()] or [0, 0]
     return [min(numbers[::2]), min(numbers[1::2]), max(numbers[::2]), max(numbers[1::2])]

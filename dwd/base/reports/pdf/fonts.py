@@ -54,53 +54,55 @@ class SystemFonts:
         if text not in self._found:
             script, needed = script_of(text[0]), set(MODIFIERS.sub("", text))
             if script not in self._ranked:
-                self._ranked[script] = sorted(self._files, key=lambda path: _rank(path.stem.lower(), script))
-            able = (path for path in self._ranked[script] if all(self._draws(path, one) for one in needed))
-            self._found[text] = next(able, None)
+                self._ranked[script] = sorted(self._files, key=lambda path: _rank_font(path.stem.lower(), script))
+            candidates = (path for path in self._ranked[script] if all(self._can_draw(path, char) for char in needed))
+            self._found[text] = next(candidates, None)
         return self._found[text]
 
     def shaped(self, text: str, path: Path, *, right_to_left: bool) -> Iterator[Cluster]:
         """Yields the clusters in the order of reading."""
-        font, buffer = self._font(path), uharfbuzz.Buffer()
-        buffer.add_codepoints([ord(one) for one in text])
+        font, buffer = self._load_font(path), uharfbuzz.Buffer()
+        buffer.add_codepoints([ord(character) for character in text])
         buffer.direction, buffer.language = "rtl" if right_to_left else "ltr", "und"
         buffer.guess_segment_properties()
         uharfbuzz.shape(font, buffer, {"liga": False})
         placed = zip(buffer.glyph_infos, buffer.glyph_positions, strict=True)
-        glyphs = {start: list(run) for start, run in groupby(placed, lambda one: one[0].cluster)}
+        glyphs = {start: list(run) for start, run in groupby(placed, lambda pair: pair[0].cluster)}
         for start, end in pairwise([*sorted(glyphs), len(text)]):
             outlines, width = [], 0
             for glyph, position in glyphs[start]:
-                outlines.append(self._outline(path, glyph.codepoint, (width + position.x_offset, position.y_offset)))
+                outlines.append(
+                    self._trace_outline(path, glyph.codepoint, (width + position.x_offset, position.y_offset))
+                )
                 width += position.x_advance
             cluster = Cluster(text[start:end], width, "\n".join(filter(None, outlines)))
             yield self._clusters.setdefault(cluster, cluster)
 
-    def _draws(self, path: Path, character: str) -> bool:
-        glyph = self._font(path).get_nominal_glyph(ord(character))
-        return bool(glyph and (character.isspace() or self._outline(path, glyph, (0, 0))))
+    def _can_draw(self, path: Path, character: str) -> bool:
+        glyph = self._load_font(path).get_nominal_glyph(ord(character))
+        return bool(glyph and (character.isspace() or self._trace_outline(path, glyph, (0, 0))))
 
-    def _outline(self, path: Path, glyph: int, origin: Point) -> str:
+    def _trace_outline(self, path: Path, glyph: int, origin: Point) -> str:
         if (key := (path, glyph, origin)) not in self._outlines:
-            self._font(path).draw_glyph(glyph, _DRAWING, pen := _Pen(origin))
+            self._load_font(path).draw_glyph(glyph, _DRAWING, pen := _Pen(origin))
             self._outlines[key] = "\n".join(pen.operations)
         return self._outlines[key]
 
     @cached_property
     def _files(self) -> list[Path]:
-        """Source: XDG Base Directory Specification."""
-        own = os.environ.get("XDG_DATA_HOME") or f"{os.environ.get('HOME', '')}/.local/share"
-        shared = os.environ.get("XDG_DATA_DIRS") or "/usr/local/share:/usr/share"
-        found = (
+        """The suitable font files in the directories of the XDG Base Directory Specification."""
+        user_dir = os.environ.get("XDG_DATA_HOME") or f"{os.environ.get('HOME', '')}/.local/share"
+        system_dirs = os.environ.get("XDG_DATA_DIRS") or "/usr/local/share:/usr/share"
+        paths = (
             Path(folder, name)
-            for root in filter(None, (own, *shared.split(":")))
+            for root in filter(None, (user_dir, *system_dirs.split(":")))
             for folder, _, names in os.walk(Path(root, "fonts"))
             for name in names
             if name.lower().endswith(_SUFFIXES) and not _UNSUITED.search(name.lower())
         )
-        return sorted(islice(found, FILES_MAX))
+        return sorted(islice(paths, FILES_MAX))
 
-    def _font(self, path: Path) -> Any:
+    def _load_font(self, path: Path) -> Any:
         if path not in self._opened:
             try:
                 blob = uharfbuzz.Blob.from_file_path(path)
@@ -111,7 +113,7 @@ class SystemFonts:
         return self._opened[path]
 
 
-def _rank(name: str, script: str) -> tuple[bool, bool, bool, int]:
+def _rank_font(name: str, script: str) -> tuple[bool, bool, bool, int]:
     return script not in name, not name.startswith("notosans"), "sans" not in name, len(name)
 
 
@@ -123,11 +125,11 @@ class _Pen:
         self._origin = origin
 
     def add(self, operator: str, *coordinates: float) -> None:
-        moved = (str(round(one + self._origin[at % 2])) for at, one in enumerate(coordinates))
+        moved = (str(round(coordinate + self._origin[index % 2])) for index, coordinate in enumerate(coordinates))
         self.operations.append(" ".join((*moved, operator)))
 
 
 _DRAWING = uharfbuzz.DrawFuncs()
 _DRAWING.set_move_to_func(lambda x, y, pen: pen.add("m", x, y))
 _DRAWING.set_line_to_func(lambda x, y, pen: pen.add("l", x, y))
-_DRAWING.set_cubic_to_func(lambda *given: given[-1].add("c", *given[:-1]))
+_DRAWING.set_cubic_to_func(lambda *arguments: arguments[-1].add("c", *arguments[:-1]))

@@ -26,7 +26,7 @@ _MIRRORED = str.maketrans("()[]{}<>«»", ")(][}{><»«")
 
 @frozen(kw_only=False)
 class Piece:
-    """`font` names a standard font. It is empty for a cluster that brings its own outline."""
+    """A cluster with its font and bidi level. `font` is a standard font, or "" if the cluster has an outline."""
 
     cluster: Cluster
     font: str
@@ -42,51 +42,54 @@ def width_of(line: Line) -> float:
 
 def lines_of(text: str, standard: str, fonts: SystemFonts, width: float) -> list[Line]:
     """Returns lines of at most `width` thousandths of the font size, with their pieces from left to right."""
-    lines = (line for part in text.split("\n") for line in _wrapped(_pieces(part, standard, fonts), width))
+    lines = (line for part in text.split("\n") for line in _wrap_lines(_shape_pieces(part, standard, fonts), width))
     return [in_visual_order(line, lambda piece: piece.level) for line in lines]
 
 
-def _pieces(text: str, standard: str, fonts: SystemFonts) -> Iterator[Piece]:
+def _shape_pieces(text: str, standard: str, fonts: SystemFonts) -> Iterator[Piece]:
     if _is_western(text):
-        yield from (_standard(word, standard) for word in re.findall("[^ ]+| ", text))
+        yield from (_make_standard_piece(word, standard) for word in re.findall("[^ ]+| ", text))
         return
-    runs = list(_runs(text, standard, fonts))
+    runs = list(_split_by_font(text, standard, fonts))
     levels = iter(levels_of("".join("x" * len(run) if font == CODE_POINT_FONT else run for run, font in runs)))
     for run, font in runs:
-        for level, same in groupby(zip(run, islice(levels, len(run)), strict=True), lambda pair: pair[1]):
-            part = "".join(one for one, _ in same)
+        for level, group in groupby(zip(run, islice(levels, len(run)), strict=True), lambda pair: pair[1]):
+            part = "".join(char for char, _ in group)
             if isinstance(font, Path):
-                yield from (Piece(one, "", level) for one in fonts.shaped(part, font, right_to_left=level == 1))
+                yield from (Piece(cluster, "", level) for cluster in fonts.shaped(part, font, right_to_left=level == 1))
             elif font == CODE_POINT_FONT:
-                yield from (_standard(code_points(one), font) for one in part)
+                yield from (_make_standard_piece(code_points(char), font) for char in part)
             else:
-                yield from (_standard(one.translate(_MIRRORED) if level == 1 else one, font, level) for one in part)
+                yield from (
+                    _make_standard_piece(char.translate(_MIRRORED) if level == 1 else char, font, level)
+                    for char in part
+                )
 
 
-def _runs(text: str, standard: str, fonts: SystemFonts) -> Iterator[tuple[str, Path | str]]:
+def _split_by_font(text: str, standard: str, fonts: SystemFonts) -> Iterator[tuple[str, Path | str]]:
     """Yields the parts of the text with their fonts. A word stays in one font if any has all of it."""
 
     def font_for(part: str) -> Path | str | None:
         return standard if _is_western(part) else fonts.font_for(part) if MODIFIERS.sub("", part) else None
 
-    for shown, positions in groupby(range(len(text)), lambda position: shows(text, position)):
+    for is_visible, positions in groupby(range(len(text)), lambda position: shows(text, position)):
         part = "".join(text[position] for position in positions)
-        if not shown:
+        if not is_visible:
             yield part, CODE_POINT_FONT
             continue
-        for word in _by_script(part):
-            if whole := font_for(word):
-                yield word, whole
+        for word in _split_by_script(part):
+            if word_font := font_for(word):
+                yield word, word_font
             else:
-                yield from (("".join(same), font or CODE_POINT_FONT) for font, same in groupby(word, font_for))
+                yield from (("".join(group), font or CODE_POINT_FONT) for font, group in groupby(word, font_for))
 
 
-def _by_script(text: str) -> Iterator[str]:
+def _split_by_script(text: str) -> Iterator[str]:
     """Splits the text where its script changes. Marks and joiners stay with their letter."""
     start = 0
-    for position, one in enumerate(text):
-        attached = unicodedata.category(one).startswith("M") or MODIFIERS.match(one)
-        if not attached and script_of(one) != script_of(text[start]):
+    for position, char in enumerate(text):
+        attached = unicodedata.category(char).startswith("M") or MODIFIERS.match(char)
+        if not attached and script_of(char) != script_of(text[start]):
             yield text[start:position]
             start = position
     yield text[start:]
@@ -96,14 +99,14 @@ def _is_western(text: str) -> bool:
     return text.isprintable() and len(text.encode(STANDARD_ENCODING, "ignore")) == len(text)
 
 
-def _standard(text: str, font: str, level: int = 0) -> Piece:
+def _make_standard_piece(text: str, font: str, level: int = 0) -> Piece:
     return Piece(Cluster(text, stringWidth(text, font, EM)), font, level)
 
 
-def _wrapped(pieces: Iterator[Piece], width: float) -> Iterator[Line]:
+def _wrap_lines(pieces: Iterator[Piece], width: float) -> Iterator[Line]:
     line: Line = []
     used = 0.0
-    for word in _words(pieces, width):
+    for word in _split_words(pieces, width):
         if used + width_of(word) > width and line:
             yield line[:-1] if line[-1].cluster.text == " " else line
             line, used = [], 0
@@ -114,14 +117,14 @@ def _wrapped(pieces: Iterator[Piece], width: float) -> Iterator[Line]:
     yield line
 
 
-def _words(pieces: Iterator[Piece], width: float) -> Iterator[Line]:
-    """Yields what must stay on one line: words, or the characters of a word that no line holds."""
-    for _, same in groupby(pieces, lambda piece: piece.cluster.text == " "):
-        if width_of(word := list(same)) <= width:
+def _split_words(pieces: Iterator[Piece], width: float) -> Iterator[Line]:
+    """Yields what must stay on one line: words, or the characters of a word that is wider than a line."""
+    for _, group in groupby(pieces, lambda piece: piece.cluster.text == " "):
+        if width_of(word := list(group)) <= width:
             yield word
             continue
         for piece in word:
             if piece.font in {"", CODE_POINT_FONT}:
                 yield [piece]
             else:
-                yield from ([_standard(one, piece.font, piece.level)] for one in piece.cluster.text)
+                yield from ([_make_standard_piece(char, piece.font, piece.level)] for char in piece.cluster.text)
