@@ -1,4 +1,4 @@
-"""The only ways in which something other than a literal gets into the text of an SQL statement.
+"""Builds the only non-literal text allowed in SQL statements: quoted identifiers and placeholders.
 
 Values never do: they are bound as parameters. A name cannot be bound, so it is checked and quoted here. SQLite, DuckDB
 and PostgreSQL read the result alike. `tools/sql_rule` holds the whole source to this.

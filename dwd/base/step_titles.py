@@ -1,4 +1,4 @@
-"""The titles under which the steps of jobs are shown. Their names are stored in plans and read by programs."""
+"""Maps job step names to display titles. The names themselves are stored in plans and read by programs."""
 
 from __future__ import annotations
 

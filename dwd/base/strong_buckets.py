@@ -44,7 +44,7 @@ class Pact:
 
     @property
     def majority(self) -> int:
-        """How many voters decide."""
+        """The number of voters that form a quorum."""
         return len(self.voters) // 2 + 1
 
 

@@ -1,4 +1,4 @@
-"""Names of the things that events are about: the kind of thing, a slash, and what people call it."""
+"""Builds event subjects of the form KIND/NAME."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from dwd.base.ids import hex_id, job_name
 
 
 def node(name: str) -> str:
-    """A node goes by its name, so that its history can be found after it was removed."""
+    """Identifies a node by name, so that its history can be found after it is removed."""
     return f"node/{name}"
 
 
@@ -15,7 +15,7 @@ def device(device_id: int) -> str:
 
 
 def group(group_id: int) -> str:
-    """A shard goes by its group, and control is group 0."""
+    """Identifies a shard by its Raft group. The control group is 0."""
     return f"group/{group_id}"
 
 

@@ -1,4 +1,4 @@
-"""What a terminal can show: its width, colours, and how many columns a text takes.
+"""Detects terminal width and color support, and measures and wraps text.
 
 Source: no-color.org for NO_COLOR; ECMA-48, section 8.3.117, for the codes of colours.
 """
@@ -10,7 +10,7 @@ from textwrap import wrap
 from typing import TextIO
 
 COLUMNS_UNKNOWN = 80
-"""This width holds for pipes, and for terminals that do not tell their size."""
+"""The fallback width for pipes and for terminals that report no size."""
 COLUMNS_MIN = 20
 """On a terminal that is narrower, lines break anywhere."""
 _CODES = {"bold": "1", "dim": "2", "reverse": "7"}
@@ -18,10 +18,10 @@ _CODES |= {"red": "31", "green": "32", "yellow": "33", "magenta": "35", "cyan": 
 
 
 def width_of(stream: TextIO) -> int:
-    """Returns the columns of now, so that output follows a terminal that is resized. $COLUMNS overrides them."""
-    last_note = os.environ.get("COLUMNS", "")
-    if last_note.isdecimal():
-        return max(COLUMNS_MIN, int(last_note))
+    """Returns the terminal's current width, so that output adapts to resizing. $COLUMNS overrides it."""
+    override = os.environ.get("COLUMNS", "")
+    if override.isdecimal():
+        return max(COLUMNS_MIN, int(override))
     columns = os.get_terminal_size(stream.fileno()).columns if stream.isatty() else 0
     return max(COLUMNS_MIN, columns or COLUMNS_UNKNOWN)
 
@@ -31,7 +31,7 @@ def has_colours(stream: TextIO) -> bool:
 
 
 def styled(text: str, style: str) -> str:
-    """Returns the text between the codes of a style like "bold green"."""
+    """Wraps the text in the ANSI codes for a style such as "bold green"."""
     if not style or not text:
         return text
     return f"\x1b[{';'.join(_CODES[word] for word in style.split())}m{text}\x1b[0m"
@@ -47,7 +47,7 @@ def columns_of(text: str) -> int:
 
 
 def folded(text: str, width: int) -> list[str]:
-    """Returns the text in lines of at most `width` columns. A word is broken only if no line holds it."""
+    """Wraps text to `width` columns. A word is broken only if it is wider than a line."""
     if columns_of(text) <= width:
         return [text]
     if text.isascii():

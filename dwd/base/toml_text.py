@@ -7,14 +7,14 @@ from typing import Any
 
 
 def parse_toml(text: str) -> dict[str, Any]:
-    """Raises ValueError, and nothing else, however deep the nesting or long a number is."""
+    """Parses TOML. Raises only ValueError, even for extreme nesting or huge numbers."""
     try:
-        found = tomllib.loads(text.removeprefix("\ufeff"))
-        repr(found)  # dotted keys and hex numbers pass the parser at any size, and would fail in a message
+        document = tomllib.loads(text.removeprefix("\ufeff"))
+        repr(document)  # dotted keys and hex numbers pass the parser at any size, and would fail in a message
     except tomllib.TOMLDecodeError:
         raise
     except RecursionError:
         raise ValueError("nesting is too deep") from None
     except ValueError:
         raise ValueError("a number has too many digits") from None
-    return found
+    return document

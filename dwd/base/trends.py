@@ -6,11 +6,11 @@ from collections.abc import Sequence
 from statistics import linear_regression
 
 SAMPLES_MIN = 24
-"""At a step of an hour this is a whole day, so the busy hours alone make no trend."""
+"""A full day of hourly samples, so that busy hours alone do not create a trend."""
 
 
 def fall_per_second(values: Sequence[float | None], step_seconds: int) -> float | None:
-    """Returns how fast the values fall, which is negative where they rise. None: there are too few of them."""
+    """Returns the rate of decline (negative for growth), or None if there are too few samples."""
     known = {point * step_seconds: value for point, value in enumerate(values) if value is not None}
     if len(known) < SAMPLES_MIN:
         return None

@@ -1,4 +1,4 @@
-"""Sizes, counts and times, and how people read them. `quantities` and `instants` parse them."""
+"""Defines units and formats sizes, counts and times. `quantities` and `instants` parse them."""
 
 from __future__ import annotations
 
@@ -22,12 +22,12 @@ UNIX_MS_MAX = 253_402_300_799_999
 """The end of the year 9999."""
 
 DAYS_FROM = 2 * DAY_SECONDS
-"""Seconds, from which on what is left is told in days."""
+"""Remaining times of at least this many seconds are shown in days."""
 _SECONDS = {"s": 1, "m": MINUTE_SECONDS, "h": HOUR_SECONDS, "d": DAY_SECONDS}
 
 
 def format_bytes(count: int) -> str:
-    """`count` bytes in binary units with at most one decimal: "4.5 MiB"."""
+    """Formats a size in binary units with at most one decimal: "4.5 MiB"."""
     value = float(count)
     unit = "B"
     for larger in ("KiB", "MiB", "GiB", "TiB"):
@@ -52,7 +52,7 @@ def format_seconds(seconds: int) -> str:
 
 
 def years_seconds(count: int) -> int:
-    """Returns a span that is no shorter than so many years of the calendar, wherever their leap days fall."""
+    """Returns enough seconds to cover `count` calendar years, wherever the leap days fall."""
     return (365 * count + (count + 3) // 4) * DAY_SECONDS
 
 
@@ -103,13 +103,13 @@ def counted(number: int, what: str, plural: str = "", *, commas: bool = False) -
 
 def first_few(names: Iterable[object], most: int = 6) -> str:
     """Names the first `most` and counts the rest: "n1, n2, n3 and 4 more"."""
-    every = [str(name) for name in names]
-    more = len(every) - most
-    return ", ".join(every[:most]) + (f" and {more:,} more" if more > 0 else "")
+    labels = [str(name) for name in names]
+    more = len(labels) - most
+    return ", ".join(labels[:most]) + (f" and {more:,} more" if more > 0 else "")
 
 
 def natural(name: str) -> str:
-    """Returns a key that sorts n2 before n10, wherever in the name the number stands."""
+    """Returns a natural sort key, which puts n2 before n10."""
     return re.sub("[0-9]+", lambda number: number[0].zfill(20), name)
 
 

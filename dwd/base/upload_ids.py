@@ -16,18 +16,18 @@ _MARKED = re.compile(rf"[0-9a-f]{{22}}{MARK}([0-9a-f]{{2}})")
 
 
 def upload_id(random_digits: str, federation: Federation | None) -> str:
-    """Returns the id of an upload that begins here, made of 32 random hex digits."""
+    """Builds a new upload's ID from 32 random hex digits. In a federation, it embeds this region's number."""
     return random_digits if federation is None else f"{random_digits[:22]}{MARK}{federation.own.number:02x}"
 
 
 def other_home(upload: str, federation: Federation | None) -> Region | None:
-    """Returns the other region in which the upload began, while that takes writes or will in a moment."""
+    """Returns the peer region where the upload began, if that region accepts writes or soon will again."""
     if federation is None or (marked := _MARKED.fullmatch(upload)) is None:
         return None
-    home = next((one for one in federation.peers() if one.number == int(marked[1], 16)), None)
+    home = next((peer for peer in federation.peers() if peer.number == int(marked[1], 16)), None)
     return home if home and keeps_uploads(home, federation) else None
 
 
 def keeps_uploads(region: Region, federation: Federation) -> bool:
-    """Returns whether the uploads that began in the region go on."""
+    """Returns whether uploads that began in the region can continue there."""
     return region.takes_writes or Federation(own=region, charter=federation.charter).is_switching()

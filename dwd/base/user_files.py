@@ -22,7 +22,7 @@ from dwd.base.units import MIB, format_bytes
 
 STANDARD_INPUT = "-"
 BYTES_MAX = MIB
-_MARK = "\ufeff"
+_BYTE_ORDER_MARK = "\ufeff"
 _END_OF_FILE = "\x1a"
 """The `copy` command of Windows appends it."""
 _ENCODINGS = (
@@ -31,7 +31,7 @@ _ENCODINGS = (
     ("utf-16-le", codecs.BOM_UTF16_LE, [True, False, True, False]),
     ("utf-16-be", codecs.BOM_UTF16_BE, [False, True, False, True]),
 )
-"""Each has its mark, and says which of the first four bytes are not zero in a text that begins with ASCII."""
+"""Each encoding's name, its byte order mark, and which of the first four bytes are nonzero for ASCII text."""
 _CREDENTIALS = re.compile(
     r"""secret[ \xa0]access[ \xa0]key|access[ \xa0]key[ \xa0]id
     | (?:^|["',;\s])(?:aws_?)?(?:secret[ _]?(?:access_?)?key|access[ _]?key(?:_?id)?)["']?[ ]*[=:,;\t]
@@ -48,24 +48,24 @@ Source = Path | str
 
 def read_bytes(source: Source, *, bytes_max: int = BYTES_MAX) -> bytes:
     """Returns the content unchanged, as a signature needs it."""
-    with _opened(source) as stream:
-        return _bounded(stream.read(bytes_max + 1), bytes_max)
+    with _open_source(source) as stream:
+        return _check_size(stream.read(bytes_max + 1), bytes_max)
 
 
 def read_text(source: Source, *, bytes_max: int = BYTES_MAX) -> str:
     """Returns the text with Unix line ends."""
-    return _unix_lines(decode(read_bytes(source, bytes_max=bytes_max)))
+    return _normalize_newlines(decode(read_bytes(source, bytes_max=bytes_max)))
 
 
 def read_keys(source: Source, *, required: bool = False) -> bytes:
-    """Returns certificates, keys or an identity in UTF-8, also from files that were joined.
+    """Reads certificates, keys or an identity as UTF-8. Concatenated files are accepted.
 
-    These are written in ASCII, so bytes of a code page belong to comments and are left out.
-    With `required` an empty file is an error, for callers to whom no content would mean no key.
+    These formats are ASCII, so undecodable bytes belong to comments and are dropped. With `required`, an empty file is
+    an error, so that it is not mistaken for having no key.
     """
     content = read_bytes(source, bytes_max=4 * BYTES_MAX)
-    text = content.decode(_encoding(content), "ignore")
-    text = _unix_lines(text.translate(dict.fromkeys(map(ord, f"{_MARK}{_END_OF_FILE}\0\ufffd"))))
+    text = content.decode(_detect_encoding(content), "ignore")
+    text = _normalize_newlines(text.translate(dict.fromkeys(map(ord, f"{_BYTE_ORDER_MARK}{_END_OF_FILE}\0\ufffd"))))
     if required and not text.strip():
         raise OSError(errno.ENODATA, "the file is empty")
     return text.encode()
@@ -80,12 +80,12 @@ def read_secret(source: Source, *, whole: bool = False, key_id: str = "") -> str
     if whole:
         secret = read_text(source).rstrip("\n")
     else:
-        with _opened(source) as stream:
+        with _open_source(source) as stream:
             content = stream.readline(BYTES_MAX + 1)
-            if _encoding(content) != "utf-8":  # there the byte of a line end is only a part of a character
+            if _detect_encoding(content) != "utf-8":  # there the byte of a line end is only a part of a character
                 content += stream.read(BYTES_MAX)
             rest = stream.read(BYTES_MAX) if source != STANDARD_INPUT and stream.seekable() else b""
-        text = _unix_lines(decode(_bounded(content, BYTES_MAX)))
+        text = _normalize_newlines(decode(_check_size(content, BYTES_MAX)))
         if _CREDENTIALS.search(text + rest.decode(errors="replace")):
             raise OSError(errno.EINVAL, "it is a credentials file with field names; put only the secret into a file")
         secret = text.partition("\n")[0].strip()
@@ -101,18 +101,18 @@ def read_secret(source: Source, *, whole: bool = False, key_id: str = "") -> str
 
 def decode(content: bytes) -> str:
     """Returns the text without its byte order mark. Line ends stay as they are."""
-    encoding = _encoding(content)
+    encoding = _detect_encoding(content)
     try:
-        good, zero, _ = content.decode(encoding).partition("\0")
-        if not zero:
-            return good.lstrip(_MARK).removesuffix(_END_OF_FILE)
+        valid_text, nul, _ = content.decode(encoding).partition("\0")
+        if not nul:
+            return valid_text.lstrip(_BYTE_ORDER_MARK).removesuffix(_END_OF_FILE)
     except UnicodeDecodeError as error:
-        good = content[: error.start].decode(encoding)
-    line = _unix_lines(good).count("\n") + 1
+        valid_text = content[: error.start].decode(encoding)
+    line = _normalize_newlines(valid_text).count("\n") + 1
     raise OSError(errno.EILSEQ, f"line {line} is not valid {encoding[:6].upper()}; save the file as UTF-8")
 
 
-def _opened(source: Source) -> AbstractContextManager[BinaryIO]:
+def _open_source(source: Source) -> AbstractContextManager[BinaryIO]:
     if source != STANDARD_INPUT:
         try:
             return Path(source).open("rb")
@@ -125,16 +125,16 @@ def _opened(source: Source) -> AbstractContextManager[BinaryIO]:
     return nullcontext(sys.stdin.buffer)
 
 
-def _encoding(content: bytes) -> str:
+def _detect_encoding(content: bytes) -> str:
     start = [bool(byte) for byte in content[:4]]
     return next((name for name, mark, shape in _ENCODINGS if content.startswith(mark) or start == shape), "utf-8")
 
 
-def _bounded(content: bytes, bytes_max: int) -> bytes:
+def _check_size(content: bytes, bytes_max: int) -> bytes:
     if len(content) > bytes_max:
         raise OSError(errno.EFBIG, f"the file is too large: the limit is {format_bytes(bytes_max)}")
     return content
 
 
-def _unix_lines(text: str) -> str:
+def _normalize_newlines(text: str) -> str:
     return text.replace("\r\n", "\n").replace("\r", "\n")

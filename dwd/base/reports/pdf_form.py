@@ -117,14 +117,14 @@ def _build_table(fonts: SystemFonts, section: Section) -> Any:
     bar_width = _WIDTH - sum(widths)
     widths += [bar_width] if section.bars else []
 
-    def cells(row: Sequence[str], style: _Style) -> list[list[Any]]:
+    def build_cells(row: Sequence[str], style: _Style) -> list[list[Any]]:
         return [_build_text(fonts, text, style, widths[column] - _PADDING).parts() for column, text in enumerate(row)]
 
-    body = [cells(row, _BODY) for row in section.rows]
+    body = [build_cells(row, _BODY) for row in section.rows]
     for row, bar in zip(body, section.bars, strict=bool(section.bars)):
         paint: dict[str, Any] = {"fillColor": HexColor(colour(bar.verdict)), "strokeColor": None}
         row.append([Drawing(bar_width, 10, Rect(0, 0, bar_width * bar.share, 8, **paint))] if bar.share else [])
-    head = [cells(section.head, _BOLD)] if section.head else []
+    head = [build_cells(section.head, _BOLD)] if section.head else []
     style: list[Any] = [("VALIGN", (0, 0), (-1, -1), "TOP"), ("LEFTPADDING", (0, 0), (-1, -1), 0)]
     rows: list[list[Any]] = []
     for row in (*head, *body):

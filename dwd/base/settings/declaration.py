@@ -132,7 +132,7 @@ class Setting(Generic[T]):
         return next((self.kind.show(value) for value in self._read(text)), text)
 
     def _read(self, text: str) -> tuple[T, ...]:
-        """Returns the value alone in a tuple, or an empty tuple where there is none: None can be a value."""
+        """Returns `(value,)`, or `()` if the text is empty or invalid. None can be a valid value."""
         try:
             return (self.kind.parse(text),) if text else ()
         except (InvalidArgument, ValueError):

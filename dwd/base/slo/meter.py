@@ -12,7 +12,7 @@ from dwd.base.slo.objectives import Objective, RequestClass, Unit
 from dwd.base.units import MIB
 
 NAMES_MAX = 32
-"""So many buckets and error codes are told apart between two takings."""
+"""The maximum number of distinct buckets, and of error codes, tracked between two calls to `take`."""
 NAME_CHARACTERS_MAX = 64
 
 _SMALL, _LARGE = RequestClass.SMALL, RequestClass.LARGE
@@ -20,7 +20,7 @@ _SMALL, _LARGE = RequestClass.SMALL, RequestClass.LARGE
 
 @dataclass(slots=True, kw_only=True)
 class Count:
-    """What was counted of one series. `buckets` and `codes` tell some of the bad apart."""
+    """The counts of one series. `buckets` and `codes` are partial breakdowns of the bad requests."""
 
     series: str
     total: int = 0
@@ -30,39 +30,39 @@ class Count:
 
     def miss(self, bucket: str, code: str) -> None:
         self.bad += 1
-        _name(self.buckets, bucket, 1)
-        _name(self.codes, code, 1)
+        _count_by_name(self.buckets, bucket, 1)
+        _count_by_name(self.codes, code, 1)
 
     def add(self, other: Count) -> None:
         self.total += other.total
         self.bad += other.bad
-        for mine, theirs in ((self.buckets, other.buckets), (self.codes, other.codes)):
-            for name, bad in theirs.items():
-                _name(mine, name, bad)
+        for target, source in ((self.buckets, other.buckets), (self.codes, other.codes)):
+            for name, bad in source.items():
+                _count_by_name(target, name, bad)
 
 
-_Lanes = Mapping[RequestClass | None, tuple[tuple[Count, float], ...]]
-"""The counts that a bucket's requests go into, with their bounds: by class, and under None for availability."""
+_CountersByClass = Mapping[RequestClass | None, tuple[tuple[Count, float], ...]]
+"""A bucket's counters and their latency bounds, by request class. The key None holds those for availability."""
 
 
 class SloMeter:
-    """One for each process. It counts nothing before it is told the objectives."""
+    """The request counters of one process. It counts nothing until `follow` sets the objectives."""
 
     def __init__(self) -> None:
         self.objectives: tuple[Objective, ...] = ()
         self._counts: dict[str, Count] = {}
-        self._others = self._lanes_of("")
-        self._by_bucket: dict[str, _Lanes] = {}
+        self._others = self._select_counters("")
+        self._by_bucket: dict[str, _CountersByClass] = {}
 
     def follow(self, objectives: tuple[Objective, ...]) -> None:
-        """Counts against these from now on. The counts of those that stay are kept."""
+        """Sets the objectives to count against, keeping the counts of series that remain."""
         if objectives == self.objectives:
             return
         self.objectives = objectives
-        own = [one for one in objectives if one.unit is Unit.REQUESTS]
-        self._counts = {one.series: self._counts.get(one.series) or Count(series=one.series) for one in own}
-        self._others = self._lanes_of("")
-        self._by_bucket = {one.bucket: self._lanes_of(one.bucket) for one in own if one.bucket}
+        request_slos = [slo for slo in objectives if slo.unit is Unit.REQUESTS]
+        self._counts = {slo.series: self._counts.get(slo.series) or Count(series=slo.series) for slo in request_slos}
+        self._others = self._select_counters("")
+        self._by_bucket = {slo.bucket: self._select_counters(slo.bucket) for slo in request_slos if slo.bucket}
 
     def failed(self, bucket: str, code: str) -> None:
         """Counts a valid request that the cluster did not carry out."""
@@ -71,15 +71,15 @@ class SloMeter:
             count.miss(bucket, code)
 
     def served(self, bucket: str, operation: str, kind: RequestClass | None, size: int, seconds: float) -> None:
-        """Counts a valid request that got its answer. SMALL becomes LARGE by `size`; None is not timed."""
-        lanes = self._by_bucket.get(bucket, self._others)
-        for count, _ in lanes[None]:
+        """Counts a successful request. SMALL counts as LARGE above 1 MiB, and `kind=None` skips the latency check."""
+        counters = self._by_bucket.get(bucket, self._others)
+        for count, _ in counters[None]:
             count.total += 1
         if kind is None:
             return
         if size > MIB and kind is _SMALL:
             kind, seconds = _LARGE, seconds * MIB / size
-        for count, bound in lanes[kind]:
+        for count, bound in counters[kind]:
             count.total += 1
             if seconds > bound:
                 count.miss(bucket, operation)
@@ -89,14 +89,16 @@ class SloMeter:
 
     def take(self) -> list[Count]:
         """Returns what was counted since the last call."""
-        taken = []
-        for one in self._counts.values():
-            if one.total:
-                taken.append(
-                    Count(series=one.series, total=one.total, bad=one.bad, buckets=one.buckets, codes=one.codes)
+        counts = []
+        for count in self._counts.values():
+            if count.total:
+                counts.append(
+                    Count(
+                        series=count.series, total=count.total, bad=count.bad, buckets=count.buckets, codes=count.codes
+                    )
                 )
-                one.total, one.bad, one.buckets, one.codes = 0, 0, {}, {}
-        return taken
+                count.total, count.bad, count.buckets, count.codes = 0, 0, {}, {}
+        return counts
 
     def absorb(self, counts: Iterable[Count]) -> None:
         """Adds what the meter of another process has counted."""
@@ -104,16 +106,16 @@ class SloMeter:
             if count.series in self._counts:
                 self._counts[count.series].add(count)
 
-    def _lanes_of(self, bucket: str) -> _Lanes:
-        own = [one for one in self.objectives if one.unit is Unit.REQUESTS and one.bucket in {"", bucket}]
+    def _select_counters(self, bucket: str) -> _CountersByClass:
+        slos = [slo for slo in self.objectives if slo.unit is Unit.REQUESTS and slo.bucket in {"", bucket}]
         return {
-            kind: tuple((self._counts[one.series], one.bound_seconds) for one in own if one.request_class is kind)
+            kind: tuple((self._counts[slo.series], slo.bound_seconds) for slo in slos if slo.request_class is kind)
             for kind in (None, *RequestClass)
         }
 
 
-def _name(names: dict[str, int], name: str, bad: int) -> None:
-    """A request can fail before its bucket's name was checked, so a name may be anything."""
+def _count_by_name(names: dict[str, int], name: str, bad: int) -> None:
+    """Adds to a name's count, skipping invalid names: a request can fail before its bucket name is validated."""
     if name in names:
         names[name] += bad
     elif len(names) < NAMES_MAX and 0 < len(name) <= NAME_CHARACTERS_MAX and name.isascii() and name.isprintable():

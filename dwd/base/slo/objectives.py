@@ -1,4 +1,4 @@
-"""What an objective is, and which ones a tier gives."""
+"""Defines service level objectives and each tier's defaults."""
 
 from __future__ import annotations
 
@@ -46,15 +46,15 @@ class RequestClass(StrEnum):
     SMALL = "small"
     """It reads, writes or deletes one object, and moves 1 MiB at most."""
     LARGE = "large"
-    """It moves more. Its bound holds for each MiB."""
+    """Transfers more than 1 MiB. Its latency bound applies per MiB."""
     LIST = "list"
 
 
 @frozen
 class Objective:
-    """The share `target` of what the indicator counts has to be good. Without a bucket it is about the whole cluster.
+    """Requires the fraction `target` of measurements to be good, in one bucket or in the whole cluster.
 
-    A drill objective without a bound holds each drill against the objective that was agreed for that drill.
+    A drill objective without a bound compares each drill with that drill's own objective.
     """
 
     name: str
@@ -71,18 +71,20 @@ class Objective:
 
     @property
     def allowed(self) -> float:
-        """The share that may be bad."""
+        """The error budget, as a fraction."""
         return round(1 - self.target, 12)
 
     @property
     def series(self) -> str:
-        """Names its counts in control. They outlive a change of target or bound, but not one of what is measured."""
+        """The key of its counts in the control group. It depends on what is measured, not on the target or bound."""
         return f"{self.name}:{self.indicator}:{self.request_class or ''}:{self.bucket}"
 
     @property
     def promise(self) -> str:
         """The objective as a sentence."""
-        return f"{self.target * 100:.8g} % {_claim(self)}" + (f", in bucket {self.bucket}." if self.bucket else ".")
+        return f"{self.target * 100:.8g} % {_describe_condition(self)}" + (
+            f", in bucket {self.bucket}." if self.bucket else "."
+        )
 
 
 class _Level(NamedTuple):
@@ -102,10 +104,10 @@ _LEVELS = {
 
 
 def of_tier(tier: Tier) -> tuple[Objective, ...]:
-    """Returns the objectives that hold without any being applied."""
+    """Returns the tier's default objectives."""
     level, source = _LEVELS[tier], f"tier {tier_name(tier)}"
 
-    def plain(indicator: Indicator, target: float, bound: float = 0.0) -> Objective:
+    def build_objective(indicator: Indicator, target: float, bound: float = 0.0) -> Objective:
         return Objective(name=indicator.value, indicator=indicator, target=target, bound_seconds=bound, source=source)
 
     latencies = (
@@ -120,21 +122,21 @@ def of_tier(tier: Tier) -> tuple[Objective, ...]:
         for kind in RequestClass
     )
     return (
-        plain(Indicator.AVAILABILITY, level.availability),
+        build_objective(Indicator.AVAILABILITY, level.availability),
         *latencies,
-        plain(Indicator.EXPOSURE, level.exposure),
-        plain(Indicator.REPLICATION_LAG, LAG_TARGET, level.lag_seconds),
-        plain(Indicator.DRILL_RTO, DRILL_TARGET),
-        plain(Indicator.DRILL_RPO, DRILL_TARGET),
+        build_objective(Indicator.EXPOSURE, level.exposure),
+        build_objective(Indicator.REPLICATION_LAG, LAG_TARGET, level.lag_seconds),
+        build_objective(Indicator.DRILL_RTO, DRILL_TARGET),
+        build_objective(Indicator.DRILL_RPO, DRILL_TARGET),
     )
 
 
 def in_force(tier: Tier, applied: Iterable[Objective]) -> tuple[Objective, ...]:
     """Returns the tier's objectives and the applied ones. An applied one replaces the tier's of the same name."""
-    return tuple({one.name: one for one in (*of_tier(tier), *applied)}.values())
+    return tuple({objective.name: objective for objective in (*of_tier(tier), *applied)}.values())
 
 
-def _claim(objective: Objective) -> str:
+def _describe_condition(objective: Objective) -> str:
     bound = format_duration(objective.bound_seconds)
     match objective.indicator:
         case Indicator.AVAILABILITY:

@@ -1,4 +1,4 @@
-"""Fields that strangers fill in: what each accepts, said once, for the door that checks it and for whoever asks.
+"""Declares input fields and their rules once, both for validating API requests and for explaining the rules.
 
 A field is declared at module level beside the code that reads it, as metrics are. `dwctl validate` finds all of them
 here, whichever package they belong to.
@@ -22,7 +22,7 @@ class Declared(Protocol):
 
     @property
     def name(self) -> str:
-        """Dotted, the thing first: "bucket.name"."""
+        """A dotted name such as "bucket.name"."""
         ...
 
     @property
@@ -30,24 +30,24 @@ class Declared(Protocol):
 
     @property
     def accepts(self) -> tuple[tuple[str, str], ...]:
-        """(name of a rule, what it allows), in the order in which they are judged."""
+        """Each rule's name and what it allows, in evaluation order."""
         ...
 
     def check(self, text: str) -> None:
-        """Raises InvalidArgument, as the door does."""
+        """Validates the text as the API would. Raises InvalidArgument."""
         ...
 
 
 @frozen
 class Refusal:
-    """How a field says no where its protocol has words of its own for it."""
+    """The protocol-specific error with which a field rejects a value."""
 
     code: str = "validation.refused"
     message: str = ""
     hint: str = ""
     facts: Mapping[str, FieldValue] = field(default_factory=dict)
     repeats_as: str = ""
-    """Under which name the error repeats the beginning of the value to its sender."""
+    """The error field that echoes the start of the rejected value, if any."""
 
 
 PLAIN = Refusal()
@@ -56,14 +56,14 @@ REPEATED_CHARACTERS_MAX = 255
 
 @frozen
 class TextField:
-    """A text. The first rule that does not hold is the one that a refusal names."""
+    """A string field. Its error names the first rule that fails."""
 
     name: str
     about: str
     rules: tuple[Rule, ...]
     refusal: Refusal = PLAIN
     refusals: Mapping[str, Refusal] = field(default_factory=dict)
-    """By the names of rules that are refused in another way."""
+    """Overrides of `refusal`, by rule name."""
 
     @property
     def accepts(self) -> tuple[tuple[str, str], ...]:
@@ -73,7 +73,7 @@ class TextField:
         return all(rule.holds(text) for rule in self.rules)
 
     def check(self, text: str) -> None:
-        """Raises InvalidArgument whose fields are the name of this `field`, the `rule` and what is `allowed`."""
+        """Validates the text. Raises InvalidArgument with the fields `field`, `rule` and `allowed`."""
         for rule in self.rules:
             if not rule.holds(text):
                 refusal = self.refusals.get(rule.name, self.refusal)
@@ -99,7 +99,7 @@ class NumberField:
         return (("number", self.allowed),)
 
     def read(self, text: str) -> int:
-        """Raises as `TextField.check`."""
+        """Parses the number and checks its range. Raises InvalidArgument like `TextField.check`."""
         number = parse_number(text)
         if number is None or not self.at_least <= number <= self.at_most:
             raise refused(self.name, "number", self.allowed, self.refusal, text)
@@ -112,14 +112,14 @@ class NumberField:
 def refused(
     name: str, rule: str, allowed: str, refusal: Refusal = PLAIN, text: str = "", **facts: FieldValue
 ) -> InvalidArgument:
-    """The error of the field `name`, which did not take `text`."""
-    takes = f"{name} accepts {allowed}"
+    """Returns the error for a `text` that the field `name` rejected."""
+    summary = f"{name} accepts {allowed}"
     if refusal.repeats_as:
         facts[refusal.repeats_as] = text[:REPEATED_CHARACTERS_MAX]
     return InvalidArgument(
         refusal.code,
-        refusal.message or takes,
-        hint=refusal.hint or (takes if refusal.message else f"run `dwctl validate explain {name}` to see the rules"),
+        refusal.message or summary,
+        hint=refusal.hint or (summary if refusal.message else f"run `dwctl validate explain {name}` to see the rules"),
         **{**refusal.facts, **facts, "field": name, "rule": rule, "allowed": allowed},
     )
 
@@ -129,22 +129,22 @@ _declared: dict[str, Declared] = {}
 
 
 def declare(what: D) -> D:
-    """Make `what` known to `dwctl validate`. Raises InvariantViolation for a name that another field has."""
+    """Registers a field with `dwctl validate`. Raises InvariantViolation for a duplicate name."""
     if _declared.setdefault(what.name, what) != what:
         raise InvariantViolation(f"duplicate field name {what.name}")
     return what
 
 
 def declared() -> tuple[Declared, ...]:
-    """All fields of the modules that are imported, by name."""
+    """Returns the fields of all imported modules, sorted by name."""
     return tuple(_declared[name] for name in sorted(_declared))
 
 
 def declared_as(name: str) -> Declared:
-    """Raises NotFound validation.no_such_field, which names the nearest."""
-    found = _declared.get(name)
-    if found is None:
-        close = difflib.get_close_matches(name, _declared, n=3, cutoff=0.5)
-        hint = f"did you mean {' or '.join(close)}?" if close else "run `dwctl validate explain` to list the fields"
+    """Looks up a field by name. Raises NotFound validation.no_such_field, with suggestions."""
+    declaration = _declared.get(name)
+    if declaration is None:
+        similar = difflib.get_close_matches(name, _declared, n=3, cutoff=0.5)
+        hint = f"did you mean {' or '.join(similar)}?" if similar else "run `dwctl validate explain` to list the fields"
         raise NotFound("validation.no_such_field", f"unknown field {name[:64]!r}", hint=hint)
-    return found
+    return declaration

@@ -1,4 +1,4 @@
-"""Reading JSON of strangers: bounded in every way, and what two readers could take differently is refused.
+"""Parses untrusted JSON within strict limits, and rejects input that parsers could interpret differently.
 
 A document is read as work in pieces, so that a large one holds no event loop.
 
@@ -35,12 +35,13 @@ _TOKEN = re.compile(
 )
 _WORDS: dict[str, Json] = {"true": True, "false": False, "null": None}
 _TEXT, _SCALAR, _END = "text", "scalar", "end"
-"""What stands at a place, if it is no mark."""
+"""The token kinds other than punctuation."""
 
 
 def read_json(data: bytes, *, bytes_max: int, depth_max: int = DEPTH_MAX, values_max: int = VALUES_MAX) -> Work[Json]:
-    """The value that `data` writes. Raises InvalidArgument validation.json; its fields say which `rule` does not hold,
-    what is `allowed`, and `at` which character.
+    """Parses a JSON document.
+
+    Raises InvalidArgument validation.json with the failed `rule`, what is `allowed`, and the offset `at`.
     """
     if len(data) > bytes_max:
         raise not_json("size", f"at most {bytes_max:,} bytes", at=bytes_max)
@@ -64,72 +65,72 @@ def not_json(rule: str, allowed: str, *, at: int) -> InvalidArgument:
 class _Reader:
     def __init__(self, text: str, depth_max: int, values_max: int) -> None:
         self._text = text
-        self._at = 0
+        self._offset = 0
         self._depth_max = depth_max
         self._values_max = values_max
         self._values = 0
         self._found: Json = None
-        """The text or scalar that `_next` met last."""
+        """The value of the last string or scalar token."""
 
     def document(self) -> Work[Json]:
-        value = yield from self._value(self._next(), 0)
-        if self._next() != _END:
-            raise self._malformed("the end of the document")
+        value = yield from self._value(self._read_token(), 0)
+        if self._read_token() != _END:
+            raise self._syntax_error("the end of the document")
         return value
 
     def _value(self, met: str, depth: int) -> Work[Json]:
         self._values += 1
         if self._values > self._values_max:
-            raise not_json("size", f"at most {self._values_max:,} values", at=self._at)
+            raise not_json("size", f"at most {self._values_max:,} values", at=self._offset)
         if self._values % VALUES_A_PIECE == 0:
             yield
         if met in {_TEXT, _SCALAR}:
             return self._found
         if met not in {"{", "["}:
-            raise self._malformed("a value")
+            raise self._syntax_error("a value")
         if depth == self._depth_max:
-            raise not_json("depth", f"at most {self._depth_max} levels of nested arrays and objects", at=self._at)
-        return (yield from self._object(depth + 1) if met == "{" else self._array(depth + 1))
+            raise not_json("depth", f"at most {self._depth_max} levels of nested arrays and objects", at=self._offset)
+        return (yield from self._parse_object(depth + 1) if met == "{" else self._parse_array(depth + 1))
 
-    def _array(self, depth: int) -> Work[Json]:
-        found: list[Json] = []
-        met = self._next()
-        if met == "]":
-            return found
+    def _parse_array(self, depth: int) -> Work[Json]:
+        items: list[Json] = []
+        token = self._read_token()
+        if token == "]":
+            return items
         while True:
-            found.append((yield from self._value(met, depth)))
-            met = self._next()
-            if met == "]":
-                return found
-            self._expect(met, ",")
-            met = self._next()
+            items.append((yield from self._value(token, depth)))
+            token = self._read_token()
+            if token == "]":
+                return items
+            self._expect(token, ",")
+            token = self._read_token()
 
-    def _object(self, depth: int) -> Work[Json]:
-        found: dict[str, Json] = {}
-        met = self._next()
-        if met == "}":
-            return found
+    def _parse_object(self, depth: int) -> Work[Json]:
+        members: dict[str, Json] = {}
+        token = self._read_token()
+        if token == "}":
+            return members
         while True:
-            self._expect(met, _TEXT)
+            self._expect(token, _TEXT)
             name = str(self._found)
-            if name in found:
-                raise not_json("duplicate", "unique names in an object", at=self._at)
-            self._expect(self._next(), ":")
-            found[name] = yield from self._value(self._next(), depth)
-            met = self._next()
-            if met == "}":
-                return found
-            self._expect(met, ",")
-            met = self._next()
+            if name in members:
+                raise not_json("duplicate", "unique names in an object", at=self._offset)
+            self._expect(self._read_token(), ":")
+            members[name] = yield from self._value(self._read_token(), depth)
+            token = self._read_token()
+            if token == "}":
+                return members
+            self._expect(token, ",")
+            token = self._read_token()
 
-    def _next(self) -> str:
-        """A mark, or _TEXT, _SCALAR or _END."""
-        token = _TOKEN.match(self._text, self._at)
+    def _read_token(self) -> str:
+        """Consumes a token and returns its punctuation character, or _TEXT, _SCALAR or _END."""
+        token = _TOKEN.match(self._text, self._offset)
         if token is None:
-            if self._text[self._at :].strip(" \t\n\r"):
-                raise self._malformed("a value or a delimiter")
+            if self._text[self._offset :].strip(" \t\n\r"):
+                raise self._syntax_error("a value or a delimiter")
             return _END
-        self._at = token.end()
+        self._offset = token.end()
         match token.lastgroup:
             case "mark":
                 return token["mark"]
@@ -139,36 +140,36 @@ class _Reader:
             case "word":
                 self._found = _WORDS[token["word"]]
             case "escaped":
-                self._found = self._escaped(token.end() - 1)
+                self._found = self._parse_escaped_string(token.end() - 1)
                 return _TEXT
             case _:
-                self._found = self._number(token["number"], is_whole=not token["fraction"])
+                self._found = self._parse_number(token["number"], is_whole=not token["fraction"])
         return _SCALAR
 
-    def _escaped(self, start: int) -> str:
-        """A text with escapes in it: only they can bring what UTF-8 cannot."""
+    def _parse_escaped_string(self, start: int) -> str:
+        """Parses a string with escapes. Only escapes can introduce lone surrogates, so they are checked here."""
         try:
-            text, self._at = _DECODER.raw_decode(self._text, start)
+            text, self._offset = _DECODER.raw_decode(self._text, start)
         except JSONDecodeError as error:
             raise not_json("syntax", "a string without control characters or unknown escapes", at=error.pos) from None
         if not UTF8.holds(text):
             raise not_json("encoding", "complete surrogate pairs", at=start)
         return str(text)
 
-    def _number(self, text: str, *, is_whole: bool) -> int | float:
+    def _parse_number(self, text: str, *, is_whole: bool) -> int | float:
         if len(text) > NUMBER_CHARACTERS_MAX:
-            raise not_json("size", f"numbers of at most {NUMBER_CHARACTERS_MAX} characters", at=self._at)
+            raise not_json("size", f"numbers of at most {NUMBER_CHARACTERS_MAX} characters", at=self._offset)
         number = int(text) if is_whole else float(text)
         if not is_whole and not math.isfinite(number):
-            raise not_json("range", "numbers within the range of a double", at=self._at)
+            raise not_json("range", "numbers within the range of a double", at=self._offset)
         return number
 
-    def _expect(self, met: str, wanted: str) -> None:
-        if met != wanted:
-            raise self._malformed("a name in quotes" if wanted == _TEXT else f"a {wanted!r}")
+    def _expect(self, token: str, expected: str) -> None:
+        if token != expected:
+            raise self._syntax_error("a name in quotes" if expected == _TEXT else f"a {expected!r}")
 
-    def _malformed(self, allowed: str) -> InvalidArgument:
-        return not_json("syntax", allowed, at=self._at)
+    def _syntax_error(self, allowed: str) -> InvalidArgument:
+        return not_json("syntax", allowed, at=self._offset)
 
 
 _DECODER = JSONDecoder()

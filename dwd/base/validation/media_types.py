@@ -1,4 +1,4 @@
-"""Content types: as clients declare them, and as lists of allowed ones name them.
+"""Parses content types and matches them against allowlists.
 
 Source: RFC 9110 sections 8.3 and 12.5.1; RFC 6839 (structured syntax suffixes: `image/svg+xml`).
 """
@@ -17,13 +17,13 @@ _ALLOWED = re.compile(rf"\*/\*|{_WORD}/(?:\*|(?:\*\+)?{_WORD})")
 
 
 def essence(declared: str) -> str:
-    """`type/subtype` in lower case without parameters; empty for what is no content type."""
-    found = _DECLARED.fullmatch(declared.strip())
-    return found[1].lower() if found else ""
+    """Returns the lowercase `type/subtype` without parameters, or "" if the content type is invalid."""
+    match = _DECLARED.fullmatch(declared.strip())
+    return match[1].lower() if match else ""
 
 
 def check_allowed(text: str) -> str:
-    """An entry of a list of allowed types (`image/png`, `image/*`, `application/*+json`, `*/*`) in lower case.
+    """Validates and lowercases an allowlist pattern: `image/png`, `image/*`, `application/*+json` or `*/*`.
 
     Raises InvalidArgument validation.media_type.
     """
@@ -39,7 +39,7 @@ def check_allowed(text: str) -> str:
 
 
 def is_allowed(media_type: str, allowed: Iterable[str]) -> bool:
-    """Whether one entry of `allowed` names `media_type`, which is an essence."""
+    """Returns whether a pattern in `allowed` matches `media_type`, which must be normalized by `essence`."""
     kind, _, rest = media_type.partition("/")
     names = {media_type, f"{kind}/*", "*/*"}
     if "+" in rest:

@@ -1,4 +1,4 @@
-"""Names that stand in metric labels, certificates, tables and commands: short, lower case, without spaces."""
+"""Rules for names used in metric labels, certificates, tables and commands: short, lowercase and without spaces."""
 
 from __future__ import annotations
 
@@ -8,6 +8,6 @@ NAME_CHARACTERS_MAX = 63
 
 NAME_FORM = form("a-z, 0-9, dot, dash and underscore, starting with a letter or digit", r"[a-z0-9][a-z0-9._-]*")
 NAME: tuple[Rule, ...] = (length(1, NAME_CHARACTERS_MAX), NAME_FORM)
-"""Of nodes, regions and zones."""
+"""The rules for node, region and zone names."""
 LABEL: tuple[Rule, ...] = (length(0, 64), UTF8, NO_CONTROLS)
-"""What people may call a thing as they like."""
+"""The rules for free-form labels."""

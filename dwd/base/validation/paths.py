@@ -1,4 +1,4 @@
-"""Names that look like paths: whether they stay below where they begin, for S3 and for whoever makes files of them.
+"""Detects path traversal in S3 keys and in names that may become file paths.
 
 Source: AWS "Naming Amazon S3 objects": a key with relative elements is valid if, read from left to right, they never
 outnumber the elements before them. OWASP "Path traversal" for the ways to write the same more than once.
@@ -20,7 +20,7 @@ _RESERVED_ON_WINDOWS = frozenset(
 
 
 def stays_below(path: str) -> bool:
-    """Whether `path` never climbs above where it begins, as AWS counts."""
+    """Returns whether `path` stays below its root, by the rule that AWS uses."""
     if ".." not in path:
         return True
     depth = 0
@@ -35,8 +35,9 @@ def stays_below(path: str) -> bool:
 
 
 def is_plain_path(path: str) -> bool:
-    """Whether `path` names one file below a directory, on every system and however often somebody decodes it: no
-    element that is empty, `.` or `..`, no backslash, drive, control character or name of a device.
+    """Returns whether `path` is a safe relative path on every system, even after repeated percent-decoding.
+
+    It must have no empty, `.` or `..` element, backslash, drive letter, control character or device name.
     """
     for _ in range(DECODINGS_MAX):
         if not _is_plain(path):

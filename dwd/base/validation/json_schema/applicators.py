@@ -18,18 +18,18 @@ from dwd.base.work import Work
 def all_of(nodes: Sequence[Node]) -> Part:
     """Implements allOf, and also $ref, which is one more schema for the same value."""
 
-    def hold(validator: Validator, value: Json, place: Place) -> Work[Failure | None]:
+    def validate(validator: Validator, value: Json, place: Place) -> Work[Failure | None]:
         for node in nodes:
             failure = yield from validator.hold(node, value, place)
             if failure is not None:
                 return failure
         return None
 
-    return hold
+    return validate
 
 
 def any_of(nodes: Sequence[Node]) -> Part:
-    def hold(validator: Validator, value: Json, place: Place) -> Work[Failure | None]:
+    def validate(validator: Validator, value: Json, place: Place) -> Work[Failure | None]:
         failure = None
         for node in nodes:
             failure = yield from validator.hold(node, value, place)
@@ -37,70 +37,70 @@ def any_of(nodes: Sequence[Node]) -> Part:
                 return None
         return failure if len(nodes) == 1 else Failure(place, "anyOf", f"a match for one of {len(nodes)} schemas")
 
-    return hold
+    return validate
 
 
 def one_of(nodes: Sequence[Node]) -> Part:
-    def hold(validator: Validator, value: Json, place: Place) -> Work[Failure | None]:
-        fitting = 0
+    def validate(validator: Validator, value: Json, place: Place) -> Work[Failure | None]:
+        matches = 0
         for node in nodes:
-            fitting += (yield from validator.hold(node, value, place)) is None
+            matches += (yield from validator.hold(node, value, place)) is None
         return (
             None
-            if fitting == 1
-            else Failure(place, "oneOf", f"a match for exactly one of {len(nodes)} schemas, not {fitting}")
+            if matches == 1
+            else Failure(place, "oneOf", f"a match for exactly one of {len(nodes)} schemas, not {matches}")
         )
 
-    return hold
+    return validate
 
 
 def none_of(nodes: Sequence[Node]) -> Part:
-    def hold(validator: Validator, value: Json, place: Place) -> Work[Failure | None]:
+    def validate(validator: Validator, value: Json, place: Place) -> Work[Failure | None]:
         for node in nodes:
             if (yield from validator.hold(node, value, place)) is None:
                 return Failure(place, "not", "values that the schema does not exclude")
         return None
 
-    return hold
+    return validate
 
 
 def if_then_else(nodes: Sequence[Node]) -> Part:
     """Implements if, then and else."""
     condition, then, otherwise = nodes
 
-    def hold(validator: Validator, value: Json, place: Place) -> Work[Failure | None]:
+    def validate(validator: Validator, value: Json, place: Place) -> Work[Failure | None]:
         fits = (yield from validator.hold(condition, value, place)) is None
         return (yield from validator.hold(then if fits else otherwise, value, place))
 
-    return hold
+    return validate
 
 
 def like(pattern: Pattern) -> Part:
     """Implements pattern, which may match any part of a string."""
 
-    def hold(validator: Validator, value: Json, place: Place) -> Work[Failure | None]:
+    def validate(validator: Validator, value: Json, place: Place) -> Work[Failure | None]:
         text = str(value)
         if validator.step(pattern.steps(text)):
             yield
         return None if pattern.is_in(text) else Failure(place, "pattern", f"strings that match {pattern.text[:100]}")
 
-    return hold
+    return validate
 
 
 def dependent_schema(name: str) -> Callable[[Sequence[Node]], Part]:
     """Implements one schema of dependentSchemas, for objects with a member `name`."""
 
-    def part(nodes: Sequence[Node]) -> Part:
-        whole = all_of(nodes)
+    def build_applicator(nodes: Sequence[Node]) -> Part:
+        validate_all = all_of(nodes)
 
-        def hold(validator: Validator, value: Json, place: Place) -> Work[Failure | None]:
+        def validate(validator: Validator, value: Json, place: Place) -> Work[Failure | None]:
             if isinstance(value, dict) and name in value:
-                return (yield from whole(validator, value, place))
+                return (yield from validate_all(validator, value, place))
             return None
 
-        return hold
+        return validate
 
-    return part
+    return build_applicator
 
 
 @frozen
@@ -146,17 +146,17 @@ class Items:
 
 
 def contains(node: Node, at_least: int, at_most: int | None) -> Part:
-    def hold(validator: Validator, value: Json, place: Place) -> Work[Failure | None]:
-        found = 0
+    def validate(validator: Validator, value: Json, place: Place) -> Work[Failure | None]:
+        matches = 0
         for item in value if isinstance(value, list) else ():
-            found += (yield from validator.hold(node, item, place)) is None
-        if found < at_least:
+            matches += (yield from validator.hold(node, item, place)) is None
+        if matches < at_least:
             return Failure(place, "contains", f"at least {at_least} matching items")
-        if at_most is not None and found > at_most:
+        if at_most is not None and matches > at_most:
             return Failure(place, "contains", f"at most {at_most} matching items")
         return None
 
-    return hold
+    return validate
 
 
 def unique(validator: Validator, value: Json, place: Place) -> Work[Failure | None]:

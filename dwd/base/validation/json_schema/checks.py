@@ -1,4 +1,4 @@
-"""Keywords that look at a value alone: its type, its size, its form.
+"""Implements the keywords without subschemas, which check a value's type, size or range.
 
 Source: JSON Schema Validation 2020-12, section 6.
 """
@@ -16,11 +16,11 @@ from dwd.base.validation.json_schema.values import same
 NUMBER = (int, float)
 SHOWN_CHARACTERS_MAX = 100
 CHARACTERS_A_STEP = 20
-"""Of a value in the schema that another one is compared with."""
+"""Comparing against this many characters of a schema value costs one step."""
 
 
 class Unfit(Exception):
-    """The value of a keyword in a schema is not of the kind that it wants."""
+    """A schema keyword has an invalid value. The message says what is expected."""
 
 
 def _is_number(value: Json) -> TypeGuard[float]:
@@ -38,57 +38,59 @@ _TYPES: Mapping[str, Callable[[Json], bool]] = {
 }
 
 
-def _type(given: Json) -> Check:
-    names = given if isinstance(given, list) else [given]
+def _compile_type(spec: Json) -> Check:
+    names = spec if isinstance(spec, list) else [spec]
     if not names or not all(isinstance(name, str) and name in _TYPES for name in names):
         raise Unfit(f"one of {', '.join(_TYPES)}, or a list of them")
     checks = [_TYPES[str(name)] for name in names]
     return Check("type", " or ".join(map(str, names)), object, lambda value: any(check(value) for check in checks))
 
 
-def _enum(given: Json) -> Check:
-    if not isinstance(given, list):
+def _compile_enum(spec: Json) -> Check:
+    if not isinstance(spec, list):
         raise Unfit("a list of values")
-    single = frozenset((isinstance(one, bool), one) for one in given if not isinstance(one, list | dict))
-    others: list[Json] = [one for one in given if isinstance(one, list | dict)]
+    scalars = frozenset((isinstance(item, bool), item) for item in spec if not isinstance(item, list | dict))
+    containers: list[Json] = [item for item in spec if isinstance(item, list | dict)]
 
     def holds(value: Json) -> bool:
         if isinstance(value, list | dict):
-            return any(same(one, value) for one in others)
-        return (isinstance(value, bool), value) in single
+            return any(same(item, value) for item in containers)
+        return (isinstance(value, bool), value) in scalars
 
-    return Check("enum", f"one of {_shown(given)}", object, holds, _steps_of(others))
-
-
-def _const(given: Json) -> Check:
-    return Check("const", f"the value {_shown(given)}", object, lambda value: same(given, value), _steps_of(given))
+    return Check("enum", f"one of {_abbreviate(spec)}", object, holds, _estimate_steps(containers))
 
 
-def _steps_of(given: Json) -> int:
-    """What it costs at most to compare something with `given`."""
-    return len(str(given)) // CHARACTERS_A_STEP
+def _compile_const(spec: Json) -> Check:
+    return Check(
+        "const", f"the value {_abbreviate(spec)}", object, lambda value: same(spec, value), _estimate_steps(spec)
+    )
 
 
-def _shown(given: Json) -> str:
-    return str(given)[:SHOWN_CHARACTERS_MAX]
+def _estimate_steps(value: Json) -> int:
+    """Returns the maximum cost, in steps, of a comparison with the value."""
+    return len(str(value)) // CHARACTERS_A_STEP
 
 
-def _number(keyword: str, words: str, holds: Callable[[float, float], bool]) -> Callable[[Json], Check]:
-    def read(given: Json) -> Check:
-        if not _is_number(given):
+def _abbreviate(value: Json) -> str:
+    return str(value)[:SHOWN_CHARACTERS_MAX]
+
+
+def _define_bound(keyword: str, words: str, holds: Callable[[float, float], bool]) -> Callable[[Json], Check]:
+    def read(limit: Json) -> Check:
+        if not _is_number(limit):
             raise Unfit("a number")
-        return Check(keyword, f"{words} {given}", NUMBER, lambda value: isinstance(value, bool) or holds(value, given))
+        return Check(keyword, f"{words} {limit}", NUMBER, lambda value: isinstance(value, bool) or holds(value, limit))
 
     return read
 
 
-def _multiple_of(given: Json) -> Check:
-    if not _is_number(given) or given <= 0:
+def _compile_multiple_of(divisor: Json) -> Check:
+    if not _is_number(divisor) or divisor <= 0:
         raise Unfit("a number above 0")
-    step = Fraction(str(given))
+    step = Fraction(str(divisor))
     return Check(
         "multipleOf",
-        f"multiples of {given}",
+        f"multiples of {divisor}",
         NUMBER,
         lambda value: isinstance(value, bool) or (Fraction(str(value)) / step).denominator == 1,
         steps=10,
@@ -96,8 +98,8 @@ def _multiple_of(given: Json) -> Check:
 
 
 def _count(keyword: str, kind: type, words: str, *, at_most: bool) -> Callable[[Json], Check]:
-    def read(given: Json) -> Check:
-        limit = whole(given)
+    def read(spec: Json) -> Check:
+        limit = whole(spec)
         if at_most:
             return Check(keyword, f"at most {limit} {words}", kind, lambda value: len(value) <= limit)
         return Check(keyword, f"at least {limit} {words}", kind, lambda value: len(value) >= limit)
@@ -105,23 +107,27 @@ def _count(keyword: str, kind: type, words: str, *, at_most: bool) -> Callable[[
     return read
 
 
-def _required(given: Json) -> Check:
-    names = texts(given)
+def _compile_required(spec: Json) -> Check:
+    names = texts(spec)
     return Check(
-        "required", f"objects with {', '.join(names)[:SHOWN_CHARACTERS_MAX]}", dict, _has_all(names), _steps_of(given)
+        "required",
+        f"objects with {', '.join(names)[:SHOWN_CHARACTERS_MAX]}",
+        dict,
+        _has_all(names),
+        _estimate_steps(spec),
     )
 
 
-def _dependent_required(given: Json) -> Check:
-    if not isinstance(given, dict):
+def _compile_dependent_required(spec: Json) -> Check:
+    if not isinstance(spec, dict):
         raise Unfit("an object whose values are lists of names")
-    wanted = {name: _has_all(texts(names)) for name, names in given.items()}
+    dependencies = {name: _has_all(texts(names)) for name, names in spec.items()}
     return Check(
         "dependentRequired",
         "objects that have all dependent properties",
         dict,
-        lambda value: all(has_all(value) for name, has_all in wanted.items() if name in value),
-        _steps_of(given),
+        lambda value: all(has_all(value) for name, has_all in dependencies.items() if name in value),
+        _estimate_steps(spec),
     )
 
 
@@ -131,34 +137,34 @@ def _has_all(names: list[str]) -> Callable[[dict[str, Json]], bool]:
 
 
 def whole(given: Json) -> int:
-    """Raises Unfit."""
+    """Returns the value as a non-negative integer, or raises Unfit."""
     if not _is_number(given) or given != int(given) or given < 0:
         raise Unfit("a non-negative integer")
     return int(given)
 
 
 def texts(given: Json) -> list[str]:
-    """Raises Unfit."""
-    if not isinstance(given, list) or not all(isinstance(one, str) for one in given):
+    """Returns the value as a list of strings, or raises Unfit."""
+    if not isinstance(given, list) or not all(isinstance(item, str) for item in given):
         raise Unfit("a list of names")
-    return [str(one) for one in given]
+    return [str(item) for item in given]
 
 
 CHECKS: Mapping[str, Callable[[Json], Check]] = {
-    "type": _type,
-    "enum": _enum,
-    "const": _const,
-    "minimum": _number("minimum", "numbers from", lambda value, limit: value >= limit),
-    "maximum": _number("maximum", "numbers up to", lambda value, limit: value <= limit),
-    "exclusiveMinimum": _number("exclusiveMinimum", "numbers above", lambda value, limit: value > limit),
-    "exclusiveMaximum": _number("exclusiveMaximum", "numbers below", lambda value, limit: value < limit),
-    "multipleOf": _multiple_of,
+    "type": _compile_type,
+    "enum": _compile_enum,
+    "const": _compile_const,
+    "minimum": _define_bound("minimum", "numbers from", lambda value, limit: value >= limit),
+    "maximum": _define_bound("maximum", "numbers up to", lambda value, limit: value <= limit),
+    "exclusiveMinimum": _define_bound("exclusiveMinimum", "numbers above", lambda value, limit: value > limit),
+    "exclusiveMaximum": _define_bound("exclusiveMaximum", "numbers below", lambda value, limit: value < limit),
+    "multipleOf": _compile_multiple_of,
     "minLength": _count("minLength", str, "characters", at_most=False),
     "maxLength": _count("maxLength", str, "characters", at_most=True),
     "minItems": _count("minItems", list, "items", at_most=False),
     "maxItems": _count("maxItems", list, "items", at_most=True),
     "minProperties": _count("minProperties", dict, "members", at_most=False),
     "maxProperties": _count("maxProperties", dict, "members", at_most=True),
-    "required": _required,
-    "dependentRequired": _dependent_required,
+    "required": _compile_required,
+    "dependentRequired": _compile_dependent_required,
 }

@@ -1,7 +1,7 @@
-"""A schema that documents are held against.
+"""A compiled JSON Schema that validates documents.
 
-Offered are the keywords of 2020-12 without anchors, dynamic references and `unevaluated…`. A reference leads to a place
-in the same schema: nothing is ever fetched. `format` is a remark that refuses nothing, as the standard has it.
+It supports draft 2020-12 except anchors, dynamic references and `unevaluated…`. References must stay within the schema,
+so nothing is fetched. As in the standard, `format` is only an annotation.
 """
 
 from __future__ import annotations
@@ -20,8 +20,9 @@ class Schema:
         self._root = root
 
     def check(self, value: Json) -> Work[None]:
-        """Raises InvalidArgument validation.schema_refused; its fields say at which `place` which `keyword` does not
-        hold, and what is `allowed`.
+        """Validates a document.
+
+        Raises InvalidArgument validation.schema_refused with the `place`, the failed `keyword`, and what is `allowed`.
         """
         failure = yield from Validator().hold(self._root, value, None)
         if failure is not None:
@@ -37,5 +38,5 @@ class Schema:
 
 
 def read_schema(document: Json) -> Work[Schema]:
-    """Raises InvalidArgument validation.schema, which says where and why."""
+    """Compiles a schema. Raises InvalidArgument validation.schema with the location and reason."""
     return Schema((yield from Reader(document).read()))

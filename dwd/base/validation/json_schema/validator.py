@@ -90,7 +90,7 @@ class Validator:
         if not node.parts:
             return None
         if self._depth == DEPTH_MAX:
-            raise _too_much(f"at most {DEPTH_MAX} levels of nested schemas")
+            raise _limit_error(f"at most {DEPTH_MAX} levels of nested schemas")
         self._depth += 1
         for kind, part in node.parts:
             if isinstance(value, kind):
@@ -107,7 +107,7 @@ class Validator:
         if self._steps < self._pause:
             return False
         if self._steps > STEPS_MAX:
-            raise _too_much(f"at most {STEPS_MAX:,} comparisons")
+            raise _limit_error(f"at most {STEPS_MAX:,} comparisons")
         self._pause = self._steps + STEPS_A_PIECE
         return True
 
@@ -121,7 +121,7 @@ def pointer(place: Place) -> str:
     return ("/" + "/".join(reversed(names)))[-POINTER_CHARACTERS_MAX:]
 
 
-def _too_much(allowed: str) -> InvalidArgument:
+def _limit_error(allowed: str) -> InvalidArgument:
     return InvalidArgument(
         "validation.schema_steps",
         "Validating the document against its schema would take too long.",

@@ -1,4 +1,4 @@
-"""JSON values compared as JSON Schema does: 1 and 1.0 are one number, true and 1 are not the same."""
+"""Compares values by JSON Schema's rules: 1 equals 1.0, but true does not equal 1."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from dwd.base.work import Work
 
 
 def same(one: Json, other: Json) -> bool:
-    """Takes no longer than the smaller of both has values."""
+    """Returns whether two values are equal, in time proportional to the smaller one."""
     if isinstance(one, bool) or isinstance(other, bool):
         return one is other
     if isinstance(one, list) and isinstance(other, list):
@@ -23,32 +23,32 @@ def same(one: Json, other: Json) -> bool:
 def all_differ(validator: Validator, values: list[Json]) -> Work[bool]:
     """Whether no two are the same."""
     numbers: dict[Hashable, int] = {}
-    """By what a value is made of: equal values get one number, so that comparing goes no deeper than a level."""
+    """Interned values. Equal values share a number, so comparisons go only one level deep."""
     seen: set[int] = set()
     for value in values:
-        number = yield from _numbered(validator, value, numbers)
+        number = yield from _intern_value(validator, value, numbers)
         if number in seen:
             return False
         seen.add(number)
     return True
 
 
-def _numbered(validator: Validator, value: Json, numbers: dict[Hashable, int]) -> Work[int]:
+def _intern_value(validator: Validator, value: Json, numbers: dict[Hashable, int]) -> Work[int]:
     if validator.step():
         yield
-    made_of: Hashable
+    key: Hashable
     if isinstance(value, list):
         items: list[int] = []
         for item in value:
-            number = yield from _numbered(validator, item, numbers)
+            number = yield from _intern_value(validator, item, numbers)
             items.append(number)
-        made_of = ("array", tuple(items))
+        key = ("array", tuple(items))
     elif isinstance(value, dict):
         members: set[tuple[str, int]] = set()
         for name, member in value.items():
-            number = yield from _numbered(validator, member, numbers)
+            number = yield from _intern_value(validator, member, numbers)
             members.add((name, number))
-        made_of = ("object", frozenset(members))
+        key = ("object", frozenset(members))
     else:
-        made_of = (isinstance(value, bool), value)
-    return numbers.setdefault(made_of, len(numbers))
+        key = (isinstance(value, bool), value)
+    return numbers.setdefault(key, len(numbers))
