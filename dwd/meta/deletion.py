@@ -1,5 +1,7 @@
-"""Deleting a bucket: begin in the control group, seal every shard that may hold its keys, verify emptiness, finish;
-or undo all of it.
+"""Deletes a bucket in steps, and undoes them if the deletion is refused.
+
+A deletion begins in the control group, seals every shard that may hold the bucket's keys, verifies emptiness, and
+finishes.
 
 Every step can be repeated, so a deletion that broke off half-way is completed, or undone, by the next one. Each
 deletion has its own epoch, so steps of an older one that come late change nothing. A bucket that plainly holds objects
@@ -34,13 +36,13 @@ Hook = Callable[[BucketRow, float], Awaitable[None]]
 """Takes the bucket and a deadline. It may be called several times for one deletion."""
 
 SENDING_PAUSES = (0.1, 0.2, 0.4, 0.8, 1.5, 2.0)
-"""Seconds between the looks at whether other regions have heard that the bucket's last objects were deleted."""
+"""The seconds between checks that the bucket's last deletions have reached the other regions."""
 UNDO_SECONDS = 10.0
-"""A hook may use up the caller's time. Undoing the deletion may take so much longer."""
+"""Extra time for undoing a deletion, because a hook may use up the caller's deadline."""
 
 
 class Steps(Protocol):
-    """What deletion asks of `MetaClient`."""
+    """The methods of `MetaClient` that deletion uses."""
 
     async def control(self, command: ControlCommand, *, deadline: float) -> Receipt: ...
 
@@ -62,8 +64,10 @@ async def delete_bucket(
     checks: Sequence[Hook] = (),
     finalizers: Sequence[Hook] = (),
 ) -> None:
-    """`begun_under`: only go on with the deletion of that epoch. Raises NotFound, Conflict objects.bucket_not_empty,
-    Unavailable while this node knows of no shard: a bucket that is looked for nowhere would be found empty.
+    """Deletes an empty bucket. If `begun_under` is set, only resumes the deletion with that epoch.
+
+    Raises NotFound, or Conflict objects.bucket_not_empty. Raises Unavailable while this node knows no shards, because
+    every bucket would then appear empty.
     """
     if not steps.holders(name):
         raise Unavailable("meta.no_shards", "this node has not loaded the shard map yet")
@@ -71,12 +75,12 @@ async def delete_bucket(
         await _refuse_early(steps, name, checks, deadline)
     begun = await steps.control(BeginDeleteBucket(name=name, epoch=begun_under), deadline=deadline)
     epoch = begun.count
-    if (row := await _deleting(steps, name, epoch, deadline)) is None:
+    if (row := await _read_deleting_bucket(steps, name, epoch, deadline)) is None:
         return
     await _run_hooks(steps, row, checks, deadline)
     seal = SealBucket(bucket=name, bucket_epoch=epoch)
     sealed = [await _seal(steps, group, seal, deadline) for group in steps.holders(name)]
-    if (refusal := _refusal(name, sealed)) is not None:
+    if (refusal := _find_refusal(name, sealed)) is not None:
         await _undo(steps, name, epoch, deadline)
         raise refusal
     await _run_hooks(steps, row, finalizers, deadline)
@@ -96,8 +100,8 @@ async def _run_hooks(steps: Steps, row: BucketRow, hooks: Sequence[Hook], deadli
         raise
 
 
-async def _deleting(steps: Steps, name: str, epoch: int, deadline: float) -> BucketRow | None:
-    """Returns None if somebody else has finished this deletion. Raises Conflict if the bucket is in use again."""
+async def _read_deleting_bucket(steps: Steps, name: str, epoch: int, deadline: float) -> BucketRow | None:
+    """Returns the bucket's row, or None if the deletion has finished. Raises Conflict if its epoch has changed."""
     row = (await steps.read_group(CONTROL_GROUP, GetBucket(name=name), deadline=deadline)).bucket
     if row is not None and row.epoch != epoch:
         raise Conflict("meta.bucket_not_deleting", f"bucket {name} was modified concurrently", epoch=row.epoch)
@@ -105,7 +109,10 @@ async def _deleting(steps: Steps, name: str, epoch: int, deadline: float) -> Buc
 
 
 async def _seal(steps: Steps, group: GroupId, seal: SealBucket, deadline: float) -> Receipt:
-    """Tombstones go with their bucket. A region that had not got them would bring the deleted objects back."""
+    """Seals the bucket in one shard, and waits briefly for its tombstones to be replicated.
+
+    Tombstones are deleted with their bucket. A region that missed them would restore the deleted objects.
+    """
     sealed = await steps.shard(group, seal, deadline=deadline)
     for pause in SENDING_PAUSES:
         if sealed.count or sealed.existed or not sealed.more:
@@ -115,19 +122,19 @@ async def _seal(steps: Steps, group: GroupId, seal: SealBucket, deadline: float)
     return sealed
 
 
-def _refusal(name: str, sealed: list[Receipt]) -> Conflict | Unavailable | None:
+def _find_refusal(name: str, sealed: list[Receipt]) -> Conflict | Unavailable | None:
     if objects := sum(receipt.count for receipt in sealed):
-        return _not_empty(name, objects)
+        return _build_not_empty_error(name, objects)
     if any(receipt.existed for receipt in sealed):
         return Conflict(
             "objects.bucket_not_empty",
             f"bucket {name} is not empty: it has unresolved conflicts with writes from another region",
             hint=f"ask an operator to discard them with `dwctl geo conflict resolve {name} --all --keep current`",
         )
-    return _not_sent(name) if any(receipt.more for receipt in sealed) else None
+    return _build_unreplicated_error(name) if any(receipt.more for receipt in sealed) else None
 
 
-def _not_sent(name: str) -> Unavailable:
+def _build_unreplicated_error(name: str) -> Unavailable:
     return Unavailable(
         "geo.deletions_unsent",
         f"deletions in bucket {name} have not been replicated to every region yet",
@@ -135,7 +142,7 @@ def _not_sent(name: str) -> Unavailable:
     )
 
 
-def _not_empty(name: str, objects: int) -> Conflict:
+def _build_not_empty_error(name: str, objects: int) -> Conflict:
     return Conflict(
         "objects.bucket_not_empty",
         f"bucket {name} is not empty: it contains {counted(objects, 'object')}",
@@ -145,7 +152,7 @@ def _not_empty(name: str, objects: int) -> Conflict:
 
 
 async def _refuse_early(steps: Steps, name: str, checks: Sequence[Hook], deadline: float) -> None:
-    """While a bucket is being deleted nobody can use it: not worth it for one that is in use. The seal decides."""
+    """Refuses a deletion that would clearly fail, before it makes the bucket unusable. Sealing is the final check."""
     row = (await steps.read_group(CONTROL_GROUP, GetBucket(name=name), deadline=deadline)).bucket
     if row is None or row.state is not BucketState.ACTIVE:
         return
@@ -154,14 +161,16 @@ async def _refuse_early(steps: Steps, name: str, checks: Sequence[Hook], deadlin
     objects = 0
     for group in steps.holders(name):
         usage = await steps.read_group(group, GetUsage(bucket=name), deadline=deadline)
-        objects += sum(found.objects for found in usage.buckets)
+        objects += sum(bucket_usage.objects for bucket_usage in usage.buckets)
     if objects:
-        raise _not_empty(name, objects)
+        raise _build_not_empty_error(name, objects)
 
 
 async def _undo(steps: Steps, name: str, epoch: int, deadline: float) -> None:
-    """A new epoch first: shards then accept writes of those who saw the bucket active again, and of nobody older. If
-    somebody else has undone it, or begun again, the rest is theirs.
+    """Cancels the deletion, then unseals the shards under the bucket's new epoch.
+
+    Shards then accept only writers that have seen the bucket active again. If another caller has already canceled or
+    restarted the deletion, that caller does the rest.
     """
     with suppress(Conflict, NotFound):
         cancelled = await steps.control(CancelDeleteBucket(name=name, epoch=epoch), deadline=deadline)
@@ -172,7 +181,9 @@ async def _undo(steps: Steps, name: str, epoch: int, deadline: float) -> None:
 async def _abort_uploads(steps: Steps, group: GroupId, name: str, epoch: int, deadline: float) -> None:
     while True:
         page = await steps.read_group(group, ListUploads(bucket=name), deadline=deadline)
-        if page.uploads and await _deleting(steps, name, epoch, deadline) is None:  # they may be of a later bucket
+        if (
+            page.uploads and await _read_deleting_bucket(steps, name, epoch, deadline) is None
+        ):  # they may be of a later bucket
             return
         for row in page.uploads:
             command = AbortUpload(bucket=row.bucket, key=row.key, upload=row.upload)

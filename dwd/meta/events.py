@@ -1,4 +1,4 @@
-"""Records an event that no command of the control group implies."""
+"""Records cluster events that no other control group command generates."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ class Proposing(Protocol):
 
 
 async def record(meta: Proposing, event: RecordEvent, *, deadline: float, fence: Fence | None = None) -> None:
-    """Adds the event to the history, unless control is of a version that keeps none. Raises what proposals raise."""
+    """Adds the event to the history, unless the control group's version has none. Raises if the proposal fails."""
     try:
         _ = await meta.control(event, deadline=deadline, fence=fence)
     except Conflict as error:

@@ -1,4 +1,4 @@
-"""Puts a job's fence on the commands of code that knows nothing of the job.
+"""Attaches a job's fencing token to the commands of code that is unaware of the job.
 
 Hazard: tasks that start inside a scope share it until it ends. None of them may propose for other callers.
 """
@@ -16,13 +16,13 @@ _scope: ContextVar[Sequence[Fence]] = ContextVar("dwd_fence", default=())
 
 @contextmanager
 def fenced_by(fence: Fence) -> Iterator[None]:
-    """Has `MetaClient` send the commands for control and shards under this fence, unless they bring their own."""
-    before = _scope.set(shared := [fence])
+    """Makes `MetaClient` attach this fence to control and shard commands that have none of their own."""
+    token = _scope.set(shared := [fence])
     try:
         yield
     finally:
         shared.clear()
-        _scope.reset(before)
+        _scope.reset(token)
 
 
 def current_fence() -> Fence | None:

@@ -1,4 +1,4 @@
-"""Completes answers in which a shard names blocks whose rows another shard has (`resharding.foreign`)."""
+"""Resolves the blocks in a query result whose rows belong to another shard (see `resharding.foreign`)."""
 
 from __future__ import annotations
 
@@ -28,17 +28,17 @@ WAYS: dict[type[Any], str] = {
     InspectionAnswer: "found",
     InspectedVersion: "blocks",
 }
-"""The field that leads to the blocks in each answer that has any, and in its parts."""
+"""For each result type or nested type, the field that leads to its blocks."""
 
 
 def foreign_in(value: object) -> list[PlacedBlock]:
-    """Returns the blocks of an answer that have yet to be asked for."""
+    """Returns the blocks in a query result that must be looked up in another shard."""
     if isinstance(value, PlacedBlock):
         return [value] if value.foreign else []
     if isinstance(value, tuple):
-        return [placed for one in value for placed in foreign_in(one)]
-    way = WAYS.get(type(value))
-    return [] if way is None else foreign_in(getattr(value, way))
+        return [placed for element in value for placed in foreign_in(element)]
+    field_name = WAYS.get(type(value))
+    return [] if field_name is None else foreign_in(getattr(value, field_name))
 
 
 async def completed(
@@ -47,24 +47,31 @@ async def completed(
     group_of: Callable[[str, str], GroupId],
     ask: Callable[[GroupId, FindClaimed], Awaitable[ClaimedAnswer]],
 ) -> A:
-    """Raises what asking raises, and NotFound meta.no_such_manifest where the object has gone since the answer."""
+    """Returns the answer with its foreign blocks resolved by the shards that own them.
+
+    Raises whatever `ask` raises, including NotFound meta.no_such_manifest if the object has since been deleted.
+    """
     by_owner: defaultdict[GroupId, dict[BlockId, None]] = defaultdict(dict)
     for placed in foreign:
         by_owner[group_of(placed.owned.bucket, placed.owned.key)][placed.owned.stored.block] = None
-    found: dict[BlockId, PlacedBlock] = {}
-    for owner, wanted in by_owner.items():
-        names = tuple(wanted)
-        for page in (names[at : at + NAMES_MAX] for at in range(0, len(names), NAMES_MAX)):
-            found.update(zip(page, (await ask(owner, FindClaimed(names=page))).blocks, strict=True))
-    filled: A = _filled(answer, found)
+    resolved: dict[BlockId, PlacedBlock] = {}
+    for owner, block_ids in by_owner.items():
+        names = tuple(block_ids)
+        for page in (names[start : start + NAMES_MAX] for start in range(0, len(names), NAMES_MAX)):
+            resolved.update(zip(page, (await ask(owner, FindClaimed(names=page))).blocks, strict=True))
+    filled: A = _fill_in_blocks(answer, resolved)
     return filled
 
 
-def _filled(value: Any, found: dict[BlockId, PlacedBlock]) -> Any:
+def _fill_in_blocks(value: Any, found: dict[BlockId, PlacedBlock]) -> Any:
     if isinstance(value, PlacedBlock) and value.foreign:
-        there = found[value.owned.stored.block]
-        return replace(value, owned=there.owned, member=there.member, foreign=False)
+        source = found[value.owned.stored.block]
+        return replace(value, owned=source.owned, member=source.member, foreign=False)
     if isinstance(value, tuple):
-        return tuple(_filled(one, found) for one in value)
-    way = WAYS.get(type(value))
-    return value if way is None else replace(value, **{way: _filled(getattr(value, way), found)})
+        return tuple(_fill_in_blocks(element, found) for element in value)
+    field_name = WAYS.get(type(value))
+    return (
+        value
+        if field_name is None
+        else replace(value, **{field_name: _fill_in_blocks(getattr(value, field_name), found)})
+    )

@@ -1,15 +1,14 @@
-"""Bounds the staleness of this node's copy of the control group. Authentication checks it before trusting the copy.
+"""Bounds the staleness of this node's control group replica, which authentication relies on.
 
-Every CONFIRM_SECONDS a linearizable read of the control group is begun. When it returns, the copy has applied all that
-the leader had committed at that time, confirmed by a quorum: the copy is as fresh as the moment the read began, and may
-be trusted for FRESHNESS_SECONDS from then. So whatever was revoked is refused here at most FRESHNESS_SECONDS later, and
-a request costs two looks at a clock, not a round trip.
+A linearizable read of the control group starts every CONFIRM_SECONDS. When it returns, the replica has applied
+everything committed before the read began. The replica is trusted for FRESHNESS_SECONDS from that beginning, so a
+revocation takes effect within that time. A request costs two clock reads instead of a round trip.
 
-A leader that was only *heard* proves nothing: applying may be paused (a full disk), or the leader deposed. A replica in
-quarantine or stopped is not believed at all, however lately it was confirmed.
+Hearing from a leader proves nothing: applying may be paused by a full disk, or the leader may be deposed. A quarantined
+or stopped replica is never trusted, however recently it was confirmed.
 
-Hazard: a machine that was suspended may count none of it on the monotonic clock. So the wall clock must agree: a copy
-whose age by either clock is past the limit is confirmed again. A wall clock that jumps costs one confirmation.
+Hazard: the monotonic clock may stop while a machine is suspended. The replica is therefore also confirmed again if it
+is too old by the wall clock. A wall clock jump costs one confirmation.
 """
 
 from __future__ import annotations
@@ -25,21 +24,21 @@ from dwd.raft.status import GroupStatus
 from dwd.runtime.pulse import get_pulse
 
 FRESHNESS_SECONDS = 5.0
-"""What was revoked longer ago is honoured by no node."""
+"""The maximum time until every node enforces a revocation."""
 CONFIRM_SECONDS = 1.0
-"""Between the beginnings of two confirmations, unless somebody waits for one."""
+"""The interval between confirmations, unless a caller is waiting for one."""
 QUIET_PULSES = 2
-"""Between two confirmations in a quiet cluster, where they share their frames with its pulse."""
+"""The heartbeats between confirmations in an idle cluster, where both share network frames."""
 RETRY_SECONDS = 0.25
-"""After a failed confirmation, while the copy is still fresh."""
+"""The retry interval after a failed confirmation, while the replica is still fresh."""
 ANSWER_SECONDS = 4.0
-"""How long one confirmation may take. A late one of a busy leader still counts."""
+"""The timeout of one confirmation. A slow response from a busy leader still counts."""
 AGAIN_SECONDS = 0.05
-"""Between two attempts at a confirmation that somebody waits for, or that is the first of all."""
+"""The retry interval for the first confirmation, and whenever a caller is waiting."""
 WAIT_SECONDS = 1.0
-"""How long a caller waits for a copy that is too old: after a pause of this process it is confirmed within that."""
+"""How long a caller waits for a stale replica. This is enough to confirm it after a process pause."""
 LED_WAIT_SECONDS = 15.0
-"""A caller waits so long while control has a leader: the cluster is only busy, and a refusal fails uploads."""
+"""The longer wait while the control group has a leader. The cluster is only busy, and refusing would fail uploads."""
 START_SECONDS = 5.0
 """How long after the listeners open callers wait for the first confirmation, while other nodes reconnect."""
 STARVED_AGE_SECONDS, STARVED_LAG_SECONDS = 2.0, 0.1
@@ -50,21 +49,21 @@ HINT = (
 
 
 class Freshness:
-    """One a node, on its event loop."""
+    """Tracks when the replica was last confirmed current. Each node has one instance, used on its event loop."""
 
     def __init__(self, host: Consensus, clock: Clock) -> None:
         self._host = host
         self._clock = clock
         self._confirmed: tuple[float, int] | None = None
         """When the newest confirmation began: monotonic seconds, Unix milliseconds."""
-        self._refused_at = self._outwaited_at = self._patient_until = float("-inf")
+        self._refused_at = self._leader_wait_expired_at = self._startup_grace_until = float("-inf")
 
     def doors_open(self) -> None:
         """Has the first requests after a start wait for the node to reach its cluster, instead of being refused."""
-        self._patient_until = self._clock.monotonic() + START_SECONDS
+        self._startup_grace_until = self._clock.monotonic() + START_SECONDS
 
     async def run(self) -> None:
-        """Keep the copy confirmed until cancelled. A node that starts is of no use before: it asks again soon."""
+        """Confirms the replica periodically. Retries quickly at startup, because the node cannot serve until then."""
         pulse = get_pulse(self._host)
         while True:
             due = self._clock.monotonic() + CONFIRM_SECONDS
@@ -76,35 +75,36 @@ class Freshness:
             await asyncio.sleep(max(AGAIN_SECONDS, 0 if self._confirmed is None else due - self._clock.monotonic()))
 
     def require(self) -> None:
-        """Raises Unavailable meta.control_stale, with the reason, unless the copy may be trusted now.
+        """Raises Unavailable meta.control_stale, with the reason, unless the replica can be trusted now.
 
-        Look at the copy first and ask this afterwards, with no await between: what was read is then as fresh as said.
+        Call this after reading the replica, with no await in between, so that the bound applies to what was read.
         """
         if not self.is_fresh():
             raise Unavailable("meta.control_stale", self._reason(), hint=HINT)
 
     async def ensure(self) -> None:
-        """Does what `require` does, but a copy that is merely old is confirmed first, which takes WAIT_SECONDS at
-        most where no leader is heard. However many callers do so at once, the host confirms them together. Where that
-        was in vain just now, none of them waits, unless a leader is heard again.
+        """Tries to confirm a stale replica, then calls `require`.
+
+        Without a leader, this waits at most WAIT_SECONDS. The host batches concurrent confirmations. Just after a
+        failed wait, callers fail immediately unless there is a leader again.
         """
         now = self._clock.monotonic()
         deadline = now + WAIT_SECONDS
         if now - self._refused_at < CONFIRM_SECONDS:
             deadline = now
         if self._confirmed is None:
-            deadline = max(deadline, self._patient_until)
-        awaits_leader = now - self._outwaited_at >= CONFIRM_SECONDS
+            deadline = max(deadline, self._startup_grace_until)
+        awaits_leader = now - self._leader_wait_expired_at >= CONFIRM_SECONDS
         while not self.is_fresh() and self._host.serves(CONTROL_GROUP):
-            if awaits_leader and self._is_led():
+            if awaits_leader and self._has_usable_leader():
                 deadline = max(deadline, min(self._clock.monotonic() + ANSWER_SECONDS, now + LED_WAIT_SECONDS))
-            left = deadline - self._clock.monotonic()
-            if left <= 0:
+            remaining_seconds = deadline - self._clock.monotonic()
+            if remaining_seconds <= 0:
                 self._refused_at = self._clock.monotonic()
                 if self._refused_at - now >= LED_WAIT_SECONDS:
-                    self._outwaited_at = self._refused_at
+                    self._leader_wait_expired_at = self._refused_at
                 break
-            await self._confirm(left)
+            await self._confirm(remaining_seconds)
             if not self.is_fresh():
                 await asyncio.sleep(AGAIN_SECONDS)
         self.require()
@@ -122,14 +122,14 @@ class Freshness:
             await asyncio.sleep(AGAIN_SECONDS)
 
     def age_seconds(self) -> float | None:
-        """How old the copy is at most; None when it was never confirmed since the start."""
+        """Returns an upper bound on the replica's staleness, or None if it has not been confirmed since startup."""
         if self._confirmed is None:
             return None
         began, began_unix_ms = self._confirmed
         return max(self._clock.monotonic() - began, (self._clock.unix_ms() - began_unix_ms) / 1000)
 
     def is_fresh(self) -> bool:
-        """Whether the copy may be trusted now; who asks needs `ensure` only where not."""
+        """Returns whether the replica can be trusted now. If so, the caller can skip `ensure`."""
         age = self.age_seconds()
         return age is not None and age <= FRESHNESS_SECONDS and self._host.serves(CONTROL_GROUP)
 
@@ -137,7 +137,7 @@ class Freshness:
         """Returns whether confirmations fall behind while the event loop is late."""
         return (self.age_seconds() or 0) > STARVED_AGE_SECONDS and loop_lag_seconds() >= STARVED_LAG_SECONDS
 
-    def _is_led(self) -> bool:
+    def _has_usable_leader(self) -> bool:
         status = self._host.status(CONTROL_GROUP)
         return bool(status.leader_node) and not status.hindered
 
@@ -152,22 +152,22 @@ class Freshness:
         return True
 
     def _reason(self) -> str:
-        what = "this node's control group replica"
+        subject = "this node's control group replica"
         try:
             status = self._host.status(CONTROL_GROUP)
         except NotFound:
-            return f"{what} does not exist yet"
+            return f"{subject} does not exist yet"
         if status.quarantined is not None:
-            return f"{what} is quarantined and being replaced: {status.quarantined}"
+            return f"{subject} is quarantined and being replaced: {status.quarantined}"
         if status.failed is not None:
-            return f"{what} stopped: {status.failed.message}"
-        return f"{what} is stale: {self._cause(status)}"
+            return f"{subject} stopped: {status.failed.message}"
+        return f"{subject} is stale: {self._explain_staleness(status)}"
 
-    def _cause(self, status: GroupStatus) -> str:
+    def _explain_staleness(self, status: GroupStatus) -> str:
         if status.hindered:
             return f"log entries cannot be applied ({status.hindered})"
         age = self.age_seconds()
-        known = "since this node started" if age is None else f"for {age:.0f} s"
+        duration = "since this node started" if age is None else f"for {age:.0f} s"
         if not status.leader_node:
-            return f"the control group has had no reachable leader {known}"
-        return f"no quorum has confirmed it {known}"
+            return f"the control group has had no reachable leader {duration}"
+        return f"no quorum has confirmed it {duration}"

@@ -21,8 +21,8 @@ class IdleGroups:
 
     def keep(self, groups: Iterable[GroupId]) -> None:
         """Forgets all other groups, because this node misses their changes while another node leads them."""
-        kept = set(groups)
-        self._known = {group: known for group, known in self._known.items() if group in kept}
+        retained = set(groups)
+        self._known = {group: known for group, known in self._known.items() if group in retained}
 
     def note(self, group: GroupId, index: LogIndex, *, until: float = ALWAYS) -> None:
         """Records that there was no work at `index`, which was read before the check. This expires at `until`."""
@@ -34,5 +34,6 @@ class IdleGroups:
         return min(ends, default=ALWAYS) - now
 
     def holds(self, group: GroupId, index: LogIndex, now: float) -> bool:
+        """Returns whether the group is still idle: its index is unchanged and the record has not expired."""
         known = self._known.get(group)
         return known is not None and known[0] == index and now < known[1]

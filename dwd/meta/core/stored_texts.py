@@ -179,22 +179,22 @@ _EVENTS = {
 
 def reworded_error(error: DwError) -> DwError:
     """Returns a copy of a command's refusal, with the message and hint that users should see."""
-    message, hint = _reworded(error.message, _MESSAGES), _reworded(error.hint, _HINTS)
+    message, hint = _reword(error.message, _MESSAGES), _reword(error.hint, _HINTS)
     return type(error)(error.code, message, hint=hint, **error.fields)
 
 
 def reworded_event(kind: str, text: str) -> str:
     """Returns the text that users should see for a stored event."""
-    return _reworded(text, _EVENTS.get(kind, {}))
+    return _reword(text, _EVENTS.get(kind, {}))
 
 
-def _reworded(text: str, templates: dict[str, str]) -> str:
+def _reword(text: str, templates: dict[str, str]) -> str:
     for stored, shown in templates.items():
-        if found := _pattern(stored).fullmatch(text):
-            return shown.format(*found.groups())
+        if match := _compile_template(stored).fullmatch(text):
+            return shown.format(*match.groups())
     return text
 
 
 @cache
-def _pattern(template: str) -> re.Pattern[str]:
+def _compile_template(template: str) -> re.Pattern[str]:
     return re.compile("(.*?)".join(map(re.escape, re.split(r"\{\d\}", template))))

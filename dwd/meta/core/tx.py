@@ -1,4 +1,4 @@
-"""What state machines and queries need of a database: a transaction someone else opened and will end."""
+"""Defines the database interface of state machines and queries. The caller opens and ends each transaction."""
 
 from __future__ import annotations
 
@@ -13,61 +13,61 @@ from dwd.base.notifications import RequestOrigin
 from dwd.raft.core.types import EMPTY_CONFIGURATION, Configuration
 
 Value = int | str | bytes | None
-"""What a column may hold."""
+"""The types that a column can store."""
 INTEGER_MIN, INTEGER_MAX = -(1 << 63), (1 << 63) - 1
-"""Numbers a column may hold."""
+"""The range of an integer column."""
 Row = tuple[Any, ...]
-"""As the library hands it out; the reader of each statement knows its columns."""
+"""An untyped result row. The caller knows the columns of its statement."""
 
 
 class StatementFailed(Conflict):
-    """A statement does not fit the rows that it met. Every replica meets the same, and words it alike."""
+    """A statement failed because of the rows it touched. Every replica fails with the same message."""
 
 
 class Reader(Protocol):
-    """Statements of one read transaction. A result is read out, or left, before the next statement runs."""
+    """A read transaction. Each result must be consumed or abandoned before the next statement runs."""
 
     def rows(self, sql: LiteralString, bindings: Sequence[Value] = ()) -> Iterator[Row]: ...
 
     def row(self, sql: LiteralString, bindings: Sequence[Value] = ()) -> Row | None:
-        """The first row."""
+        """Returns the first row, or None if there is none."""
         ...
 
 
 class Tx(Reader, Protocol):
-    """Statements of one write transaction."""
+    """A write transaction."""
 
     def run(self, sql: LiteralString, bindings: Sequence[Value] = ()) -> None: ...
 
     def run_many(self, sql: LiteralString, bindings: Sequence[Sequence[Value]]) -> None: ...
 
     def changed(self) -> int:
-        """Rows changed by the last `run`."""
+        """Returns the number of rows that the last `run` changed."""
         ...
 
     def changes(self) -> int:
-        """Counts the changed rows, less those that `tentatively` took back. Shows whether a command has written."""
+        """Counts the changed rows, except those that `tentatively` undid. Shows whether a command has written."""
         ...
 
     def tentatively(self) -> AbstractContextManager[None]:
-        """Takes back what the block wrote if it raises a DwError. A statement in it may fail: StatementFailed."""
+        """Rolls back the block's writes if it raises DwError. A failing statement in it raises StatementFailed."""
         ...
 
 
 @frozen
 class At:
-    """The slot of the log a command stands in."""
+    """The log position and context of the command being applied."""
 
     index: LogIndex
     stamp: Stamp
     configuration: Configuration = EMPTY_CONFIGURATION
     """The members of the group at that index."""
     origin: RequestOrigin | None = None
-    """The request behind the command, where its envelope names one."""
+    """The request that caused the command, if its envelope identifies one."""
 
 
 def has_table(reader: Reader, name: str) -> bool:
-    """For upgrades, which both kinds of groups pass: each makes the tables of its own kind alone."""
+    """Returns whether the table exists. Upgrades run in every group, and use this to tell the kinds apart."""
     return reader.row("SELECT 1 FROM sqlite_schema WHERE type = 'table' AND name = ?", (name,)) is not None
 
 
@@ -77,6 +77,6 @@ def is_control(reader: Reader) -> bool:
 
 
 def has_version(reader: Reader, version: int) -> bool:
-    """Whether the group's active version is this one or a later one (`dwd.meta.core.versions`)."""
+    """Returns whether the group's active version is at least `version` (see `dwd.meta.core.versions`)."""
     row = reader.row("SELECT version FROM position")
     return row is not None and row[0] >= version

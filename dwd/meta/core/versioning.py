@@ -1,7 +1,7 @@
-"""Carries out the commands that change a group's active version, or migrate its rows.
+"""Applies the commands that change a group's active version or migrate its rows.
 
-Invariant: a refusal follows from the database alone, so it is the same on every replica. What follows from the binary
-raises VersionRefused, which stops this replica only.
+Invariant: a refusal depends only on the database, so it is the same on every replica. A failure that depends on the
+binary raises VersionRefused, which stops only this replica.
 """
 
 from __future__ import annotations
@@ -19,10 +19,10 @@ from dwd.meta.core.versions import AUTOMATIC, Versions
 
 
 def apply(tx: Tx, known: Versions, active: int, command: SetVersion | MigrationCommand, at: At) -> tuple[Receipt, int]:
-    """Returns the receipt, and the active version afterwards. Raises the DwError the command earned."""
+    """Applies the command, and returns its receipt and the new active version. Raises DwError if it is refused."""
     match command:
         case SetVersion():
-            _raise(tx, known, active, command, at)
+            _raise_version(tx, known, active, command, at)
         case LowerVersion():
             _require_next(active, command.version, step=-1)
             steps.descend(tx, known.migrations, active)
@@ -33,31 +33,34 @@ def apply(tx: Tx, known: Versions, active: int, command: SetVersion | MigrationC
     return Receipt(index=at.index, stamp=at.stamp), command.version
 
 
-def _raise(tx: Tx, known: Versions, active: int, command: SetVersion, at: At) -> None:
-    wanted = command.version
-    _require_next(active, wanted, step=1)
-    if wanted > known.newest:
+def _raise_version(tx: Tx, known: Versions, active: int, command: SetVersion, at: At) -> None:
+    target = command.version
+    _require_next(active, target, step=1)
+    if target > known.newest:
         raise VersionRefused(
             "meta.version_newer",
-            f"the group is moving to version {wanted}, but this daemon supports only {known.oldest} to {known.newest}",
+            f"the group is moving to version {target}, but this daemon supports only {known.oldest} to {known.newest}",
             hint="upgrade the dwd binary on this node",
         )
-    if wanted > AUTOMATIC:
-        if command.checksum not in {"", known.checksum(wanted)}:
-            raise checksum_changed(f"a migration of version {wanted}", "the group's log")
-        steps.ascend(tx, known.migrations, wanted, by=command.by, at=at)
+    if target > AUTOMATIC:
+        if command.checksum not in {"", known.checksum(target)}:
+            raise checksum_changed(f"a migration of version {target}", "the group's log")
+        steps.ascend(tx, known.migrations, target, by=command.by, at=at)
         return
     try:
-        known.upgrades[wanted](tx)
+        known.upgrades[target](tx)
     except FATAL:
         raise
     except DwError as error:
-        raise InvariantViolation(f"the upgrade to version {wanted} failed") from error
-    tx.run("UPDATE position SET version = ?", (wanted,))
+        raise InvariantViolation(f"the upgrade to version {target} failed") from error
+    tx.run("UPDATE position SET version = ?", (target,))
 
 
 def _require_next(active: int, wanted: int, *, step: int) -> None:
-    """Hazard: sessions keep these refusals, so their words have to stay those of release 1.0."""
+    """Refuses any version other than `active + step`.
+
+    Hazard: sessions store these refusals, so they must keep the wording of release 1.0.
+    """
     if (wanted - active) * step <= 0:
         raise Conflict(VERSION_ACTIVE, f"the group has the active version {active}")
     if wanted != active + step:

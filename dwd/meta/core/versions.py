@@ -1,14 +1,14 @@
-"""Versions of a group's commands: which of them this binary carries out, and what a database needs for the next one.
+"""Lists the group versions that this binary supports, and the database upgrade to each.
 
-Every group stores its active version, and a command of its own log (`SetVersion`) raises it by one. What a command
-does, and how the tables look, follows from the active version alone, never from the binary: so daemons of different
-age apply the same log to the same rows. A group begins at OLDEST whoever creates it: `schema/*.sql` makes its tables.
-Only the group of the audit log begins later, so migrations meet three kinds of groups.
+Every group stores its active version, which a `SetVersion` command in its log raises by one. Command behavior and table
+schemas depend only on the active version, never on the binary. Different releases therefore produce the same rows from
+the same log. A new group starts at OLDEST with the tables in `schema/*.sql`. Only the audit log group starts at a later
+version, so migrations must handle three kinds of groups.
 
-Up to version 17 a function makes the tables of each version, and there is no way back. From then on migrations do
-(`dwd.meta.core.migrations`), and a version can be lowered again.
+Up to version 17, each upgrade is an irreversible function. Later versions use migrations (`dwd.meta.core.migrations`)
+and can be rolled back.
 
-Hazard: an upgrade may depend on the rows of its transaction alone, and stays as it is once it was released.
+Hazard: an upgrade may depend only on the rows in its transaction, and must never change once released.
 """
 
 from __future__ import annotations
@@ -42,36 +42,36 @@ from dwd.meta.core.shard.strong import schema as strong
 from dwd.meta.core.tx import Tx
 
 OLDEST = 1
-"""What new groups begin at. It never rises, because every release opens the groups of all earlier ones."""
+"""The version of a new group. It never rises, because every release opens the groups of all earlier ones."""
 AUTOMATIC = migration_commands.VERSION - 1
-"""Release 1.0 has the versions up to this one, and groups reach them by themselves. Later ones take finalising."""
+"""The last version of release 1.0. Groups reach it automatically, while later versions must be finalized."""
 NEWEST = THIS_SERIES.version
 
 Upgrade = Callable[[Tx], None]
-"""Makes a database of version n - 1 one of version n, inside the transaction of the command that asks for it."""
+"""Upgrades a database from version n - 1 to n, inside the transaction of the `SetVersion` command."""
 
 
-def _documents_and_versions(tx: Tx) -> None:
-    """Version 5 gives control documents of buckets, and shards versions of objects."""
+def _add_documents_and_versions(tx: Tx) -> None:
+    """Version 5 adds bucket documents to the control group, and object versions to shards."""
     documents.upgrade(tx)
     versions.upgrade(tx)
     completed_uploads.upgrade(tx)
 
 
-def _tokens_and_answers(tx: Tx) -> None:
-    """Version 6 gives control API tokens, and every group the answers to requests with keys."""
+def _add_tokens_and_idempotency(tx: Tx) -> None:
+    """Version 6 adds API tokens to the control group, and stored responses for idempotency keys to every group."""
     api_tokens.upgrade(tx)
     idempotency.upgrade(tx)
 
 
-def _quotas_and_classes(tx: Tx) -> None:
-    """Version 8 gives control quotas, and shards cursors of walks and storage classes of blocks."""
+def _add_quotas_and_classes(tx: Tx) -> None:
+    """Version 8 adds quotas to the control group, and scan cursors and storage classes to shards."""
     quotas.upgrade(tx)
     cursors.upgrade(tx)
     classes.upgrade(tx)
 
 
-def _regions(tx: Tx) -> None:
+def _add_regions(tx: Tx) -> None:
     """Version 12 adds the control group's federation config and accounts, and shards' entries and conflict records."""
     shared_control.upgrade(tx)
     shared_shard.upgrade(tx)
@@ -79,27 +79,27 @@ def _regions(tx: Tx) -> None:
     strong.upgrade(tx)
 
 
-def _recovery(tx: Tx) -> None:
-    """Version 13 gives control records, and shards trackers, and holds with their history."""
+def _add_recovery_tables(tx: Tx) -> None:
+    """Version 13 adds records to the control group, and change trackers, holds and history to shards."""
     records.upgrade(tx)
     history.upgrade(tx)
     trackers.upgrade(tx)
 
 
-def _operations(tx: Tx) -> None:
-    """Version 15 gives groups what operating a cluster needs."""
+def _add_operations_tables(tx: Tx) -> None:
+    """Version 15 adds the tables for cluster events, settings and resharding."""
     first_events.upgrade(tx)
     settings.upgrade(tx)
     reshardings.upgrade(tx)
     resharding.upgrade(tx)
 
 
-def _seeing(tx: Tx) -> None:
+def _add_slo_counters(tx: Tx) -> None:
     """Version 16 adds SLO counters to the control group, and lets one command change several records, for alerts."""
     tallies.upgrade(tx)
 
 
-def _trust(_tx: Tx) -> None:
+def _enable_audit_group(_tx: Tx) -> None:
     """Version 17 changes no table. It says that every node can hold the group of the audit log."""
 
 
@@ -107,25 +107,25 @@ UPGRADES: Mapping[int, Upgrade] = {
     2: authorities.add_table,
     3: holdings.upgrade,
     4: operators.upgrade,
-    5: _documents_and_versions,
-    6: _tokens_and_answers,
+    5: _add_documents_and_versions,
+    6: _add_tokens_and_idempotency,
     7: remotes.upgrade,
-    8: _quotas_and_classes,
+    8: _add_quotas_and_classes,
     9: part_checksums.upgrade,
     documents.RULES_VERSION: documents.judge_by_rules,
     classes.DEPOTS_VERSION: classes.add_restores,
-    shared_shard.VERSION: _regions,
-    records.VERSION: _recovery,
+    shared_shard.VERSION: _add_regions,
+    records.VERSION: _add_recovery_tables,
     bundles.VERSION: bundles.upgrade,
-    events.VERSION: _operations,
-    records.TOGETHER_VERSION: _seeing,
-    trail.VERSION: _trust,
+    events.VERSION: _add_operations_tables,
+    records.TOGETHER_VERSION: _add_slo_counters,
+    trail.VERSION: _enable_audit_group,
 }
 
 
 @frozen
 class Versions:
-    """What a binary knows. Raises InvariantViolation unless there is an upgrade to each version that needs one."""
+    """The group versions that a binary supports. Raises InvariantViolation if an upgrade is missing."""
 
     oldest: int = OLDEST
     newest: int = NEWEST
@@ -133,20 +133,20 @@ class Versions:
     migrations: tuple[Migration, ...] = MIGRATIONS
 
     def __post_init__(self) -> None:
-        require_ordered([one.description for one in self.migrations])
+        require_ordered([migration.description for migration in self.migrations])
         by_function = range(self.oldest + 1, min(self.newest, AUTOMATIC) + 1)
         if not 1 <= self.oldest <= self.newest or set(self.upgrades) != set(by_function):
             raise InvariantViolation(f"no upgrades from version {self.oldest} to {self.newest}: {set(self.upgrades)}")
 
     def migrations_of(self, version: int) -> tuple[Migration, ...]:
-        return tuple(one for one in self.migrations if one.version == version)
+        return tuple(migration for migration in self.migrations if migration.version == version)
 
     def checksum(self, version: int) -> str:
         """Returns one checksum for all migrations of the version. It is empty for a version from before them."""
         if version <= AUTOMATIC:
             return ""
-        return checksum_of(*(one.description.checksum for one in self.migrations_of(version)))
+        return checksum_of(*(migration.description.checksum for migration in self.migrations_of(version)))
 
 
 KNOWN = Versions()
-"""Checked when this is imported."""
+"""The versions of this binary, validated at import time."""

@@ -1,1 +1,1 @@
-"""The space on the metadata disk: measuring it, keeping a reserve, and giving it back."""
+"""Measures, reserves and reclaims space on the metadata disk."""

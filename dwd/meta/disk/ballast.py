@@ -10,21 +10,21 @@ from dwd.base.limits import ballast_of, reserve_of
 from dwd.runtime.files import Files
 
 KEPT_FOR_START = 1 / 8
-"""A running node keeps this share. The other program may take all that is freed, and a start needs space too."""
+"""The fraction that a running node holds back for its next start. Another program may take all freed space."""
 
 
 def adjust_ballast(files: Files, path: Path, free: int, total: int, *, starting: bool = False) -> int:
     """Resizes the file for the disk's free space, and returns the bytes that this has freed. Raises DwError."""
-    whole = ballast_of(total)
-    kept = int(whole * KEPT_FOR_START)
+    full_bytes = ballast_of(total)
+    startup_bytes = int(full_bytes * KEPT_FOR_START)
     with suppress(NoSpace), closing(files.open(path, create=True)) as file:
         size = file.size()
-        if free < whole // 2:
-            remaining = 0 if starting and free + size - kept < kept else kept
+        if free < full_bytes // 2:
+            remaining = 0 if starting and free + size - startup_bytes < startup_bytes else startup_bytes
             if remaining < size:
                 file.truncate(remaining)
                 file.sync()  # ext4 reuses the blocks only after a commit of its journal
                 return size - remaining
         elif not starting:
-            file.allocate(whole if free >= 2 * reserve_of(total) + whole else kept)
+            file.allocate(full_bytes if free >= 2 * reserve_of(total) + full_bytes else startup_bytes)
     return 0

@@ -30,7 +30,10 @@ _log = structlog.get_logger("dwd.meta")
 
 
 class DiskMonitor:
-    """`measure` blocks, and returns the free and the total bytes. A file system without a size is never full."""
+    """Tracks the free space on the metadata disk.
+
+    `measure` blocks, and returns the free and total bytes. A file system without a size is never full.
+    """
 
     def __init__(self, measure: Callable[[], tuple[int, int]], files: Files, ballast: Path) -> None:
         self._measure, self._files, self._ballast = measure, files, ballast
@@ -50,12 +53,12 @@ class DiskMonitor:
         return max(0, min(self.free + self.reusable - reserve_of(self.total), self.free - ballast_of(self.total)))
 
     def why_full(self) -> str:
-        """Returns an empty string unless the disk is full."""
+        """Returns the reason why the disk counts as full, or an empty string if it has space."""
         reserve = format_bytes(reserve_of(self.total))
         return f"its last {reserve} are reserved for deletes and administration" if self.is_full else ""
 
     def watch(self, callback: Callable[[], None]) -> Callable[[], None]:
-        """Calls back on the event loop after each measurement. Returns a function that ends this."""
+        """Calls back on the event loop after each measurement. Returns a function that unsubscribes."""
         self._watchers.append(callback)
         return lambda: self._watchers.remove(callback)
 

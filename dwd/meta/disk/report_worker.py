@@ -16,7 +16,10 @@ from dwd.runtime.worker import Progress
 
 
 class DiskReportWorker:
-    """A shard takes new objects while a majority of its voters has space, so one full node stops no writes."""
+    """Publishes this node's disk shortage in the control group.
+
+    A shard accepts new objects while a majority of its voters has space, so one full node does not stop writes.
+    """
 
     name = "meta.disk"
     idle_seconds = 60.0

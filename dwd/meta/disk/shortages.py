@@ -19,9 +19,9 @@ from dwd.meta.view import ControlView
 
 KIND = "node.disk_shortage"
 REPORTING_VERSION = 20
-"""A node that was rolled back to an earlier release never removes its record."""
+"""The first version that reports shortages. A node rolled back to an earlier release never removes its record."""
 INLINE_BYTES_WHILE_LOW = 128
-"""The row of a block would take as much space as such a body."""
+"""The largest inline body while space is low. A block's row would take as much space."""
 _STORING = frozenset(
     {
         commands.PutObject,
@@ -47,7 +47,7 @@ class DiskShortage:
 
 
 class DiskShortages:
-    """Answers from the local copy of the control group."""
+    """Looks up disk shortages in the local replica of the control group."""
 
     def __init__(self, view: ControlView) -> None:
         self._view = view
@@ -55,7 +55,7 @@ class DiskShortages:
         self._by_node: dict[NodeId, DiskShortage] = {}
 
     def by_node(self) -> dict[NodeId, DiskShortage]:
-        """Returns the records of the nodes that are up and keep them current."""
+        """Returns the shortages of the nodes that are up and run a release that reports them."""
         if (revision := self._view.revision(_PARTS)) != self._revision:
             try:
                 bodies = {row.path: row.body for row in self._view.records(f"{KIND}/")}

@@ -18,7 +18,7 @@ LOW_SECONDS, ROOMY_SECONDS = 2.0, 60.0
 
 
 class VacuumWorker:
-    """Takes one step on one database at a time. It wakes no hibernating group."""
+    """Vacuums one database at a time, in steps, without waking hibernating groups."""
 
     name = "meta.vacuum"
 
@@ -41,22 +41,27 @@ class VacuumWorker:
         self._is_urgent = self._disk.is_low
         if not self._queue:
             groups = set(filter(self._host.serves, self._host.groups()))
-            for gone in self._reusable.keys() - groups:
-                del self._reusable[gone]
-                self._vacuumed_at.pop(gone, None)
-            self._queue.extend(group for group in groups if self._vacuumed_at.get(group) != self._state_of(group))
+            for removed_group in self._reusable.keys() - groups:
+                del self._reusable[removed_group]
+                self._vacuumed_at.pop(removed_group, None)
+            self._queue.extend(
+                group for group in groups if self._vacuumed_at.get(group) != self._get_vacuum_state(group)
+            )
         if self._queue:
             with suppress(NotFound, Unavailable):  # the replica has left this node
                 await self._vacuum(self._queue.popleft())
         self._disk.reusable = sum(self._reusable.values())
         return Progress.BUSY if self._queue else Progress.IDLE
 
-    def _state_of(self, group: GroupId) -> tuple[LogIndex, int]:
-        """On a low disk, an unchanged database is visited again when the free space has doubled or halved."""
+    def _get_vacuum_state(self, group: GroupId) -> tuple[LogIndex, int]:
+        """Returns a value that changes when the database needs another vacuum.
+
+        While space is low, it also changes when the free space doubles or halves.
+        """
         return self._host.applied(group), self._disk.free.bit_length() if self._is_urgent else -1
 
     async def _vacuum(self, group: GroupId) -> None:
-        state, spare_bytes = self._state_of(group), self._disk.free - ballast_of(self._disk.total) // 2
+        state, spare_bytes = self._get_vacuum_state(group), self._disk.free - ballast_of(self._disk.total) // 2
         if self._host.leads(group) and len(self._host.status(group).configuration.voters()) > 1:
             spare_bytes = min(spare_bytes, REWRITE_BYTES_MAX)  # a long rewrite here would stop the whole group
         result = await self._host.examine(

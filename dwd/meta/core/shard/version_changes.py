@@ -1,7 +1,7 @@
-"""DeleteVersion, DeleteVersions, LockVersion, DescribeObject.
+"""Applies the commands that delete, lock or change the headers of object versions.
 
-Source: AWS, "Locking objects with Object Lock": compliance can only be prolonged; governance gives way to who may pass
-it.
+Source: AWS, "Locking objects with Object Lock". Compliance retention can only be extended. Governance retention can be
+bypassed with permission.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from dwd.meta.core.tx import At
 
 
 def apply(shard: Shard, command: VersionCommand, at: At) -> Receipt:
-    """Raises the DwError the command earned, before its first write."""
+    """Applies a command to one version. Raises DwError before writing anything if the command is refused."""
     shard.admit(command.bucket, command.key.encode(), command.bucket_epoch)
     match command:
         case DeleteVersion():
@@ -42,107 +42,107 @@ def apply(shard: Shard, command: VersionCommand, at: At) -> Receipt:
 
 
 def delete_versions(shard: Shard, command: DeleteVersions, at: At) -> Receipt:
-    """Raises the DwError the command earned, before its first write."""
+    """Deletes a batch of versions. Raises DwError before writing anything if the command is refused."""
     if len(command.versions) > BATCH_MAX:
         raise InvalidArgument("meta.limit", f"at most {BATCH_MAX} versions are deleted at a time")
-    for one in command.versions:
-        shard.admit(command.bucket, one.key.encode(), command.bucket_epoch)
-        if is_displaced(one.version) or (one.version == CURRENT) == (command.marking is Versioning.OFF):
+    for target in command.versions:
+        shard.admit(command.bucket, target.key.encode(), command.bucket_epoch)
+        if is_displaced(target.version) or (target.version == CURRENT) == (command.marking is Versioning.OFF):
             raise InvalidArgument(
                 "meta.version_name", "a version is deleted by its name, and marked as the current one"
             )
-    gone = sum(_delete_listed(shard, command, one, at) for one in command.versions)
-    return Receipt(index=at.index, stamp=at.stamp, count=gone)
+    deleted_count = sum(_delete_listed(shard, command, target, at) for target in command.versions)
+    return Receipt(index=at.index, stamp=at.stamp, count=deleted_count)
 
 
-def _delete_listed(shard: Shard, command: DeleteVersions, one: NamedVersion, at: At) -> bool:
-    """Returns False if the version stays, or was gone before."""
-    bucket, key = command.bucket, one.key.encode()
-    found = versions.find(shard.tx, bucket, key, one.version)
-    if found is None or found.stamp > command.until:
+def _delete_listed(shard: Shard, command: DeleteVersions, target: NamedVersion, at: At) -> bool:
+    """Deletes one version of a batch, or adds a delete marker. Returns False if nothing changed."""
+    bucket, key = command.bucket, target.key.encode()
+    version = versions.find(shard.tx, bucket, key, target.version)
+    if version is None or version.stamp > command.until:
         return False
     if command.marking is not Versioning.OFF:
-        versions.write_marker(shard, bucket, key, found.content, at, versioning=command.marking)
+        versions.write_marker(shard, bucket, key, version.content, at, versioning=command.marking)
         return True
-    latest = found.marker and found == versions.find(shard.tx, bucket, key, LATEST)
-    if latest and versions.has_older(shard.tx, bucket, key, found):
+    latest = version.marker and version == versions.find(shard.tx, bucket, key, LATEST)
+    if latest and versions.has_older(shard.tx, bucket, key, version):
         return False  # a deleted object would come back
     try:
-        _require_unlocked(shard, bucket, one.key, found, at, bypass=False)
+        _require_unlocked(shard, bucket, target.key, version, at, bypass=False)
     except PermissionDenied:
         return False
-    versions.delete(shard, bucket, key, found, at)
+    versions.delete(shard, bucket, key, version, at)
     return True
 
 
 def _delete_version(shard: Shard, command: DeleteVersion, at: At) -> Receipt:
     key = command.key.encode()
-    found = versions.find(shard.tx, command.bucket, key, command.version)
-    if found is None:  # a restore may still be about to bring it
+    version = versions.find(shard.tx, command.bucket, key, command.version)
+    if version is None:  # a restore may still be about to bring it
         shard.trackers.touch(command.bucket, key, command.version, deleted=True)
         return Receipt(index=at.index, stamp=at.stamp, count=command.version)
-    if command.expected_stamp not in {0, found.stamp}:
+    if command.expected_stamp not in {0, version.stamp}:
         raise Conflict("meta.object_changed", "it was written again meanwhile")
-    _require_unlocked(shard, command.bucket, command.key, found, at, bypass=command.bypass)
-    versions.delete(shard, command.bucket, key, found, at)
-    return Receipt(index=at.index, stamp=at.stamp, existed=True, count=found.name, more=found.marker)
+    _require_unlocked(shard, command.bucket, command.key, version, at, bypass=command.bypass)
+    versions.delete(shard, command.bucket, key, version, at)
+    return Receipt(index=at.index, stamp=at.stamp, existed=True, count=version.name, more=version.marker)
 
 
 def _lock_version(shard: Shard, command: LockVersion, at: At) -> Receipt:
     key = command.key.encode()
-    found = versions.find(shard.tx, command.bucket, key, command.version)
-    if found is None or found.marker:
+    version = versions.find(shard.tx, command.bucket, key, command.version)
+    if version is None or version.marker:
         raise NotFound("objects.no_such_version", "there is no such version to lock")
-    if command.replaces not in {None, found.lock}:
+    if command.replaces not in {None, version.lock}:
         raise Conflict("meta.object_changed", "the lock was changed meanwhile")
-    wanted = found.lock if command.retention is None else command.retention
-    if (wanted.mode is LockMode.NONE) != (wanted.until_unix_ms == 0):
+    retention = version.lock if command.retention is None else command.retention
+    if (retention.mode is LockMode.NONE) != (retention.until_unix_ms == 0):
         raise InvalidArgument("meta.lock", "a lock has a mode and an end")
-    if _is_weaker(wanted, found.lock, at) and not (found.lock.mode is LockMode.GOVERNANCE and command.bypass):
+    if _is_weaker(retention, version.lock, at) and not (version.lock.mode is LockMode.GOVERNANCE and command.bypass):
         raise PermissionDenied("objects.locked", "the version's lock can only be prolonged")
-    _require_compliance_kept(shard, command.bucket, command.key, found, wanted.until_unix_ms, at)
-    hold = found.lock.hold if command.hold is None else command.hold
+    _require_compliance_kept(shard, command.bucket, command.key, version, retention.until_unix_ms, at)
+    hold = version.lock.hold if command.hold is None else command.hold
     versions.lock(
         shard,
         command.bucket,
         key,
-        found,
-        Lock(mode=wanted.mode, until_unix_ms=wanted.until_unix_ms, hold=hold),
+        version,
+        Lock(mode=retention.mode, until_unix_ms=retention.until_unix_ms, hold=hold),
         at,
     )
-    return Receipt(index=at.index, stamp=at.stamp, existed=True, count=found.name)
+    return Receipt(index=at.index, stamp=at.stamp, existed=True, count=version.name)
 
 
 def _describe_object(shard: Shard, command: DescribeObject, at: At) -> Receipt:
     key = command.key.encode()
     check_facts(size=0, etag="", headers=command.headers, checksum="")
-    found = versions.find(shard.tx, command.bucket, key, command.version)
-    if found is None or found.marker:
+    version = versions.find(shard.tx, command.bucket, key, command.version)
+    if version is None or version.marker:
         raise NotFound("objects.no_such_key", "there is no such object to describe")
-    if found.content.changed != command.seen:
+    if version.content.changed != command.seen:
         raise Conflict("meta.object_changed", "the object changed meanwhile")
-    versions.describe(shard, command.bucket, key, found, command.headers, at)
-    name = CURRENT if command.version == CURRENT else found.name
+    versions.describe(shard, command.bucket, key, version, command.headers, at)
+    name = CURRENT if command.version == CURRENT else version.name
     return Receipt(index=at.index, stamp=at.stamp, existed=True, count=name)
 
 
-def _require_unlocked(shard: Shard, bucket: str, key: str, found: versions.Version, at: At, *, bypass: bool) -> None:
-    if found.lock.protects(stamp_ms(at.stamp), bypass=bypass):
+def _require_unlocked(shard: Shard, bucket: str, key: str, version: versions.Version, at: At, *, bypass: bool) -> None:
+    if version.lock.protects(stamp_ms(at.stamp), bypass=bypass):
         raise PermissionDenied(
             "objects.locked",
             "the version is locked",
             hint="it can be deleted once its retention and legal hold are over",
         )
-    _require_compliance_kept(shard, bucket, key, found, 0, at)
+    _require_compliance_kept(shard, bucket, key, version, 0, at)
 
 
 def _require_compliance_kept(
-    shard: Shard, bucket: str, key: str, found: versions.Version, until_unix_ms: int, at: At
+    shard: Shard, bucket: str, key: str, version: versions.Version, until_unix_ms: int, at: At
 ) -> None:
-    """Refuses to end a governance lock before the compliance that another region set at the same time."""
-    if found.lock.mode is not LockMode.GOVERNANCE:
+    """Refuses to end a governance lock before a compliance lock that another region set concurrently."""
+    if version.lock.mode is not LockMode.GOVERNANCE:
         return
-    now, end = stamp_ms(at.stamp), local_writes.compliance_until(shard, bucket, key, found.name)
+    now, end = stamp_ms(at.stamp), local_writes.compliance_until(shard, bucket, key, version.name)
     if end > now and end >= until_unix_ms:
         raise PermissionDenied(
             "objects.locked",
@@ -152,7 +152,7 @@ def _require_compliance_kept(
 
 
 def _is_weaker(wanted: Lock, present: Lock, at: At) -> bool:
-    """Whether `wanted` would end before `present`, which still holds, or is of another mode."""
+    """Returns whether `wanted` would shorten the unexpired lock `present`, or change its mode."""
     if present.mode is LockMode.NONE or present.until_unix_ms <= stamp_ms(at.stamp):
         return False
     return wanted.mode is not present.mode or wanted.until_unix_ms < present.until_unix_ms

@@ -1,4 +1,4 @@
-"""Versions of objects, in buckets that keep them: from version 5 of a shard on.
+"""Stores the object versions of versioned buckets. Requires shard version 5.
 
     versions   every version of a key, newest first, delete markers among them
     objects    the latest version of each key once more, unless it is a marker: listings and plain reads look no further
@@ -43,7 +43,7 @@ from dwd.meta.core.shard.state import Shard
 from dwd.meta.core.tx import At, Reader, Row, Tx, has_table, has_version
 
 VERSION = 5
-"""The version of a shard from which on it keeps versions of objects."""
+"""The first shard version that supports object versioning."""
 CONTENT = "size, etag, headers, checksum, part_count, inline_id, blocks, manifest, inline_bytes, sealing"
 _TABLE = """
 CREATE TABLE versions (
@@ -70,9 +70,9 @@ CREATE TABLE versions (
 ) STRICT, WITHOUT ROWID
 """
 _OF_KEY = "FROM versions WHERE bucket = ? AND key = ?"
-_FOUND = f"stamp, is_null, marker, lock_mode, lock_until, held, {objects.PRESENT}"
+_VERSION_COLUMNS = f"stamp, is_null, marker, lock_mode, lock_until, held, {objects.PRESENT}"
 
-_COPY_DOWN = (
+_COPY_TO_VERSIONS = (
     f"INSERT INTO versions (bucket, key, stamp, is_null, marker, changed, {CONTENT}, lock_mode, lock_until, held)"
     f" SELECT bucket, key, modified, ?, 0, changed, {CONTENT}, ?, ?, ? FROM objects"
     " WHERE bucket = ? AND key = ? AND version = 0"
@@ -82,7 +82,7 @@ _CURRENT = f"SELECT {objects.PRESENT}, modified FROM objects WHERE bucket = ? AN
 
 @frozen
 class Version:
-    """A version as commands see it. `stored` False: `objects` alone has it."""
+    """An object version. If `stored` is False, it has a row only in `objects`."""
 
     stamp: int
     is_null: bool
@@ -97,7 +97,7 @@ class Version:
 
 
 def upgrade(tx: Tx) -> None:
-    """Make the tables of a shard; control has none."""
+    """Creates the `versions` table. Does nothing unless the group is a shard."""
     if not has_table(tx, "objects"):
         return
     tx.run(_TABLE)
@@ -106,26 +106,26 @@ def upgrade(tx: Tx) -> None:
 
 
 def add_displaced(tx: Tx) -> None:
-    """Make the tables of conflict records and of drafts. Their `stamp` is their name."""
+    """Creates the tables of conflict records and drafts. Their `stamp` column is the version ID."""
     if has_table(tx, "objects"):
         tx.run(_TABLE.replace("TABLE versions", "TABLE displaced"))
         tx.run(_TABLE.replace("TABLE versions", "TABLE drafts"))
 
 
 def table_of(name: int) -> LiteralString:
-    """The table that has versions of such a name."""
+    """Returns the table that stores the version with this ID."""
     if not is_displaced(name):
         return "versions"
     return "drafts" if is_draft(name) else "displaced"
 
 
 def are_kept(reader: Reader) -> bool:
-    """Whether the shard's active version keeps versions."""
+    """Returns whether the shard's active version supports object versioning."""
     return has_version(reader, VERSION)
 
 
 def check(shard: Shard, versioning: Versioning, lock: Lock = UNLOCKED) -> None:
-    """May a command write like this? Raises Conflict, InvalidArgument."""
+    """Validates the versioning mode and lock of a write. Raises Conflict or InvalidArgument."""
     if versioning is not Versioning.OFF and not are_kept(shard.tx):
         raise Conflict("meta.version_needed", f"versions of objects need version {VERSION} of their shard")
     if lock != UNLOCKED and versioning is not Versioning.ENABLED:
@@ -145,7 +145,7 @@ def write(
     versioning: Versioning,
     lock: Lock = UNLOCKED,
 ) -> int:
-    """Make this the latest version, `old` being the current one; `check` passed. Returns its name."""
+    """Writes `new` as the latest version and returns its ID. `old` is the current object. Call `check` first."""
     at = local_writes.dotted(shard, bucket, at)
     name = at.stamp if versioning is Versioning.ENABLED else NULL_VERSION
     local_writes.written(shard, bucket, key, name, at, size=new.size, etag=new.etag)
@@ -155,10 +155,10 @@ def write(
     if versioning is Versioning.OFF:
         objects.write(shard, bucket, key, new, old, at)
         return CURRENT
-    _make_way(shard, bucket, key, old, at, versioning)
+    _prepare_for_new_version(shard, bucket, key, old, at, versioning)
     shard.history.touch(bucket, key, name)
     objects.put_row(shard, bucket, key, new, at)
-    _copy_down(shard, bucket, key, is_null=versioning is Versioning.SUSPENDED, lock=lock)
+    _copy_to_versions(shard, bucket, key, is_null=versioning is Versioning.SUSPENDED, lock=lock)
     shard.use(bucket, objects=1, size=new.size)
     return name
 
@@ -166,8 +166,8 @@ def write(
 def write_marker(
     shard: Shard, bucket: str, key: bytes, old: objects.Present | None, at: At, *, versioning: Versioning
 ) -> int:
-    """Make a delete marker the latest version, `old` being the current one. Returns its name."""
-    _make_way(shard, bucket, key, old, at, versioning)
+    """Writes a delete marker as the latest version and returns its ID. `old` is the current object."""
+    _prepare_for_new_version(shard, bucket, key, old, at, versioning)
     at, is_null = local_writes.dotted(shard, bucket, at), versioning is Versioning.SUSPENDED
     name = NULL_VERSION if is_null else at.stamp
     shard.history.touch(bucket, key, name)
@@ -184,15 +184,15 @@ def write_marker(
 
 
 def find(reader: Reader, bucket: str, key: bytes, version: int) -> Version | None:
-    """The version of that name: a stamp, NULL_VERSION, LATEST or CURRENT."""
-    row = select(reader, _FOUND, bucket, key, version)
+    """Looks up a version by its timestamp, or by NULL_VERSION, LATEST or CURRENT."""
+    row = select(reader, _VERSION_COLUMNS, bucket, key, version)
     if row is not None:
-        return _version(row)
-    return _current(reader, bucket, key) if is_current(reader, bucket, key, version) else None
+        return _parse_version(row)
+    return _find_current(reader, bucket, key) if is_current(reader, bucket, key, version) else None
 
 
 def select(reader: Reader, columns: LiteralString, bucket: str, key: bytes, version: int) -> Row | None:
-    """These columns of the row of that name, in `versions` or `displaced`."""
+    """Returns the given columns of a version's row in `versions`, `displaced` or `drafts`."""
     if version == CURRENT or not are_kept(reader):
         return None
     statement = f"SELECT {columns} FROM {table_of(version)} WHERE bucket = ? AND key = ?"
@@ -204,7 +204,7 @@ def select(reader: Reader, columns: LiteralString, bucket: str, key: bytes, vers
 
 
 def is_current(reader: Reader, bucket: str, key: bytes, version: int) -> bool:
-    """Whether a version that `select` did not find is the one in `objects`, if there is one."""
+    """Returns whether a version ID that `select` did not find refers to the row in `objects`."""
     if version == CURRENT:
         return True
     if version not in {LATEST, NULL_VERSION}:
@@ -218,7 +218,7 @@ def has_older(reader: Reader, bucket: str, key: bytes, found: Version) -> bool:
 
 
 def delete(shard: Shard, bucket: str, key: bytes, found: Version, at: At) -> None:
-    """Delete a version for good; the newest that is left becomes the latest."""
+    """Deletes a version permanently. The newest remaining version becomes the latest."""
     if not found.stored:
         objects.remove(shard, bucket, key, found.content, at)
         return
@@ -230,9 +230,9 @@ def delete(shard: Shard, bucket: str, key: bytes, found: Version, at: At) -> Non
 
 
 def show_latest(shard: Shard, bucket: str, key: bytes, at: At) -> None:
-    """Make `objects` say what the newest row in `versions` says, after rows came or went there."""
+    """Updates `objects` to match the key's newest row in `versions`, after versions were added or deleted."""
     newest = shard.tx.row(f"SELECT stamp, marker, changed {_OF_KEY} ORDER BY stamp DESC LIMIT 1", (bucket, key))
-    shown = _current(shard.tx, bucket, key)
+    shown = _find_current(shard.tx, bucket, key)
     if newest is None or newest[1]:
         if shown is not None:
             objects.remove_row(shard, bucket, key, at)
@@ -245,16 +245,16 @@ def show_latest(shard: Shard, bucket: str, key: bytes, at: At) -> None:
 
 
 def keep_current(shard: Shard, bucket: str, key: bytes) -> None:
-    """What the key had before its bucket kept versions stands in `versions` from now on."""
+    """Preserves an object from before versioning was enabled as the key's "null" version."""
     shard.close_behind(bucket)
     if shard.tx.row(f"SELECT 1 {_OF_KEY} LIMIT 1", (bucket, key)) is None:
-        _copy_down(shard, bucket, key, is_null=True)
+        _copy_to_versions(shard, bucket, key, is_null=True)
         if shard.tx.changed():
             shard.history.touch(bucket, key, NULL_VERSION)
 
 
 def lock(shard: Shard, bucket: str, key: bytes, found: Version, wanted: Lock, at: At) -> None:
-    """Lock a version like this from now on, in all regions. A lock that is set again wins over a concurrent release."""
+    """Sets a version's lock and records it for replication. Setting the same lock wins over a concurrent release."""
     set_lock(shard, bucket, key, found, wanted, at)
     before, after = (found.content.headers, found.lock), (found.content.headers, wanted)
     repeated = version_notes.OF_LOCKS if wanted == found.lock else ()
@@ -262,14 +262,14 @@ def lock(shard: Shard, bucket: str, key: bytes, found: Version, wanted: Lock, at
 
 
 def describe(shard: Shard, bucket: str, key: bytes, found: Version, headers: bytes, at: At) -> None:
-    """Say this of a version from now on, in all regions."""
+    """Replaces a version's headers and records the change for replication."""
     set_headers(shard, bucket, key, found, headers, at)
     before, after = (found.content.headers, found.lock), (headers, found.lock)
     local_writes.edited(shard, bucket, key, found.name, at, before=before, after=after)
 
 
 def set_lock(shard: Shard, bucket: str, key: bytes, found: Version, wanted: Lock, at: At) -> None:
-    """Change the lock in the version's row."""
+    """Updates the lock in the version's row."""
     keep_current(shard, bucket, key)
     shard.history.touch(bucket, key, found.name)
     shard.tx.run(
@@ -280,7 +280,7 @@ def set_lock(shard: Shard, bucket: str, key: bytes, found: Version, wanted: Lock
 
 
 def set_headers(shard: Shard, bucket: str, key: bytes, found: Version, headers: bytes, at: At) -> None:
-    """Change the headers in the version's rows, wherever it stands."""
+    """Updates a version's headers in both `versions` and `objects`."""
     if shard.outbox.watches(bucket):
         old, version = found.content, found.name if found.stored else CURRENT
         for edit in recorder.changes(old.headers, headers, at.origin, version=version, size=old.size, etag=old.etag):
@@ -293,34 +293,34 @@ def set_headers(shard: Shard, bucket: str, key: bytes, found: Version, headers: 
     shard.tx.run(f"UPDATE objects {change} AND version = 0 AND modified = ?", (*values, found.stamp))
 
 
-def _make_way(
+def _prepare_for_new_version(
     shard: Shard, bucket: str, key: bytes, old: objects.Present | None, at: At, versioning: Versioning
 ) -> None:
-    """Before a new latest version: keep what is there, and give up the one called "null" where the new one is."""
+    """Preserves the current object. If versioning is suspended, drops the "null" version that will be replaced."""
     shard.close_behind(bucket)
     if old is not None:
         keep_current(shard, bucket, key)
     if versioning is Versioning.SUSPENDED:
-        replaced = select(shard.tx, _FOUND, bucket, key, NULL_VERSION)
+        replaced = select(shard.tx, _VERSION_COLUMNS, bucket, key, NULL_VERSION)
         if replaced is not None:
-            _drop(shard, bucket, key, _version(replaced), at)
+            _drop(shard, bucket, key, _parse_version(replaced), at)
 
 
-def _copy_down(shard: Shard, bucket: str, key: bytes, *, is_null: bool, lock: Lock = UNLOCKED) -> None:
-    """The row in `objects`, if there is one, becomes one in `versions` too."""
+def _copy_to_versions(shard: Shard, bucket: str, key: bytes, *, is_null: bool, lock: Lock = UNLOCKED) -> None:
+    """Copies the key's row in `objects`, if any, to `versions`."""
     shard.tx.run(
-        _COPY_DOWN,
+        _COPY_TO_VERSIONS,
         (int(is_null), lock.mode, lock.until_unix_ms, int(lock.hold), bucket, key),
     )
 
 
-def _drop(shard: Shard, bucket: str, key: bytes, found: Version, at: At) -> None:
-    shard.tx.run(f"DELETE {_OF_KEY} AND stamp = ?", (bucket, key, found.stamp))
-    shard.use(bucket, objects=-1, size=-found.content.size)
-    objects.release(shard, bucket, key, found.name, found.content, at)
+def _drop(shard: Shard, bucket: str, key: bytes, version: Version, at: At) -> None:
+    shard.tx.run(f"DELETE {_OF_KEY} AND stamp = ?", (bucket, key, version.stamp))
+    shard.use(bucket, objects=-1, size=-version.content.size)
+    objects.release(shard, bucket, key, version.name, version.content, at)
 
 
-def _version(row: Row) -> Version:
+def _parse_version(row: Row) -> Version:
     return Version(
         stamp=row[0],
         is_null=bool(row[1]),
@@ -330,7 +330,7 @@ def _version(row: Row) -> Version:
     )
 
 
-def _current(reader: Reader, bucket: str, key: bytes) -> Version | None:
+def _find_current(reader: Reader, bucket: str, key: bytes) -> Version | None:
     row = reader.row(_CURRENT, (bucket, key))
     if row is None:
         return None
