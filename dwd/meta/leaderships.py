@@ -1,4 +1,4 @@
-"""The leaderships of this node: which it has and who could take them over as well, for whoever spreads them."""
+"""Reports the groups that this node leads and their eligible successors, for leader balancing."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ CONTACT_SECONDS = 3.0
 
 
 class LeadingHost(Protocol):
-    """What is asked of `dwd.raft.host.host.Host`."""
+    """The methods of `dwd.raft.host.host.Host` that leader balancing uses."""
 
     def groups(self) -> tuple[GroupId, ...]: ...
 
@@ -32,39 +32,39 @@ class LeadingHost(Protocol):
 
 
 class Leaderships(Protocol):
-    """Asked of any node, this one too. Raise what calls raise."""
+    """Queries and transfers the leaderships of any node, including this one. Methods raise RPC errors."""
 
     async def tell(self, node: NodeId, *, seconds: float) -> Leading: ...
 
     async def hand_over(self, node: NodeId, group: GroupId, to: NodeId, *, seconds: float) -> None:
-        """Of a group that `node` leads; returns once `to` leads it."""
+        """Transfers the group's leadership from `node` to `to`, and waits for it to complete."""
         ...
 
 
 def leading_here(host: LeadingHost) -> Leading:
-    """From memory; wakes no group."""
+    """Returns the groups that this node leads. It reads only memory, so it wakes no group."""
     groups = []
     for group in host.groups():
         if not host.leads(group):
             continue
         try:
-            groups.append(LedGroup(group=group, fit=_fit(host.status(group))))
+            groups.append(LedGroup(group=group, fit=_find_successors(host.status(group))))
         except NotFound:  # dropped meanwhile
             continue
     return Leading(groups=tuple(groups), reluctant=host.clock().off or host.disk().slow)
 
 
-def _fit(status: GroupStatus) -> tuple[NodeId, ...]:
-    """Voters with data, heard of lately, whose log follows, of the same priority: others stay what they are."""
-    own = status.configuration.find(status.replica)
-    if own is None or status.configuration.is_joint or status.quarantined is not None:
+def _find_successors(status: GroupStatus) -> tuple[NodeId, ...]:
+    """Returns the other voters that store data, responded recently, are replicating, and have the leader's priority."""
+    leader = status.configuration.find(status.replica)
+    if leader is None or status.configuration.is_joint or status.quarantined is not None:
         return ()
     return tuple(
-        found.member.node
-        for found in status.members
-        if found.member.role is MemberRole.VOTER
-        and found.member.replica != status.replica
-        and found.member.priority == own.priority
-        and found.state == "replicate"
-        and found.last_contact_seconds <= CONTACT_SECONDS
+        peer.member.node
+        for peer in status.members
+        if peer.member.role is MemberRole.VOTER
+        and peer.member.replica != status.replica
+        and peer.member.priority == leader.priority
+        and peer.state == "replicate"
+        and peer.last_contact_seconds <= CONTACT_SECONDS
     )

@@ -1,4 +1,4 @@
-"""Pages of listings over all shards that hold a bucket: each shard gives its part, in order of the keys."""
+"""Builds listing pages by querying a bucket's shards in key order."""
 
 from __future__ import annotations
 
@@ -34,8 +34,8 @@ P = TypeVar("P", bound=Page)
 async def list_objects(
     query: ListObjects, groups: Iterable[GroupId], ask: Callable[[GroupId, ListObjects], Awaitable[ListAnswer]]
 ) -> ListAnswer:
-    """`groups` hold keys of the bucket behind `query.after`, in order."""
-    pages, truncated = await _pages(
+    """Returns a page of objects. `groups` are the shards with keys after `query.after`, in key order."""
+    pages, truncated = await _collect_pages(
         groups,
         query.limit,
         lambda group, limit: ask(group, replace(query, limit=limit)),
@@ -43,17 +43,17 @@ async def list_objects(
     )
     return ListAnswer(
         objects=tuple(row for page in pages for row in page.objects),
-        prefixes=_prefixes(pages),
+        prefixes=_merge_prefixes(pages),
         truncated=truncated,
-        next_after=_greatest(pages) if truncated else "",
+        next_after=_find_last_key(pages) if truncated else "",
     )
 
 
 async def list_versions(
     query: ListVersions, groups: Iterable[GroupId], ask: Callable[[GroupId, ListVersions], Awaitable[VersionsAnswer]]
 ) -> VersionsAnswer:
-    """`groups` hold keys of the bucket from `query.after_key` on, in order."""
-    pages, truncated = await _pages(
+    """Returns a page of versions. `groups` are the shards with keys from `query.after_key` on, in key order."""
+    pages, truncated = await _collect_pages(
         groups,
         query.limit,
         lambda group, limit: ask(group, replace(query, limit=limit)),
@@ -62,7 +62,7 @@ async def list_versions(
     last = next((page for page in reversed(pages) if page.next_key), None)
     return VersionsAnswer(
         versions=tuple(row for page in pages for row in page.versions),
-        prefixes=_prefixes(pages),
+        prefixes=_merge_prefixes(pages),
         truncated=truncated,
         next_key=last.next_key if last is not None and truncated else "",
         next_version=last.next_version if last is not None and truncated else 0,
@@ -72,46 +72,48 @@ async def list_versions(
 async def list_uploads(
     query: ListUploads, groups: Iterable[GroupId], ask: Callable[[GroupId, ListUploads], Awaitable[UploadsAnswer]]
 ) -> UploadsAnswer:
-    """`groups` hold keys of the bucket from `query.after_key` on, in order."""
-    pages, truncated = await _pages(
+    """Returns a page of uploads. `groups` are the shards with keys from `query.after_key` on, in key order."""
+    pages, truncated = await _collect_pages(
         groups,
         query.limit,
         lambda group, limit: ask(group, replace(query, limit=limit)),
         lambda page: len(page.uploads),
     )
     return UploadsAnswer(
-        uploads=tuple(row for page in pages for row in page.uploads), prefixes=_prefixes(pages), truncated=truncated
+        uploads=tuple(row for page in pages for row in page.uploads),
+        prefixes=_merge_prefixes(pages),
+        truncated=truncated,
     )
 
 
-async def _pages(
+async def _collect_pages(
     groups: Iterable[GroupId],
     limit: int,
     ask: Callable[[GroupId, int], Awaitable[P]],
     count: Callable[[P], int],
 ) -> tuple[list[P], bool]:
-    """The parts that make a page of at most `limit` items, and whether more may follow."""
-    found: list[P] = []
-    left = min(limit, QUERY_PAGE_MAX)
+    """Queries shards for up to `limit` items. Returns their pages and whether more items may follow."""
+    pages: list[P] = []
+    remaining = min(limit, QUERY_PAGE_MAX)
     for group in groups:
-        if left <= 0:
-            return found, True
-        page = await ask(group, left)
-        known = set(_prefixes(found))
-        found.append(page)
-        left -= count(page) + len([prefix for prefix in page.prefixes if prefix not in known])
+        if remaining <= 0:
+            return pages, True
+        page = await ask(group, remaining)
+        seen_prefixes = set(_merge_prefixes(pages))
+        pages.append(page)
+        remaining -= count(page) + len([prefix for prefix in page.prefixes if prefix not in seen_prefixes])
         if page.truncated:
-            return found, True
-    return found, False
+            return pages, True
+    return pages, False
 
 
-def _prefixes(pages: Iterable[Page]) -> tuple[str, ...]:
-    """Each once: a prefix may span shards."""
+def _merge_prefixes(pages: Iterable[Page]) -> tuple[str, ...]:
+    """Returns the common prefixes without duplicates. A prefix may span shards."""
     return tuple(dict.fromkeys(prefix for page in pages for prefix in page.prefixes))
 
 
-def _greatest(pages: Iterable[ListAnswer]) -> str:
-    """Where a page that is full goes on, also when its shard had no more."""
+def _find_last_key(pages: Iterable[ListAnswer]) -> str:
+    """Returns the key after which a full page continues, even if its last shard had no more keys."""
     keys = [
         key for page in pages for key in (page.next_after, *(row.key for row in page.objects[-1:]), *page.prefixes[-1:])
     ]

@@ -1,4 +1,4 @@
-"""Groups on this node: their proposals and answers, for this node's client and for those who forward to it."""
+"""Runs proposals and queries on this node's replicas, for the local client and for forwarded requests."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ A = TypeVar("A")
 
 
 class Consensus(Protocol):
-    """What metadata asks of `dwd.raft.host.host.Host`."""
+    """The methods of `dwd.raft.host.host.Host` that the metadata layer uses."""
 
     async def propose(self, group: GroupId, payload: bytes, *, deadline: float) -> Applied: ...
 
@@ -52,11 +52,11 @@ class LocalGroups:
         self._databases = databases
 
     def holds(self, group: GroupId) -> bool:
-        """Whether a working replica of the group is here."""
+        """Returns whether this node has a working replica of the group."""
         return self._host.serves(group)
 
     async def propose(self, group: GroupId, payload: bytes, *, deadline: float) -> Outcome:
-        """Takes one encoded command, or a batch of them, which gets a `BatchReceipt`."""
+        """Proposes one encoded command or a batch. The outcome of a batch is a `BatchReceipt`."""
         commands = CommandBatch(payload, split_batch(payload)) if is_batch(payload) else payload
         try:
             applied = await self._host.propose(group, commands, deadline=deadline)
@@ -70,10 +70,10 @@ class LocalGroups:
         return BatchReceipt(outcomes=pack_list(encoded))
 
     async def answer(self, group: GroupId, query: Query[A], *, deadline: float) -> A:
-        """Linearizable, unless the query asks for less."""
-        enough = query.index_min if isinstance(query, StaleQuery) else None
-        if enough is not None and self.holds(group) and self._host.applied(group) >= max(enough, 1):
-            return await self._databases.readers(group).answer(query, index_min=enough)
+        """Runs the query. The read is linearizable unless the query allows stale data."""
+        index_min = query.index_min if isinstance(query, StaleQuery) else None
+        if index_min is not None and self.holds(group) and self._host.applied(group) >= max(index_min, 1):
+            return await self._databases.readers(group).answer(query, index_min=index_min)
         try:
             index = await self._host.read_index(group, deadline=deadline)
         except NotFound as error:
@@ -83,7 +83,10 @@ class LocalGroups:
 
 
 def _require_outcome(group: GroupId, result: object) -> Outcome | bytes:
-    """A shard process returns outcomes encoded. An empty one was lost with the process, but its session has it."""
+    """Checks the result of a command, which is encoded if a shard process applied it.
+
+    Raises OutcomeUnknown if it was lost with that process. A retry then gets it from the session.
+    """
     if not isinstance(result, (bytes, Receipt, DwError)):
         raise InvariantViolation("a command must produce a receipt or an error", group=group)
     if not result:

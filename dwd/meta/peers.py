@@ -13,13 +13,13 @@ A = TypeVar("A")
 
 class Peers(Protocol):
     async def propose(self, node: NodeId, group: GroupId, payload: bytes, *, deadline: float) -> Outcome:
-        """As `LocalGroups.propose` on that node; OutcomeUnknown when the connection breaks after it was sent."""
+        """Calls `LocalGroups.propose` on the node. Raises OutcomeUnknown if the connection breaks after sending."""
         ...
 
     async def answer(self, node: NodeId, group: GroupId, query: Query[A], *, deadline: float) -> A:
-        """As `LocalGroups.answer` on that node; Unavailable when the connection breaks."""
+        """Calls `LocalGroups.answer` on the node. Raises Unavailable if the connection breaks."""
         ...
 
     def leader_changed(self, group: GroupId, leader: NodeId) -> None:
-        """Give up what waits for another node's answer about the group: OutcomeUnknown, Unavailable."""
+        """Fails the group's pending requests to nodes other than `leader`, with OutcomeUnknown or Unavailable."""
         ...

@@ -1,4 +1,4 @@
-"""Commands through sessions: one session a group and boot, so that a command sent twice takes effect once.
+"""Proposes commands in client sessions, one per group and process start, so that a retried command applies once.
 
 Source: Ongaro's thesis, section 6.3.
 """
@@ -26,16 +26,16 @@ from dwd.meta.core.versions import OLDEST
 from dwd.meta.router import Router
 
 IN_FLIGHT_MAX = WINDOW_MAX // 2
-"""Commands of this node to one group without an answer; past it callers get Busy."""
+"""The most pending commands from this node to one group. Beyond it, callers get Busy."""
 EXPIRED = "meta.session_expired"
 EXPIRED_RETRIES_MAX = 3
 STALE = "meta.session_stale"
 STALE_RETRIES_MAX = 8
-"""Registrations that others overtook: each makes a full table forget a session."""
+"""The most attempts to register a session while other registrations evict sessions from a full table."""
 
 
 class _Session:
-    """Sequences in flight; `lowest` is what the group may forget below."""
+    """Tracks a session's pending sequence numbers. The group may discard the results below `lowest`."""
 
     def __init__(self, session: int) -> None:
         self.session = session
@@ -58,7 +58,7 @@ class _Session:
 
 
 class Proposer:
-    """One a node, on its event loop."""
+    """Manages sessions and proposes commands. Each node has one instance, used on its event loop."""
 
     def __init__(
         self,
@@ -70,7 +70,7 @@ class Proposer:
         admit: Callable[[GroupId, Command], None] = lambda _group, _command: None,
         check: Callable[[GroupId, Envelope], None] | None = None,
     ) -> None:
-        """`known_to`: up to which version every member of a group knows its commands.
+        """`known_to` returns the highest version that every member of a group supports.
 
         `admit` may refuse a command, and `check` its envelope.
         """
@@ -95,12 +95,14 @@ class Proposer:
         owner: Callable[[], GroupId] | None = None,
         seen_version: int = OLDEST,
     ) -> Receipt:
-        """Raises the error the command earned, what `Router.propose` raises, and Conflict for what a member of the
-        group may not know yet. WrongShard says that the group is closed and has not carried the command out.
+        """Proposes the command and returns its receipt.
 
-        `owner` says which shard has the command's key now. The children of a shard know its sessions, so they are
-        asked what became of a command that it may have carried out before it closed. `seen_version` is an active
-        version that the group itself has told the caller.
+        Raises the command's refusal, whatever `Router.propose` raises, or Conflict if a member may not support the
+        command yet. WrongShard means that the group is closed and did not apply the command.
+
+        `owner` returns the shard that now owns the command's key. Child shards inherit sessions, so they know whether
+        their parent applied the command before closing. `seen_version` is an active version that the group has reported
+        to the caller.
         """
         require_version(command, max(self._known_to(group), seen_version), once=once is not None)
         self._admit(group, command)
@@ -130,7 +132,7 @@ class Proposer:
             if isinstance(outcome, Receipt):
                 return outcome
             if outcome.code != EXPIRED:
-                raise _own(outcome)
+                raise _copy_error(outcome)
             self._forget(group, session)
             if ambiguous:
                 raise OutcomeUnknown("meta.outcome_unknown", "the session expired while the command was in flight")
@@ -153,8 +155,10 @@ class Proposer:
         raise unknown
 
     async def _register(self, group: GroupId, deadline: float) -> _Session:
-        """Repeatable: the id is this node's choice. One caller does it for all; the others wait for it no longer than
-        their own time.
+        """Returns the group's session, registering one if needed.
+
+        Retries are safe because this node picks the ID. One caller registers, and the others wait until their own
+        deadlines.
         """
         lock = self._registering.setdefault(group, asyncio.Lock())
         try:
@@ -163,22 +167,22 @@ class Proposer:
         except TimeoutError as error:
             raise DeadlineExceeded("meta.no_session", f"timed out opening a session with group {group}") from error
         try:
-            known = self._sessions.get(group)
-            if known is not None:
-                return known
+            existing = self._sessions.get(group)
+            if existing is not None:
+                return existing
             session = self._sessions[group] = await self._begin(group, deadline)
             return session
         finally:
             lock.release()
 
     async def _begin(self, group: GroupId, deadline: float) -> _Session:
-        known = 0
+        known_index = 0
         for _ in range(STALE_RETRIES_MAX):
             session = _Session(self._rng.bits(ID_BITS) | 1)
             envelope = Envelope(
                 session=session.session,
-                sequence=known,
-                lowest=known,
+                sequence=known_index,
+                lowest=known_index,
                 version=OLDEST,
                 command=RegisterSession(),
             )
@@ -187,10 +191,10 @@ class Proposer:
                 return session
             if isinstance(outcome, WrongShard):
                 raise closed(group)
-            found = outcome.fields.get("index")
-            if outcome.code != STALE or not isinstance(found, int):
-                raise _own(outcome)
-            known = found
+            reported_index = outcome.fields.get("index")
+            if outcome.code != STALE or not isinstance(reported_index, int):
+                raise _copy_error(outcome)
+            known_index = reported_index
         raise Busy("meta.sessions", "the group evicts sessions faster than they can be registered")
 
     def _forget(self, group: GroupId, session: _Session) -> None:
@@ -207,6 +211,6 @@ def require_conclusive(outcome: Outcome, *, ambiguous: bool) -> Outcome:
     return outcome
 
 
-def _own(error: DwError) -> DwError:
-    """An outcome may be shared by several callers; each raises its own."""
+def _copy_error(error: DwError) -> DwError:
+    """Returns a reworded copy of the error, because several callers may share one outcome."""
     return reworded_error(error)

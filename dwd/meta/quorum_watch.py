@@ -1,4 +1,4 @@
-"""Tells a process that is stopping when it is of no use to wait for its requests any longer."""
+"""Detects quorum loss, so that a stopping process does not wait for requests that cannot finish."""
 
 from __future__ import annotations
 
@@ -11,12 +11,12 @@ from dwd.meta.client import MetaClient
 from dwd.meta.core.control.queries import ListJobs
 
 ANSWER_SECONDS = 2.5
-"""Time enough for an election."""
+"""The read timeout, which is long enough for an election."""
 AGAIN_SECONDS = 0.25
 
 
 async def until_quorum_is_lost(meta: MetaClient, clock: Clock) -> None:
-    """Returns once control does not answer a linearizable read, as when the whole cluster is stopped."""
+    """Returns once a linearizable read of the control group fails, for example when the whole cluster stops."""
     with suppress(DwError):
         while True:
             with suppress(Busy):  # a node under load has the most requests to lose

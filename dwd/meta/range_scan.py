@@ -21,21 +21,21 @@ GROWTH = 4
 async def next_page(
     meta: MetaClient, query: ScanObjects, *, deadline: float
 ) -> tuple[ObjectColumns, ScanObjects | None]:
-    """Returns a page, which may be empty, and the question for the one after it.
+    """Returns a page, which may be empty, and the query for the next page.
 
-    Raises as `MetaClient` does, and VersionRefused where a daemon of an earlier release had to answer.
+    Raises whatever `MetaClient` raises, or VersionRefused if an older release served the query.
     """
-    return await meta.following(lambda: _ask(meta, query, deadline), deadline=deadline)
+    return await meta.following(lambda: _read_page(meta, query, deadline), deadline=deadline)
 
 
-async def _ask(meta: MetaClient, query: ScanObjects, deadline: float) -> tuple[ObjectColumns, ScanObjects | None]:
+async def _read_page(meta: MetaClient, query: ScanObjects, deadline: float) -> tuple[ObjectColumns, ScanObjects | None]:
     ranges = meta.view.shard_ranges()
-    at = bisect_right(ranges, shard_key(query.bucket, "") + query.first, key=attrgetter("start"))
-    shard = Bounds(ranges[at - 1].start, ranges[at].start if at < len(ranges) else LAST)
+    next_index = bisect_right(ranges, shard_key(query.bucket, "") + query.first, key=attrgetter("start"))
+    shard = Bounds(ranges[next_index - 1].start, ranges[next_index].start if next_index < len(ranges) else LAST)
     end = min(query.end, shard.keys_of(query.bucket)[1])
-    page = await meta.read_group(ranges[at - 1].group, replace(query, end=end), deadline=deadline)
+    page = await meta.read_group(ranges[next_index - 1].group, replace(query, end=end), deadline=deadline)
     if not page.more:
         return page, replace(query, first=end, below=0) if end < query.end else None
-    fitting = page.rows * PAGE_BYTES // (1 + sum(map(len, page.columns)))
-    limit = max(1, min(fitting, page.rows * GROWTH, ROWS_MAX))
+    rows_that_fit = page.rows * PAGE_BYTES // (1 + sum(map(len, page.columns)))
+    limit = max(1, min(rows_that_fit, page.rows * GROWTH, ROWS_MAX))
     return page, replace(query, first=page.first, below=page.below, limit=limit)

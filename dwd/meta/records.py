@@ -47,7 +47,7 @@ class RecordCopy(Protocol):
 
 @frozen
 class Kept(Generic[V]):
-    """A value as the control group has it."""
+    """A stored record with its decoded value, revision and encrypted secret."""
 
     name: str
     value: V
@@ -56,7 +56,7 @@ class Kept(Generic[V]):
 
 
 class Records(Generic[V]):
-    """The records of one kind. Reads are linearizable. Every call raises what proposing or asking raises.
+    """Reads and writes the records of one kind. Reads are linearizable. Every call may raise proposal or query errors.
 
     A job passes its `fence`, so that a runner which lost its lease changes nothing. Only records with secrets need a
     `ring`.
@@ -70,21 +70,21 @@ class Records(Generic[V]):
         self._ring = ring.for_purpose(RECORD_PURPOSE) if ring else None
 
     async def find(self, name: str) -> Kept[V] | None:
-        """Returns None where there is no such record."""
+        """Returns the record, or None if it does not exist."""
         path = self._folder + name
         answer = await self._meta.read(ListRecords(prefix=path, limit=1), deadline=self._deadline())
         return next((self._kept(row) for row in answer.records if row.path == path), None)
 
     async def each(self, prefix: str = "") -> AsyncIterator[Kept[V]]:
-        """Yields the records whose names begin so, in the order of their names."""
+        """Yields the records whose names start with `prefix`, in name order."""
         query = ListRecords(prefix=self._folder + prefix)
         async for row in each_row(lambda page: self._meta.read(page, deadline=self._deadline()), query):
             yield self._kept(row)
 
     def known(self, copy: RecordCopy, prefix: str = "") -> tuple[Kept[V], ...]:
-        """Returns what this node's copy holds, which may be behind. It needs no quorum, and wakes nobody.
+        """Returns the records in the local replica, which may be stale. This needs no quorum and wakes no group.
 
-        It serves kinds that fit one page: 1,000 records and 512 KiB.
+        Use it only for kinds that fit in one page: 1,000 records and 512 KiB.
         """
         return tuple(map(self._kept, copy.records(self._folder + prefix)))
 
@@ -98,18 +98,19 @@ class Records(Generic[V]):
         event: RecordEvent | None = None,
         fence: Fence | None = None,
     ) -> int:
-        """Returns the new revision. Without `secret` the record keeps the one it has. Raises Conflict
-        meta.record_changed unless the record has the `expected` revision, which is ABSENT for a new one.
-        The `event` enters the history with the change, or not at all.
+        """Stores the value and returns its new revision. Without `secret`, the existing secret stays.
+
+        `event` is recorded atomically with the change. Raises Conflict meta.record_changed unless the record has the
+        `expected` revision, which is ABSENT for a new record.
         """
         path = self._folder + name
-        sealed = self._keyring().seal(secret, context=path.encode()) if secret else secret
+        sealed = self._require_keyring().seal(secret, context=path.encode()) if secret else secret
         change = SetRecord(path=path, body=to_json(value), expected=expected, sealed=sealed)
         command = change if event is None else SetRecords(records=(change,), events=(event,))
         return (await self._meta.control(command, deadline=self._deadline(), fence=fence)).index
 
     async def update(self, name: str, change: Callable[[V | None], V], *, fence: Fence | None = None) -> V:
-        """Keeps what `change` makes of the value. It is called again whenever another writer came between."""
+        """Stores and returns `change(current value)`. Calls `change` again after a concurrent write."""
 
         async def attempt() -> V:
             old = await self.find(name)
@@ -120,7 +121,7 @@ class Records(Generic[V]):
         return await until_uncontended(self._folder + name, attempt)
 
     async def remove(self, name: str, *, expected: int | None = None, fence: Fence | None = None) -> bool:
-        """Returns whether there was such a record. Raises Conflict as `put` does."""
+        """Deletes the record and returns whether it existed. Raises Conflict as `put` does."""
         command = SetRecord(path=self._folder + name, body=b"", expected=expected)
         return (await self._meta.control(command, deadline=self._deadline(), fence=fence)).existed
 
@@ -133,21 +134,21 @@ class Records(Generic[V]):
         details: Records[Any] | None = None,
         fence: Fence | None = None,
     ) -> None:
-        """Bounds a history: removes all but the last `keep` records by name, and counts none that is to be spared.
+        """Deletes all but the last `keep` records by name. Records that match `spare` stay and are not counted.
 
-        The `details` of a record are named "NAME/...". They go first, so that none is left without its record.
+        A record's `details` are named "NAME/...". They are deleted first, so that none is orphaned.
         """
-        names = [kept.name async for kept in self.each(prefix) if not spare(kept.value)]
+        names = [record.name async for record in self.each(prefix) if not spare(record.value)]
         for name in names[: max(0, len(names) - keep)]:
             if details is not None:
                 await details.trim(0, prefix=f"{name}/", fence=fence)
             await self.remove(name, fence=fence)
 
     def secret(self, kept: Kept[V]) -> bytes:
-        """Returns the secret of a record; it is empty where there is none. Raises Corrupt, VersionRefused."""
-        return kept.sealed and self._keyring().open(kept.sealed, context=(self._folder + kept.name).encode())
+        """Decrypts the record's secret, which is empty if it has none. Raises Corrupt or VersionRefused."""
+        return kept.sealed and self._require_keyring().open(kept.sealed, context=(self._folder + kept.name).encode())
 
-    def _keyring(self) -> Keyring:
+    def _require_keyring(self) -> Keyring:
         if self._ring is None:
             raise InvariantViolation(f"the records {self._folder} were opened without a keyring")
         return self._ring
@@ -178,7 +179,7 @@ async def until_uncontended(
     conflict: str = "meta.record_changed",
     busy: Busy | None = None,
 ) -> V:
-    """Repeats a read and its conditional write while other writers come between. Raises Busy in the end."""
+    """Retries a read and its conditional write after each conflict. Raises Busy after UPDATE_ATTEMPTS."""
     for _ in range(UPDATE_ATTEMPTS):
         try:
             return await attempt()
@@ -189,7 +190,7 @@ async def until_uncontended(
 
 
 def numbered(number: int) -> str:
-    """Returns a name that sorts as its number does."""
+    """Returns a zero-padded name that sorts in numeric order."""
     return f"{number:020}"
 
 

@@ -1,4 +1,4 @@
-"""Has the shards refuse a job's earlier runners."""
+"""Fences a job's previous runners out of the shards."""
 
 from __future__ import annotations
 
@@ -12,16 +12,16 @@ from dwd.meta.jobs.kinds import RunningJob
 
 
 async def fence_shards(job: RunningJob, shards: Iterable[GroupId], *, seconds: float) -> bool:
-    """Tells the shards the job's lease, and returns whether all took it. The others learn it from its first command."""
-    left = set(shards)
+    """Sends the lease to the shards, and returns whether all accepted it. The rest learn it from the job's commands."""
+    unfenced = set(shards)
 
-    async def tell(shard: GroupId) -> None:
+    async def fence_shard(shard: GroupId) -> None:
         with suppress(DwError, TimeoutError):  # a lost lease shows at the job's next write
             async with asyncio.timeout(seconds):
                 await job.hold(shard)
-            left.remove(shard)
+            unfenced.remove(shard)
 
     async with asyncio.TaskGroup() as tasks:
-        for shard in sorted(left):
-            _ = tasks.create_task(tell(shard))
-    return not left
+        for shard in sorted(unfenced):
+            _ = tasks.create_task(fence_shard(shard))
+    return not unfenced

@@ -1,4 +1,4 @@
-"""What a kind of job is, and what its steps are given. Kinds live with their domain; `dwd.node.jobs` registers them.
+"""Defines the interfaces of job kinds and running jobs. Packages define kinds, and `dwd.node.jobs` registers them.
 
 Plan, run, verify: `plan` looks and changes nothing; the row keeps what it said; `run` does one step at a time, and
 `verify` says at the end whether what was promised is so.
@@ -27,11 +27,11 @@ __all__ = ["JobKind", "JobPlan", "LeaseLost", "Queued", "RunningJob"]
 
 
 class LeaseLost(Conflict):
-    """The job was paused or cancelled, or another node runs it now. Let it pass: the step is over here."""
+    """The job was paused or canceled, or another node runs it now. Steps must let this error propagate."""
 
 
 class RunningJob(Protocol):
-    """A job under this node's lease. Every method raises LeaseLost once the lease is gone, and what proposals raise."""
+    """A job leased by this node. Methods raise proposal errors, or LeaseLost once the lease is gone."""
 
     @property
     def id(self) -> JobId: ...
@@ -44,7 +44,7 @@ class RunningJob(Protocol):
 
     @property
     def step(self) -> int:
-        """Index into the plan's steps; their number while the job verifies."""
+        """The index of the current step. During verification, it equals the number of steps."""
         ...
 
     @property
@@ -52,12 +52,12 @@ class RunningJob(Protocol):
 
     @property
     def cursor(self) -> bytes:
-        """As last reported in this step; empty at a step's beginning."""
+        """The cursor last reported in this step. It is empty when a step begins."""
         ...
 
     @property
     def fence(self) -> Fence:
-        """For proposals made elsewhere on behalf of this job."""
+        """The fencing token for proposals that other code makes on behalf of this job."""
         ...
 
     async def report(
@@ -69,33 +69,35 @@ class RunningJob(Protocol):
         cursor: bytes | None = None,
         flush: bool = False,
     ) -> None:
-        """How far the step is; None leaves a value as it is. Written at most once a second, the last one by the end of
-        the step; `flush` writes now. The lease is kept in the background: silence costs nothing.
+        """Reports the step's progress. None leaves a value unchanged.
+
+        Reports are written at most once a second and when the step ends, or immediately with `flush`. The lease is
+        renewed in the background, even without reports.
         """
         ...
 
     async def wait(self, seconds: float) -> None:
-        """Sleeps, for a step that waits for others."""
+        """Sleeps without making the step count as stalled afterward."""
         ...
 
     async def control(self, command: ControlCommand) -> Receipt:
-        """Propose to the control group under this lease."""
+        """Proposes a command to the control group under this lease."""
         ...
 
     async def record(self, event: RecordEvent) -> None:
-        """Adds an event to the history as an effect of this job. A step that runs again does not double it."""
+        """Adds an event to the history on behalf of this job. Repeating the step does not duplicate it."""
         ...
 
     async def shard(self, group: GroupId, command: ShardCommand) -> Receipt:
-        """Propose to a shard under this lease."""
+        """Proposes a command to a shard under this lease."""
         ...
 
     async def hold(self, group: GroupId) -> None:
-        """Shut earlier runners of this job out of a shard, before reading there what is then acted on."""
+        """Fences this job's previous runners out of a shard. Call it before reading rows that the step will act on."""
         ...
 
     def conclude(self, result: str) -> None:
-        """What people read once the job is done; the last one said counts."""
+        """Sets the result that users see when the job is done. The last call wins."""
         ...
 
 
@@ -104,34 +106,37 @@ class Queued(Protocol):
     """A kind that has to act before the start of its job is acknowledged."""
 
     async def queued(self, job: JobId, arguments: Mapping[str, str]) -> None:
-        """Is called once the job exists. It may fail or be cut short, so the first step has to do the same again."""
+        """Runs once the job is created. It may fail or time out, so the first step must repeat its work."""
         ...
 
 
 class JobKind(Protocol):
-    """One kind of job. Its methods raise DwError: a retryable one is shown as the blocker and tried again, any other
-    ends the job as failed, with the reason. `dwd.meta.jobs.core.retries` limits the retries.
+    """Implements one kind of job.
+
+    Methods raise DwError. A retryable error is shown as the job's blocker and retried, within the limits of
+    `dwd.meta.jobs.core.retries`. Any other error fails the job.
     """
 
     @property
     def name(self) -> str:
-        """Stable, lower case with dots: "node.drain"."""
+        """A stable, dotted, lowercase name such as "node.drain"."""
         ...
 
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:
-        """What would be done; changes nothing. Raises InvalidArgument, NotFound, SafetyRefused (`force` overrides what
-        may be overridden, and the plan's warnings then say what).
+        """Returns what the job would do, without changing anything.
+
+        Raises InvalidArgument, NotFound or SafetyRefused. `force` turns overridable refusals into warnings in the plan.
         """
         ...
 
     async def run(self, job: RunningJob) -> None:
-        """Do step `job.step`, from `job.cursor` on."""
+        """Runs step `job.step`, resuming from `job.cursor`."""
         ...
 
     async def verify(self, job: RunningJob) -> None:
-        """After the last step: raises unless the job's aim is reached."""
+        """Raises unless the job has reached its goal. It runs after the last step."""
         ...
 
     async def cancelled(self, job: RunningJob) -> None:
-        """Undo what must not stay; called once the job was cancelled, whichever step it was at. Idempotent."""
+        """Cleans up after the job is canceled at any step. It must be idempotent."""
         ...

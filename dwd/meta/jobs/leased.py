@@ -1,4 +1,4 @@
-"""A job under this node's lease: what its steps see, and what keeps the lease.
+"""Holds the state of a job that this node has leased, writes its progress and renews its lease.
 
 Invariants:
 * nothing is proposed for the job after the lease is known to be lost, nor after it may have lapsed by this node's own
@@ -32,27 +32,27 @@ from dwd.meta.jobs.ports import JobMeta
 
 @frozen
 class JobOptions:
-    """Times in seconds."""
+    """The timing and concurrency limits of the job runner. Times are in seconds."""
 
     lease: float = 15.0
     keep: float = 1.0
-    """Between looks at what is to be written."""
+    """The interval between checks for a due report or renewal."""
     renew: float = 4.0
     report: float = 1.0
-    """Reports are written at most so often."""
+    """The minimum interval between written reports."""
     stall: float = 900.0
-    """A step that neither reports nor proposes for so long is taken from this node."""
+    """A job is released if its step neither reports nor proposes for this long."""
     propose: float = 10.0
     retry_min: float = 1.0
     retry_max: float = 30.0
     at_once: int = 4
-    """Jobs run by one node side by side."""
+    """The most jobs that one node runs concurrently."""
     give_up: float = 24 * 3_600.0
-    """A job fails after retrying for so long without progress. Outages do not count."""
+    """A job fails after retrying for this long without progress. Outages do not count."""
 
 
 class LeasedJob:
-    """Implements `dwd.meta.jobs.kinds.RunningJob`; the rest is the runner's."""
+    """Implements `dwd.meta.jobs.kinds.RunningJob`, plus the methods that the runner needs."""
 
     def __init__(self, row: JobRow, epoch: int, *, meta: JobMeta, clock: Clock, options: JobOptions) -> None:
         self._row = row
@@ -64,7 +64,7 @@ class LeasedJob:
         self._cursor, self._blocker, self._result = row.cursor, "", row.result
         self._writing = asyncio.Lock()
         self._changed = False
-        self._written_at = self._heard_at = clock.monotonic()
+        self._written_at = self._last_active_at = clock.monotonic()
         self._until = self._written_at + options.lease
         self._lost = ""
         self.fence = Fence(job=row.job, epoch=epoch)
@@ -105,12 +105,12 @@ class LeasedJob:
 
     @property
     def progress(self) -> tuple[int, int, bytes]:
-        """Moves when the job does."""
+        """The job's step, amount done and cursor."""
         return self._step, self._done, self._cursor
 
     @property
     def share_done(self) -> float | None:
-        """The share of the job's work that is done; None where it has named no total."""
+        """The completed fraction of the work, or None if the job has reported no total."""
         return min(1.0, self._done / self._total) if self._total else None
 
     async def report(
@@ -122,7 +122,7 @@ class LeasedJob:
         cursor: bytes | None = None,
         flush: bool = False,
     ) -> None:
-        self._require()
+        self._require_lease()
         if cursor is not None and len(cursor) > CURSOR_BYTES_MAX:
             raise InvalidArgument("job.cursor", f"a cursor must be at most {CURSOR_BYTES_MAX} bytes, not {len(cursor)}")
         self._done = self._done if done is None else done
@@ -130,32 +130,32 @@ class LeasedJob:
         self._cursor = self._cursor if cursor is None else cursor
         self._blocker = " ".join(blocker.split())[:TEXT_CHARACTERS_MAX]
         self._changed = True
-        self._heard_at = self._clock.monotonic()
+        self._last_active_at = self._clock.monotonic()
         if flush:
             await self._write()
-        elif self._heard_at - self._written_at >= self._options.report:
+        elif self._last_active_at - self._written_at >= self._options.report:
             await self._try_to_write()
 
     async def wait(self, seconds: float) -> None:
-        self._require()
+        self._require_lease()
         await asyncio.sleep(seconds)
-        self._heard_at = self._clock.monotonic()
-        self._require()
+        self._last_active_at = self._clock.monotonic()
+        self._require_lease()
 
     async def control(self, command: ControlCommand) -> Receipt:
-        self._require()
-        with _leaving(self):
-            return await self._meta.control(command, deadline=self._deadline(), fence=self.fence)
+        self._require_lease()
+        with _detect_lease_loss(self):
+            return await self._meta.control(command, deadline=self._begin_proposal(), fence=self.fence)
 
     async def record(self, event: RecordEvent) -> None:
-        self._require()
-        with _leaving(self):
-            await events.record(self._meta, event, deadline=self._deadline(), fence=self.fence)
+        self._require_lease()
+        with _detect_lease_loss(self):
+            await events.record(self._meta, event, deadline=self._begin_proposal(), fence=self.fence)
 
     async def shard(self, group: GroupId, command: ShardCommand) -> Receipt:
-        self._require()
-        with _leaving(self):
-            return await self._meta.shard(group, command, deadline=self._deadline(), fence=self.fence)
+        self._require_lease()
+        with _detect_lease_loss(self):
+            return await self._meta.shard(group, command, deadline=self._begin_proposal(), fence=self.fence)
 
     async def hold(self, group: GroupId) -> None:
         _ = await self.shard(group, HoldFence())
@@ -169,68 +169,69 @@ class LeasedJob:
         self._blocker = self.retries.blocker
 
     async def next_step(self) -> None:
-        """The step is done: whoever goes on begins with the one after it."""
-        self._require()
+        """Commits the completion of the current step, so that any runner resumes at the next one."""
+        self._require_lease()
         self._step += 1
         self._cursor, self._blocker, self._changed = b"", "", True
         await self._write()
 
     async def finish(self, state: JobState, error: DwError | None = None) -> None:
-        """Raises what proposing raises; LeaseLost also when an earlier try took effect."""
-        self._require()
+        """Commits the job's final state. Raises proposal errors, or LeaseLost, even if an earlier attempt succeeded."""
+        self._require_lease()
         command = FinishJob(
             job=self.id,
             epoch=self.fence.epoch,
             state=state,
             result=self._result if state is JobState.DONE else "",
             error_code="" if error is None else error.code[:TEXT_CHARACTERS_MAX],
-            error="" if error is None else _told(error),
+            error="" if error is None else _format_error(error),
         )
         async with self._writing:
-            with _leaving(self):
-                await self._meta.control(command, deadline=self._deadline())
+            with _detect_lease_loss(self):
+                await self._meta.control(command, deadline=self._begin_proposal())
             self._lost = "has finished"
 
     async def keep(self) -> None:
-        """Write what was reported, or renew the lease, when it is time. Raises LeaseLost."""
-        self._require()
-        since = self._clock.monotonic() - self._written_at
-        if since >= (self._options.report if self._changed else self._options.renew):
+        """Writes the pending report or renews the lease, if either is due. Raises LeaseLost."""
+        self._require_lease()
+        elapsed = self._clock.monotonic() - self._written_at
+        if elapsed >= (self._options.report if self._changed else self._options.renew):
             await self._try_to_write()
 
     async def give_back(self, *, seconds: float) -> None:
-        """Another node may go on at once. Raises what proposing raises."""
-        self._require()
+        """Releases the lease so that another node can resume immediately. Raises if the proposal fails."""
+        self._require_lease()
         self._lost = "was released by this node"
         async with self._writing:
-            await self._meta.control(self._command(lease_ms=0), deadline=self._clock.monotonic() + seconds)
+            await self._meta.control(self._build_report(lease_ms=0), deadline=self._clock.monotonic() + seconds)
 
     def lose(self, why: str) -> None:
-        """`why` completes "job j142 ..."."""
+        """Marks the lease as lost. `why` completes the sentence "job j142 ..."."""
         self._lost = self._lost or why
 
     @property
     def lost(self) -> str:
-        """Why it is no longer this node's to run; empty while it is."""
+        """The reason why the lease was lost, or an empty string while it is held."""
         if not self._lost and self._clock.monotonic() >= self._until:
             self._lost = "lost its lease: progress reports could not be committed"
         return self._lost
 
     @property
     def silent_seconds(self) -> float:
-        """Since the step last said or did something."""
-        return self._clock.monotonic() - self._heard_at
+        """The time since the step last reported, proposed or finished a wait."""
+        return self._clock.monotonic() - self._last_active_at
 
-    def _require(self) -> None:
+    def _require_lease(self) -> None:
         if self.lost:
             raise LeaseLost(FENCED, f"job {job_name(self.id)} {self._lost}")
 
-    def _deadline(self) -> float:
-        self._heard_at = self._clock.monotonic()
-        return self._heard_at + self._options.propose
+    def _begin_proposal(self) -> float:
+        """Records that the step is active, and returns the deadline for its proposal."""
+        self._last_active_at = self._clock.monotonic()
+        return self._last_active_at + self._options.propose
 
     async def _try_to_write(self) -> None:
-        """A failure that passes costs nothing yet: it is tried again before the lease is over."""
+        """Writes the report. Ignores retryable errors, because it is retried before the lease expires."""
         try:
             await self._write()
         except DwError as error:
@@ -239,19 +240,19 @@ class LeasedJob:
 
     async def _write(self) -> None:
         async with self._writing:
-            self._require()
+            self._require_lease()
             sent_at = self._written_at = self._clock.monotonic()
             self._changed = False
             try:
-                with _leaving(self):
-                    command = self._command(lease_ms=int(self._options.lease * 1000))
+                with _detect_lease_loss(self):
+                    command = self._build_report(lease_ms=int(self._options.lease * 1000))
                     await self._meta.control(command, deadline=sent_at + self._options.propose)
             except BaseException:
                 self._changed = True
                 raise
             self._until = sent_at + self._options.lease
 
-    def _command(self, *, lease_ms: int) -> ReportJob:
+    def _build_report(self, *, lease_ms: int) -> ReportJob:
         return ReportJob(
             job=self.id,
             epoch=self.fence.epoch,
@@ -265,8 +266,8 @@ class LeasedJob:
 
 
 @contextmanager
-def _leaving(job: LeasedJob) -> Iterator[None]:
-    """A refusal by the fence becomes LeaseLost, and is remembered."""
+def _detect_lease_loss(job: LeasedJob) -> Iterator[None]:
+    """Converts a fencing refusal to LeaseLost, and marks the lease as lost."""
     try:
         yield
     except Conflict as error:
@@ -276,6 +277,6 @@ def _leaving(job: LeasedJob) -> Iterator[None]:
         raise LeaseLost(error.code, error.message) from error
 
 
-def _told(error: DwError) -> str:
+def _format_error(error: DwError) -> str:
     text = error.message if not error.hint else f"{error.message}; {error.hint}"
     return text[:TEXT_CHARACTERS_MAX]

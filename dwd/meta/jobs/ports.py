@@ -31,7 +31,7 @@ class JobView(Protocol):
 
 
 class JobMeta(Protocol):
-    """Proposals and linearizable answers."""
+    """Proposes commands and runs linearizable queries."""
 
     @property
     def view(self) -> JobView: ...

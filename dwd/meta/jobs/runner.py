@@ -1,8 +1,8 @@
-"""Runs jobs on this node: leases those that wait, works through their steps, gives them back when the node stops.
+"""Leases waiting jobs, runs their steps on this node, and releases them when the node stops.
 
-Every node has one. A lease is kept by reports and, while a step waits, in the background; who dies or stands still
-loses it, and another node goes on at the same step, from the last cursor that was written. Nothing a former runner
-still sends takes effect (dwd.meta.core.fencing).
+Every node has a runner. Progress reports and a background task renew each lease. If the runner dies or stalls, another
+node resumes the step from the last committed cursor. Commands from the former runner are fenced
+(`dwd.meta.core.fencing`).
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ from dwd.runtime.worker import UNTIL_CHANGE, Progress
 
 GIVE_BACK_SECONDS = 2.0
 HOLD_SECONDS = 5.0
-"""How long a new runner waits for shards to shut out its predecessor."""
+"""How long a new runner waits for shards to fence its predecessor."""
 ADMISSION_SECONDS = 2.0
 DECLINED_SECONDS = (TURNS_MAX + 2) * TURN_SECONDS
 """A node that has declined a job asks for it again only after every other node has had its turn."""
@@ -102,7 +102,7 @@ class JobRunner:
         options: JobOptions | None = None,
         endless: frozenset[str] = frozenset(),
     ) -> None:
-        """`endless`: kinds whose jobs mostly rest, for ever or until others end: they take no place of others."""
+        """`endless` lists the kinds that mostly wait, forever or for other jobs. They are exempt from `at_once`."""
         self._node = node
         self._meta = meta
         self._kinds = {kind.name: kind for kind in kinds}
@@ -113,13 +113,13 @@ class JobRunner:
         self._options = options or JobOptions()
         self._running: dict[JobId, LeasedJob] = {}
         self._seen: dict[tuple[JobId, int], float] = {}
-        """Since when a job could be leased, by its epoch."""
+        """When each job and epoch was first seen to be leasable."""
         self._held: set[JobId] = set()
-        """The jobs that wait for admission. They take no place of others."""
-        self.admission: Callable[[str], Awaitable[str]] = _admitted
-        """Returns what a job of that kind has to wait for before it begins, or nothing."""
-        self.missing_right: Callable[[JobRow], Awaitable[str]] = _admitted
-        """Returns the right that a job's starter has lost, or nothing. It stops the job at any step."""
+        """The jobs that wait for admission. They do not count toward the concurrency limit."""
+        self.admission: Callable[[str], Awaitable[str]] = _always_admit
+        """Returns what a job of the given kind must wait for before it starts, or an empty string."""
+        self.missing_right: Callable[[JobRow], Awaitable[str]] = _always_admit
+        """Returns the permission that the job's creator has lost, if any. This stops the job at any step."""
         self.is_unfit: Callable[[str, Mapping[str, str]], Awaitable[bool]] | None = None
         """Returns whether this node lacks something that a job of that kind and those arguments needs."""
         self._declined: set[JobId] = set()
@@ -131,9 +131,9 @@ class JobRunner:
 
     async def work(self) -> Progress:
         rows = self._meta.view.live_jobs()
-        self._look_after(rows)
-        for row in self._mine(rows):
-            if row.kind in self._endless or self._has_place():
+        self._mark_lost_leases(rows)
+        for row in self._select_jobs_to_lease(rows):
+            if row.kind in self._endless or self._has_capacity():
                 await self._take(row)
         return Progress.IDLE
 
@@ -154,23 +154,23 @@ class JobRunner:
         watches.callback(_PROGRESS.watch(progress))
         return watches
 
-    def _has_place(self) -> bool:
-        ending = sum(job.kind not in self._endless and job.id not in self._held for job in self._running.values())
-        return ending < self._options.at_once
+    def _has_capacity(self) -> bool:
+        active_count = sum(job.kind not in self._endless and job.id not in self._held for job in self._running.values())
+        return active_count < self._options.at_once
 
-    def _look_after(self, rows: Iterable[JobRow]) -> None:
-        """What this node runs and the rows no longer give it. A row that is older than the lease says nothing."""
-        known = {row.job: row for row in rows}
-        self._declined.intersection_update(known)
+    def _mark_lost_leases(self, rows: Iterable[JobRow]) -> None:
+        """Marks the leases that the rows no longer grant to this node as lost. Ignores rows older than the lease."""
+        rows_by_job = {row.job: row for row in rows}
+        self._declined.intersection_update(rows_by_job)
         for job in self._running.values():
-            row = known.get(job.id)
+            row = rows_by_job.get(job.id)
             if row is None:
                 job.lose("has finished")
             elif row.epoch > job.fence.epoch:
                 job.lose(f"is {row.state.name.lower()}" if not row.runner else "is running on another node")
 
-    def _mine(self, rows: tuple[JobRow, ...]) -> list[JobRow]:
-        """Jobs that this node should ask for now."""
+    def _select_jobs_to_lease(self, rows: tuple[JobRow, ...]) -> list[JobRow]:
+        """Returns the jobs whose lease this node should request now."""
         now, now_ms = self._clock.monotonic(), self._clock.unix_ms()
         up = {row.node for row in self._meta.view.topology().nodes if row.liveness is Liveness.UP}
         free = [
@@ -187,14 +187,14 @@ class JobRunner:
         ]
 
     async def _take(self, row: JobRow) -> None:
-        asked_at = self._clock.monotonic()
+        requested_at = self._clock.monotonic()
         command = LeaseJob(job=row.job, node=self._node, lease_ms=int(self._options.lease * 1000))
         try:
-            receipt = await self._meta.control(command, deadline=asked_at + self._options.propose)
+            receipt = await self._meta.control(command, deadline=requested_at + self._options.propose)
         except (Conflict, NotFound):
-            return  # another was faster, or an operator
+            return  # another node or an operator acted first
         # What was read before the lease may be stale: a runner's last cursor, or an operator's request to cancel.
-        leased = (await self._meta.read(GetJob(job=row.job), deadline=asked_at + self._options.propose)).job
+        leased = (await self._meta.read(GetJob(job=row.job), deadline=requested_at + self._options.propose)).job
         if leased is None or leased.epoch != receipt.count:
             return
         row = leased
@@ -212,21 +212,21 @@ class JobRunner:
         _ = self._tasks.spawn(self._run(job, taken_over=row.attempts > 1), name=job_name(row.job))
 
     async def _run(self, job: LeasedJob, *, taken_over: bool) -> None:
-        """To the job's end, or the lease's."""
+        """Runs the job until it ends or its lease is lost."""
         with watch_progress(self._clock.monotonic) as transfers:
             body = self._tasks.spawn(self._body(job, taken_over=taken_over), name=f"{job_name(job.id)} steps")
         try:
-            await self._keep(job, body, transfers)
+            await self._maintain_lease(job, body, transfers)
         finally:
             body.cancel()
             with contextlib.suppress(asyncio.CancelledError):
                 _ = await asyncio.wait({body})
             if not job.lost:
-                await self._give_back(job)
+                await self._release_lease(job)
             del self._running[job.id]
 
-    async def _keep(self, job: LeasedJob, body: asyncio.Task[None], transfers: ProgressWatch) -> None:
-        """Keep the lease until the body ends, which is ended when the lease is lost or the step stands still."""
+    async def _maintain_lease(self, job: LeasedJob, body: asyncio.Task[None], transfers: ProgressWatch) -> None:
+        """Renews the lease until the steps finish, the lease is lost, or a step stalls."""
         while not body.done():
             _ = await asyncio.wait({body}, timeout=self._options.keep)
             if body.done():
@@ -241,8 +241,8 @@ class JobRunner:
                 _LOST.add(kind=job.kind)
                 _log.info("job no longer runs on this node", job=job_name(job.id), kind=job.kind, why=job.lost)
                 return
-            if job.admitted and await self._missing_right(job):
-                return  # whoever takes it next waits for that right
+            if job.admitted and await self._find_missing_permission(job):
+                return  # the next runner waits for that permission
             if min(job.silent_seconds, transfers.silent_seconds) > self._options.stall:
                 _log.warning("job step is stalled", job=job_name(job.id), kind=job.kind, step=job.step_name)
                 job.record_failure(DwError("job.stalled", f"step {job.step_name!r} is stalled"))
@@ -255,7 +255,7 @@ class JobRunner:
         is_limited = job.kind not in self._endless and not is_transition(job.kind)
         return is_limited and job.retries.seconds >= self._options.give_up
 
-    async def _give_back(self, job: LeasedJob) -> None:
+    async def _release_lease(self, job: LeasedJob) -> None:
         _LOST.add(kind=job.kind)
         try:
             async with asyncio.timeout(GIVE_BACK_SECONDS):
@@ -266,42 +266,45 @@ class JobRunner:
             _log.info("job released", job=job_name(job.id), kind=job.kind, step=job.step_name)
 
     async def _body(self, job: LeasedJob, *, taken_over: bool) -> None:
-        """The steps, the verification, the end."""
+        """Runs the remaining steps and the verification, then commits the final state."""
         kind = self._kinds[job.kind]
-        ended = JobState.DONE
+        final_state = JobState.DONE
         failure: DwError | None = None
         try:
             if taken_over:
                 await fence_shards(job, self._meta.shards(), seconds=HOLD_SECONDS)
             if job.cancelling:
-                ended = JobState.CANCELLED
-                await self._insist(job, lambda: kind.cancelled(job))
-            elif await self._declines(job):
+                final_state = JobState.CANCELLED
+                await self._retry(job, lambda: kind.cancelled(job))
+            elif await self._decline_if_unfit(job):
                 return
             else:
-                await self._insist(job, lambda: self._admit(job))
+                await self._retry(job, lambda: self._wait_for_admission(job))
                 job.admitted = True
                 while job.step < len(job.plan.steps):
                     began = self._clock.monotonic()
-                    await self._insist(job, lambda: kind.run(job))
+                    await self._retry(job, lambda: kind.run(job))
                     _STEP_SECONDS.record(self._clock.monotonic() - began, kind=job.kind)
-                    await self._insist(job, job.next_step)
-                await self._insist(job, lambda: kind.verify(job))
+                    await self._retry(job, job.next_step)
+                await self._retry(job, lambda: kind.verify(job))
         except LeaseLost:
             return
         except DwError as error:
-            ended, failure = JobState.FAILED, error
+            final_state, failure = JobState.FAILED, error
         except Exception as error:  # noqa: BLE001 - a bug in one kind must neither end the runner nor be silent
             _log.exception("job step failed unexpectedly", job=job_name(job.id), kind=job.kind, step=job.step_name)
-            told = f"{type(error).__name__}: {error}"
-            ended, failure = (
+            message = f"{type(error).__name__}: {error}"
+            final_state, failure = (
                 JobState.FAILED,
-                DwError("job.unexpected", told, hint="check the log of the node that ran the job"),
+                DwError("job.unexpected", message, hint="check the log of the node that ran the job"),
             )
-        await self._end(job, ended, failure)
+        await self._end(job, final_state, failure)
 
-    async def _declines(self, job: LeasedJob) -> bool:
-        """Leaves a job to the other nodes, but only once: if none can run it, it has to fail with its own error."""
+    async def _decline_if_unfit(self, job: LeasedJob) -> bool:
+        """Returns whether to leave the job to other nodes because this one lacks a resource.
+
+        A node declines only once, so a job that no node can run fails with its own error.
+        """
         if self.is_unfit is None or job.id in self._declined:
             return False
         with contextlib.suppress(DwError):  # the step meets that error too
@@ -312,26 +315,30 @@ class JobRunner:
                 self._declined.add(job.id)
         return job.id in self._declined
 
-    async def _missing_right(self, job: LeasedJob) -> str:
+    async def _find_missing_permission(self, job: LeasedJob) -> str:
         try:
             row = self._meta.view.job(job.id)
             return await self.missing_right(row) if row else ""
         except DwError as error:
             return error.message
 
-    async def _blocker(self, job: LeasedJob) -> str:
-        """Admission holds a job before its first step only: one that is half done is safest when it ends."""
-        return await self._missing_right(job) or ("" if job.step or job.cursor else await self.admission(job.kind))
+    async def _find_blocker(self, job: LeasedJob) -> str:
+        """Returns what blocks the job. Admission applies only before it starts: a half-done job is safest finished."""
+        return await self._find_missing_permission(job) or (
+            "" if job.step or job.cursor else await self.admission(job.kind)
+        )
 
-    async def _admit(self, job: LeasedJob) -> None:
-        if not (blocker := await self._blocker(job)):
+    async def _wait_for_admission(self, job: LeasedJob) -> None:
+        if not (blocker := await self._find_blocker(job)):
             return
         self._held.add(job.id)
         try:
             while blocker:
                 await job.report(blocker=blocker)
                 await job.wait(ADMISSION_SECONDS)
-                blocker = await self._blocker(job) or ("" if self._has_place() else "other jobs on the same node")
+                blocker = await self._find_blocker(job) or (
+                    "" if self._has_capacity() else "other jobs on the same node"
+                )
         finally:
             self._held.discard(job.id)
         await job.report()
@@ -344,7 +351,7 @@ class JobRunner:
                 job.lose("is paused")
             return
         try:
-            await self._insist(job, lambda: job.finish(state, failure), may_give_up=False)
+            await self._retry(job, lambda: job.finish(state, failure), may_give_up=False)
         except LeaseLost:
             return
         _ENDED.add(kind=job.kind, state=state.name.lower())
@@ -358,7 +365,7 @@ class JobRunner:
             error="" if failure is None else str(failure),
         )
 
-    async def _insist(self, job: LeasedJob, act: Callable[[], Awaitable[None]], *, may_give_up: bool = True) -> None:
+    async def _retry(self, job: LeasedJob, act: Callable[[], Awaitable[None]], *, may_give_up: bool = True) -> None:
         """Repeats `act` after a retryable error, which shows as the blocker. Raises other errors, LeaseLost, and
         job.no_progress once the time for retries is spent.
         """
@@ -380,7 +387,7 @@ class JobRunner:
                 if may_give_up and not is_outage(error) and self._is_out_of_retries(job):
                     raise job.retries.final_error() from error
                 await job.report(blocker=job.retries.blocker)
-                if error.code in LOCAL_FAULTS and failures > 1:  # control answers, so another node can go on
+                if error.code in LOCAL_FAULTS and failures > 1:  # another node may be able to run it
                     self._declined.add(job.id)
                     raise LeaseLost(error.code, error.message) from error
             await job.wait(self._pause_seconds(failures))
@@ -390,5 +397,5 @@ class JobRunner:
         return backoff.jittered(full, self._rng)
 
 
-async def _admitted(_: object) -> str:
+async def _always_admit(_: object) -> str:
     return ""

@@ -27,7 +27,7 @@ RESHARDING_SECONDS = 10.0
 
 
 class JobStore:
-    """Each node has one. Besides its documented errors, every call raises those of proposals and queries."""
+    """Plans, starts and reads jobs. Each node has one. Every call may also raise proposal and query errors."""
 
     def __init__(self, *, meta: JobMeta, kinds: Iterable[JobKind], clock: Clock) -> None:
         self._meta = meta
@@ -43,15 +43,15 @@ class JobStore:
 
     async def plan(self, kind: str, arguments: Mapping[str, str], *, force: bool) -> tuple[JobPlan, str]:
         """Returns the plan and its hash. Raises NotFound job.no_such_kind, or whatever the kind's `plan` raises."""
-        found, arguments = self._kinds.get(kind), self._kept(kind, arguments)
-        if found is None:
+        job_kind, arguments = self._kinds.get(kind), self._kept(kind, arguments)
+        if job_kind is None:
             raise NotFound(
                 "job.no_such_kind",
                 f"unknown job kind {kind[:64]!r}",
                 hint=f"use one of: {', '.join(self.kinds)}",
             )
         deadline = self._clock.monotonic() + RESHARDING_SECONDS
-        plan = await self._meta.following(lambda: found.plan(arguments, force=force), deadline=deadline)
+        plan = await self._meta.following(lambda: job_kind.plan(arguments, force=force), deadline=deadline)
         return plan, plan_hash(kind, arguments_of(arguments), plan)
 
     async def start(
@@ -70,15 +70,17 @@ class JobStore:
         Raises Conflict job.plan_changed.
         """
         began, arguments = self._clock.monotonic(), self._kept(kind, arguments)
-        plan, found = await self.plan(kind, arguments, force=force)
+        plan, current_hash = await self.plan(kind, arguments, force=force)
         deadline += self._clock.monotonic() - began  # a plan has deadlines of its own, and may take minutes
-        if agreed not in {"", found}:
+        if agreed not in {"", current_hash}:
             raise Conflict(
                 "job.plan_changed",
                 "the plan has changed since it was shown",
                 hint="review the new plan, then start the job again",
             )
-        command = CreateJob(kind=kind, arguments=arguments_of(arguments), plan=plan, plan_hash=found, asked_by=asked_by)
+        command = CreateJob(
+            kind=kind, arguments=arguments_of(arguments), plan=plan, plan_hash=current_hash, asked_by=asked_by
+        )
         receipt = await self._meta.control(command, deadline=deadline, fence=fence)
         if isinstance(eager := self._kinds[kind], Queued) and not receipt.existed:
             with contextlib.suppress(DwError, TimeoutError):
@@ -88,16 +90,16 @@ class JobStore:
 
     async def get(self, job: JobId, *, deadline: float) -> JobRow:
         """Reads the job linearizably. Raises NotFound."""
-        found = (await self._meta.read(GetJob(job=job), deadline=deadline)).job
-        if found is None:
+        row = (await self._meta.read(GetJob(job=job), deadline=deadline)).job
+        if row is None:
             raise NotFound(
                 "job.not_found", f"job {job_name(job)} not found", hint="run `dwctl job list --all` to list the jobs"
             )
-        return found
+        return row
 
     def _kept(self, kind: str, arguments: Mapping[str, str]) -> dict[str, str]:
         """Returns the arguments as the job's row holds them."""
-        return _without_secrets(with_plain_values(kind, arguments, self._clock.unix_ms()))
+        return _redact_reason(with_plain_values(kind, arguments, self._clock.unix_ms()))
 
     async def page(
         self, *, over: bool, kind: str = "", before: JobId = NEWEST, limit: int, deadline: float
@@ -110,7 +112,10 @@ class JobStore:
         return self._meta.view.live_jobs()
 
     async def ask(self, job: JobId, wish: JobWish, *, deadline: float) -> JobRow:
-        """Raises NotFound; Conflict job.over, job.cancelling."""
+        """Requests a state change, such as a pause or cancellation, and returns the updated row.
+
+        Raises NotFound, or Conflict job.over or job.cancelling.
+        """
         _ = await self._meta.control(AskJob(job=job, wish=wish), deadline=deadline)
         return await self.get(job, deadline=deadline)
 
@@ -122,9 +127,9 @@ class JobStore:
         stop = self._meta.view.watch(changed.set, frozenset({Part.JOBS}))
         try:
             while not last.over and self._clock.monotonic() < deadline:
-                found = self._meta.view.job(job)
-                if found is not None and (found.updated, found.epoch) > (last.updated, last.epoch):
-                    last = found
+                row = self._meta.view.job(job)
+                if row is not None and (row.updated, row.epoch) > (last.updated, last.epoch):
+                    last = row
                     yield last
                     continue
                 with contextlib.suppress(TimeoutError):
@@ -135,6 +140,6 @@ class JobStore:
             stop()
 
 
-def _without_secrets(arguments: Mapping[str, str]) -> dict[str, str]:
-    """Every role reads a job's row, and its reason goes on into events, records and certificates."""
+def _redact_reason(arguments: Mapping[str, str]) -> dict[str, str]:
+    """Removes secrets from the reason. Every role can read it, and it is copied to events, records and certificates."""
     return {name: without_secrets(text) if name == "reason" else text for name, text in arguments.items()}

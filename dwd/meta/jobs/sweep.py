@@ -1,4 +1,4 @@
-"""Tells shards which jobs are over: late runners find their fence closed, and no shard remembers jobs for ever."""
+"""Tells shards which jobs have ended, so that they refuse late runners and can drop those jobs' fences."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ ASK_SECONDS = 10.0
 
 
 class FenceSweeper:
-    """Of the shards led here. Looks at a shard only after a job began or ended, or when it comes to lead it."""
+    """Sweeps the shards that this node leads, while jobs are live and after a job ends or leadership changes."""
 
     name = "jobs.sweep"
     idle_seconds = 20.0
@@ -23,25 +23,25 @@ class FenceSweeper:
     def __init__(self, *, meta: JobMeta, clock: Clock) -> None:
         self._meta = meta
         self._clock = clock
-        self._told: dict[int, JobId] = {}
-        """Of each shard led here, the floor it has at least."""
+        self._swept_below: dict[int, JobId] = {}
+        """For each shard led here, the job ID below which fences are known to be swept."""
 
     async def work(self) -> Progress:
-        led = [group for group in self._meta.shards() if self._meta.leads(group)]
-        self._told = {group: self._told[group] for group in led if group in self._told}
+        led_shards = [group for group in self._meta.shards() if self._meta.leads(group)]
+        self._swept_below = {group: self._swept_below[group] for group in led_shards if group in self._swept_below}
         deadline = self._clock.monotonic() + ASK_SECONDS
-        if not led:
+        if not led_shards:
             return Progress.IDLE
         page = await self._meta.read(ListJobs(over=True, limit=1), deadline=deadline)
         newest = page.jobs[0].job if page.jobs else JobId(0)
         live = {row.job for row in (await self._meta.read(ListJobs(), deadline=deadline)).jobs}
         below = JobId(min([*live, newest + 1]))
-        for group in led:
-            if self._told.get(group, JobId(-1)) >= below and not live:
+        for group in led_shards:
+            if self._swept_below.get(group, JobId(-1)) >= below and not live:
                 continue
-            known = await self._meta.read_group(group, GetFences(), deadline=deadline)
-            over = tuple(f.job for f in known.fences if f.job >= below and f.job not in live)
-            if over or known.floor < below:
-                _ = await self._meta.shard(group, SweepFences(over=over, below=below), deadline=deadline)
-            self._told[group] = below
+            shard_fences = await self._meta.read_group(group, GetFences(), deadline=deadline)
+            ended_jobs = tuple(f.job for f in shard_fences.fences if f.job >= below and f.job not in live)
+            if ended_jobs or shard_fences.floor < below:
+                _ = await self._meta.shard(group, SweepFences(over=ended_jobs, below=below), deadline=deadline)
+            self._swept_below[group] = below
         return Progress.IDLE

@@ -1,4 +1,4 @@
-"""Tells outages, which a job outlasts, from failures of one item, which it retries for a limited time.
+"""Distinguishes outages, which a job waits out, from failures of one item, which it retries for a limited time.
 
 The time spent is stored at the end of the job's blocker. So the next runner continues the count, time without a runner
 does not count, and pausing the job resets it.
@@ -39,7 +39,7 @@ Position = tuple[int, int, bytes]
 
 
 def is_outage(error: DwError) -> bool:
-    """Returns whether the error would have hit any item."""
+    """Returns whether the error is an outage that would affect any item."""
     return error.retryable and (isinstance(error, NoSpace) or error.code.startswith(_OUTAGE_CODES))
 
 

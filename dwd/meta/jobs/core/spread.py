@@ -1,7 +1,8 @@
-"""Who takes which job: every node looks at the same rows and works out the same order of nodes for each job.
+"""Spreads jobs over nodes. Every node computes the same ranking of nodes for each job.
 
-The first of a job's order takes it at once, the second a turn later, and so on: two nodes rarely ask for one lease, and
-none has to appoint anybody. What decides is the command; this only saves refusals and spreads the work.
+The first node requests the lease immediately, the second one turn later, and so on. Nodes therefore rarely compete, and
+need no coordinator. The lease command makes the actual decision; the ranking only avoids refusals and balances the
+load.
 """
 
 from __future__ import annotations
@@ -15,24 +16,25 @@ from dwd.meta.core.control.job_rows import LEASABLE, JobRow
 
 TURN_SECONDS = 1.0
 TURNS_MAX = 8
-"""With many nodes, those behind take the same turn as the last."""
+"""Nodes that rank lower than this share the last turn."""
 
 
 def leasable(row: JobRow, node: NodeId, now_ms: int, up: Collection[NodeId]) -> bool:
-    """Whether a lease would be granted, as far as this copy knows."""
+    """Returns whether the node would be granted the lease, according to the local replica."""
     free = row.runner in {0, node} or row.lease_until < now_ms or row.runner not in up
     return row.state in LEASABLE and free
 
 
 def turn_seconds(row: JobRow, node: NodeId, *, rows: Sequence[JobRow], up: Collection[NodeId]) -> float:
-    """How long `node` leaves a job that could be leased to others: those that run fewest jobs come first. Whoever let
-    its lease lapse comes last.
+    """Returns how long `node` waits before it requests the job's lease.
+
+    Nodes that run the fewest jobs go first. A node that let the lease expire goes last.
     """
-    running = Counter(other.runner for other in rows if other.job != row.job)
-    order = sorted(up, key=lambda n: (n == row.runner, running[n], _lot(row.job, row.epoch, n)))
+    running = Counter(other_job.runner for other_job in rows if other_job.job != row.job)
+    order = sorted(up, key=lambda n: (n == row.runner, running[n], _compute_tiebreaker(row.job, row.epoch, n)))
     turn = order.index(node) if node in order else len(order)
     return TURN_SECONDS * min(turn, TURNS_MAX)
 
 
-def _lot(job: JobId, epoch: int, node: NodeId) -> bytes:
+def _compute_tiebreaker(job: JobId, epoch: int, node: NodeId) -> bytes:
     return hashlib.blake2b(f"{job} {epoch} {node}".encode(), digest_size=8).digest()
