@@ -1,4 +1,4 @@
-"""Where a group's leader is, and trying again when it is not there: for proposals and questions alike."""
+"""Routes proposals and queries to a group's leader, and retries when it moves or fails."""
 
 from __future__ import annotations
 
@@ -33,17 +33,17 @@ A = TypeVar("A")
 PAUSE_SECONDS_MIN = 0.02
 PAUSE_SECONDS_MAX = 0.25
 ATTEMPT_SECONDS = 5.0
-"""One node is waited for at most so long while the caller's deadline allows another."""
+"""The timeout of one attempt, after which another node is tried."""
 SLOW_LEADER_SECONDS = 25.0
-"""A node that took longer and still leads is overloaded. Each new attempt would add to its queue, and time out too."""
+"""The longer timeout for a leader that has already timed out. It is overloaded, and retries would add to its queue."""
 LOCAL_SECONDS = 1.0
-"""The local copy is waited for at most so long when others can be asked: it may be far behind."""
+"""The timeout of a first attempt on the local replica, which may be far behind."""
 LAGGING_SECONDS = 2.0
-"""A local copy that did not answer is not asked first again for so long."""
+"""How long the local replica loses its preference after failing a query."""
 
 
 class Router:
-    """Finds a group's leader by what the local replica knows, by hints, and by asking around."""
+    """Finds a group's leader from the local replica, from redirects, or by trying each node."""
 
     def __init__(
         self,
@@ -65,13 +65,13 @@ class Router:
         self._rng = rng
         self._hints: dict[GroupId, NodeId] = {}
         self._lagging: dict[GroupId, float] = {}
-        """Until when the local copy is passed over."""
+        """For each group, when the local replica is preferred again."""
         self._watched: dict[GroupId, Callable[[], None]] = {}
-        self._leaves_at = float("inf")
+        self._shutdown_deadline = float("inf")
 
     def leave(self, seconds: float) -> None:
-        """The node stops: from then on nobody waits for a leader that may never come."""
-        self._leaves_at = min(self._leaves_at, self._clock.monotonic() + seconds)
+        """Ends all retries after `seconds`, so that a stopping node does not wait for a leader that may never come."""
+        self._shutdown_deadline = min(self._shutdown_deadline, self._clock.monotonic() + seconds)
 
     def close(self) -> None:
         for stop in self._watched.values():
@@ -79,15 +79,17 @@ class Router:
         self._watched.clear()
 
     async def propose(self, group: GroupId, payload: bytes, *, deadline: float) -> tuple[Outcome, bool]:
-        """The outcome, and whether an earlier attempt may have taken effect too (then a session must tell).
-        Raises Unavailable, DeadlineExceeded (nothing was changed), OutcomeUnknown, Busy. Once an attempt may have
-        taken effect no later refusal (Busy, say) is passed on: it would deny what happened.
+        """Proposes to the leader. Returns the outcome, and whether an earlier attempt may also have been applied.
+
+        Only the session can resolve that ambiguity. Raises Unavailable or DeadlineExceeded if nothing changed, or
+        OutcomeUnknown or Busy. After an ambiguous attempt, refusals such as Busy are not raised, because they would
+        imply that nothing changed.
         """
         ambiguous = False
         attempts = _Attempts()
         while True:
-            target = self._leader(group, attempts)
-            until = min(deadline, self._attempt_ends(group, target, attempts))
+            target = self._choose_target(group, attempts)
+            until = min(deadline, self._compute_attempt_deadline(group, target, attempts))
             try:
                 if target == self._node:
                     return await self._local.propose(group, payload, deadline=until), ambiguous
@@ -105,18 +107,20 @@ class Router:
                 attempts.failed(target, error)
             if self._is_replaced(group):
                 return closed(group), ambiguous
-            await self._pause(group, attempts, deadline, ambiguous=ambiguous)
+            await self._back_off(group, attempts, deadline, ambiguous=ambiguous)
 
     async def answer(self, group: GroupId, query: Query[A], *, deadline: float) -> A:
-        """From the local replica where there is one, else from the leader or any other member. A copy that cannot be
-        read, or is behind, is as good as none while another can.
+        """Runs the query on the local replica. If that is absent, unreadable or behind, tries the leader and other
+        nodes.
         """
         attempts = _Attempts()
         while True:
             now = self._clock.monotonic()
-            near = not attempts.count and self._lagging.get(group, now) <= now and self._local.holds(group)
-            target = self._node if near else self._leader(group, attempts)
-            until = min(deadline, now + LOCAL_SECONDS if near else self._attempt_ends(group, target, attempts))
+            is_local = not attempts.count and self._lagging.get(group, now) <= now and self._local.holds(group)
+            target = self._node if is_local else self._choose_target(group, attempts)
+            until = min(
+                deadline, now + LOCAL_SECONDS if is_local else self._compute_attempt_deadline(group, target, attempts)
+            )
             try:
                 if target == self._node:
                     return await self._local.answer(group, query, deadline=until)
@@ -127,16 +131,16 @@ class Router:
                 raise closed(group) from error
             except (Unavailable, DeadlineExceeded, OutcomeUnknown, Corrupt, StorageFailed) as error:
                 attempts.failed(target, error)
-                if near:
+                if is_local:
                     self._lagging[group] = self._clock.monotonic() + LAGGING_SECONDS
             if self._is_replaced(group):
                 raise closed(group)
-            await self._pause(group, attempts, deadline, ambiguous=False)
+            await self._back_off(group, attempts, deadline, ambiguous=False)
 
     async def outlive(self, group: GroupId, *, deadline: float) -> None:
-        """Waits until this node's map has the children of a shard that is closed. Raises Unavailable."""
+        """Waits until this node's shard map has replaced the closed shard with its children. Raises Unavailable."""
         while not self._is_replaced(group):
-            if self._clock.monotonic() + PAUSE_SECONDS_MIN >= min(deadline, self._leaves_at):
+            if self._clock.monotonic() + PAUSE_SECONDS_MIN >= min(deadline, self._shutdown_deadline):
                 raise Unavailable(
                     "meta.resharding",
                     f"shard {group} is being split or merged, and the new shards are not ready yet",
@@ -144,7 +148,7 @@ class Router:
                     group=group,
                 )
             await asyncio.sleep(PAUSE_SECONDS_MIN)
-            with suppress(DwError):  # a copy that nobody reads hears of commits late
+            with suppress(DwError):  # an idle replica learns of commits late
                 await self._host.read_index(
                     CONTROL_GROUP, deadline=min(deadline, self._clock.monotonic() + LOCAL_SECONDS)
                 )
@@ -152,20 +156,20 @@ class Router:
     def leads(self, group: GroupId) -> bool:
         return self._host.leads(group)
 
-    def _attempt_ends(self, group: GroupId, target: NodeId, attempts: _Attempts) -> float:
+    def _compute_attempt_deadline(self, group: GroupId, target: NodeId, attempts: _Attempts) -> float:
         now = self._clock.monotonic()
         is_slow = now - attempts.first_asked.setdefault(target, now) >= ATTEMPT_SECONDS
         if is_slow and (target in attempts.hinted or self._host.leader_node(group) == target):
-            return min(now + SLOW_LEADER_SECONDS, max(now + ATTEMPT_SECONDS, self._leaves_at))
+            return min(now + SLOW_LEADER_SECONDS, max(now + ATTEMPT_SECONDS, self._shutdown_deadline))
         return now + ATTEMPT_SECONDS
 
     def _is_replaced(self, group: GroupId) -> bool:
         topology = self._view.topology_or_none()
         return topology is not None and topology.shard_map.has_replaced(group)
 
-    def _leader(self, group: GroupId, attempts: _Attempts) -> NodeId:
-        """The best guess that has not just failed; else the next of all nodes in turn."""
-        for guess in self._guesses(group):
+    def _choose_target(self, group: GroupId, attempts: _Attempts) -> NodeId:
+        """Returns the likeliest leader that has not just failed, or else the next live node in rotation."""
+        for guess in self._guess_leaders(group):
             if guess and guess not in attempts.tried:
                 return guess
         attempts.tried.clear()
@@ -173,7 +177,7 @@ class Router:
         nodes = [] if topology is None else [n.node for n in topology.nodes if n.liveness is Liveness.UP]
         return nodes[attempts.count % len(nodes)] if nodes else self._node
 
-    def _guesses(self, group: GroupId) -> Iterator[NodeId]:
+    def _guess_leaders(self, group: GroupId) -> Iterator[NodeId]:
         if self._local.holds(group):
             self._watch(group)
             yield self._host.leader_node(group)
@@ -199,14 +203,14 @@ class Router:
         else:
             self._hints.pop(group, None)
 
-    async def _pause(self, group: GroupId, attempts: _Attempts, deadline: float, *, ambiguous: bool) -> None:
-        """Before the next attempt: none after a fresh hint, else longer and longer. Raises at the deadline."""
+    async def _back_off(self, group: GroupId, attempts: _Attempts, deadline: float, *, ambiguous: bool) -> None:
+        """Backs off exponentially before the next attempt, except after a new redirect. Raises at the deadline."""
         if attempts.at_once:
             attempts.at_once = False
             return
         longest = backoff.exponential(attempts.count, PAUSE_SECONDS_MIN, PAUSE_SECONDS_MAX)
         pause = self._rng.uniform(longest / 2, longest)
-        if self._clock.monotonic() + pause >= min(deadline, self._leaves_at):
+        if self._clock.monotonic() + pause >= min(deadline, self._shutdown_deadline):
             if ambiguous:
                 raise OutcomeUnknown(
                     "meta.outcome_unknown", f"group {group} did not respond in time; the command may still take effect"
@@ -224,7 +228,7 @@ class Router:
 
 
 class _Attempts:
-    """What one call has tried."""
+    """The retry state of one call."""
 
     def __init__(self) -> None:
         self.count = 0

@@ -55,15 +55,15 @@ class StateChecker:
         self._rot: dict[GroupId, tuple[ReplicaId, str]] = {}
         self._suspicions: set[GroupId] = set()
         self.to_rescan: set[GroupId] = set()
-        """Groups that are or were in quarantine, and whose new state has not been scanned for that."""
+        """The groups whose state must be scanned again, for example after a quarantine."""
         self.scan_first: set[GroupId] = set()
         """Groups in which a reader has found a diverged replica."""
         self.on_wrong: list[Callable[[GroupId, str], None]] = []
-        """Each is called once when a replica here is found wrong, by its own scan or by the majority."""
+        """Listeners called once when a scan or the majority finds a local replica corrupt."""
 
     async def report_state(self, group: GroupId, replica: ReplicaId, index: LogIndex) -> StateReport:
         """Reports the state at a checkpoint. Raises NotFound if the replica is not here, or Unavailable."""
-        self._require(group, replica)
+        self._require_replica(group, replica)
         quarantined = self._host.status(group).quarantined or ""
         recorded = await self._host.examine(group, lambda machine: machine.state_hash(index))
         digest = b"" if recorded is None else recorded.definition.to_bytes(4) + recorded.digest
@@ -71,11 +71,11 @@ class StateChecker:
 
     async def quarantine(self, group: GroupId, replica: ReplicaId, reason: str) -> None:
         """Quarantines the replica, which clears its scan result. Raises NotFound, or whatever `Host` raises."""
-        self._require(group, replica)
+        self._require_replica(group, replica)
         await self._host.quarantine(group, reason[:REASON_CHARACTERS_MAX])
         if self._rot.pop(group, None) is None:
-            self._tell_wrong(group, reason[:REASON_CHARACTERS_MAX])
-        self.to_rescan.add(group)  # the quarantine may be over before anybody looks
+            self._notify_corruption(group, reason[:REASON_CHARACTERS_MAX])
+        self.to_rescan.add(group)  # the quarantine may end before the next check
         changes.notify()
 
     def suspect(self, group: GroupId, replica: ReplicaId, reason: str) -> None:
@@ -106,28 +106,28 @@ class StateChecker:
         ROT.add(1, group=group)
         if self.rot_of(group) is None:
             _log.error("scan found corrupt metadata rows", group=group, replica=replica, found=found)
-            self._tell_wrong(group, found)
+            self._notify_corruption(group, found)
         self._rot[group] = (replica, found)
         changes.notify()
 
-    def _tell_wrong(self, group: GroupId, why: str) -> None:
+    def _notify_corruption(self, group: GroupId, why: str) -> None:
         for listener in self.on_wrong:
             listener(group, why)
 
     def rot_of(self, group: GroupId) -> str | None:
         """Returns the corruption that the last scan found in the current local replica."""
-        known = self._rot.get(group)
-        if known is None:
+        finding = self._rot.get(group)
+        if finding is None:
             return None
         try:
-            here = self._host.status(group).replica
+            local_replica = self._host.status(group).replica
         except DwError:
-            here = ReplicaId(0)
-        if here != known[0]:
+            local_replica = ReplicaId(0)
+        if local_replica != finding[0]:
             del self._rot[group]
             return None
-        return known[1]
+        return finding[1]
 
-    def _require(self, group: GroupId, replica: ReplicaId) -> None:
+    def _require_replica(self, group: GroupId, replica: ReplicaId) -> None:
         if self._host.status(group).replica != replica:
             raise NotFound("meta.no_such_replica", "this node now has a different replica of the group", group=group)

@@ -1,4 +1,4 @@
-"""The leaderships of other nodes, asked over gRPC; this node's own without a wire."""
+"""Queries and transfers leaderships, over gRPC for other nodes and directly for this one."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from dwd.pb.meta.v1 import meta_pb2, meta_pb2_grpc
 
 
 class GrpcLeaderships:
-    """`dwd.meta.leaderships.Leaderships` over the channels of the node."""
+    """Implements `dwd.meta.leaderships.Leaderships` over the node's channels."""
 
     def __init__(self, node: NodeId, host: LeadingHost, channels: Channels, clock: Clock) -> None:
         self._node = node
@@ -39,10 +39,10 @@ class GrpcLeaderships:
 
 
 def encode_leading(leading: Leading) -> meta_pb2.TellLeadershipsReply:
-    made = meta_pb2.TellLeadershipsReply(reluctant=leading.reluctant)
+    reply = meta_pb2.TellLeadershipsReply(reluctant=leading.reluctant)
     for led in leading.groups:
-        made.groups.add(group=led.group, fit=led.fit)
-    return made
+        reply.groups.add(group=led.group, fit=led.fit)
+    return reply
 
 
 def decode_leading(reply: meta_pb2.TellLeadershipsReply) -> Leading:

@@ -1,6 +1,6 @@
-"""Proposals and questions to other nodes: one exchange a peer.
+"""Sends proposals and queries to other nodes, over one stream per peer.
 
-Invariant: a request that left and got no answer is OutcomeUnknown for a proposal; one that never left is Unavailable.
+Invariant: a proposal that was sent but not answered raises OutcomeUnknown. One that was never sent raises Unavailable.
 """
 
 from __future__ import annotations
@@ -34,21 +34,21 @@ SILENT_SECONDS = 1.0
 A = TypeVar("A")
 
 LOOK_SECONDS = 0.1
-"""Between looks at whether the peer answers, while somebody waits."""
+"""The interval between checks for an unresponsive peer, while requests are pending."""
 
-_Asked: TypeAlias = Pending[meta_pb2.Request, None, Any]
+_PendingRequest: TypeAlias = Pending[meta_pb2.Request, None, Any]
 _log = structlog.get_logger("dwd.meta")
 
 
 class GrpcPeers:
-    """`dwd.meta.peers.Peers` over the channels of the node."""
+    """Implements `dwd.meta.peers.Peers` over the node's channels."""
 
     def __init__(self, channels: Channels, clock: Clock, gaps: Gaps | None = None) -> None:
         self._clock = clock
         self._links: Links[_Link] = Links(
             channels,
             ChannelKind.URGENT,
-            Tasks("meta.peers", _failed),
+            Tasks("meta.peers", _log_task_failure),
             lambda node, channel: _Link(node, channel, clock, gaps or Gaps()),
         )
 
@@ -59,8 +59,8 @@ class GrpcPeers:
     async def answer(self, node: NodeId, group: GroupId, query: Query[A], *, deadline: float) -> A:
         question = codec.encode_question(query)
         request = meta_pb2.Request(group=group, question=question)
-        found: A = codec.decode_answer((await self._ask(node, request, len(question), deadline)).answer)
-        return found
+        result: A = codec.decode_answer((await self._ask(node, request, len(question), deadline)).answer)
+        return result
 
     def leader_changed(self, group: GroupId, leader: NodeId) -> None:
         for node, link in self._links.known():
@@ -88,7 +88,7 @@ class GrpcPeers:
 
 
 class _Link(RpcClient[meta_pb2.Request, meta_pb2.Reply, None, Any]):
-    """The exchange with one node, which gives up on groups that the node says nothing about."""
+    """The stream to one node. It fails the requests for groups on which the node has stopped responding."""
 
     def __init__(self, node: NodeId, channel: grpc.aio.Channel, clock: Clock, gaps: Gaps) -> None:
         def connect() -> GrpcStream[Any]:
@@ -96,46 +96,48 @@ class _Link(RpcClient[meta_pb2.Request, meta_pb2.Reply, None, Any]):
             return GrpcStream(call)
 
         pause = partial(gaps.seconds_for, node)
-        super().__init__(connect, _Batches(), clock, unanswered=_unanswered, heard=self._hear, pause=pause)
+        super().__init__(connect, _Batches(), clock, unanswered=_unanswered, heard=self._record_reply, pause=pause)
         self._is_only_slow = partial(gaps.is_only_slow, node)
         self._silence = Silence()
-        self._looking: asyncio.TimerHandle | None = None
+        self._silence_timer: asyncio.TimerHandle | None = None
 
     def admit(self, group: GroupId) -> None:
-        """Call it before each request. Raises Unavailable: the node is silent about the group, and one asks already."""
-        if self._silence.includes(group) and any(asked.request.group == group for asked in self._awaited()):
+        """Raises Unavailable if the group is unresponsive and already has a pending request. Call it before each
+        request.
+        """
+        if self._silence.includes(group) and any(pending.request.group == group for pending in self._iter_pending()):
             raise Unavailable("meta.peer_silent", "the node is not responding for this group", group=group)
-        if self._looking is None:
-            self._looking = asyncio.get_running_loop().call_later(LOOK_SECONDS, self._look)
+        if self._silence_timer is None:
+            self._silence_timer = asyncio.get_running_loop().call_later(LOOK_SECONDS, self._look)
 
     def give_up_groups(self, groups: set[GroupId], why: str) -> None:
-        """Fail the requests about these groups."""
-        self.give_up(lambda asked: asked.request.group in groups, Unavailable("meta.given_up", why))
+        """Fails the pending requests for these groups."""
+        self.give_up(lambda pending: pending.request.group in groups, Unavailable("meta.given_up", why))
 
-    def _awaited(self) -> Iterator[_Asked]:
-        """The requests that somebody waits for, the oldest first."""
-        return (asked for asked in self.waiting if not asked.waiter.done())
+    def _iter_pending(self) -> Iterator[_PendingRequest]:
+        """Returns the requests that callers still await, oldest first."""
+        return (pending for pending in self.waiting if not pending.waiter.done())
 
-    def _hear(self, asked: _Asked | None) -> None:
-        if asked is None:
+    def _record_reply(self, pending: _PendingRequest | None) -> None:
+        if pending is None:
             self._silence.over()
         else:
-            self._silence.heard(GroupId(asked.request.group), self._clock.monotonic())
+            self._silence.heard(GroupId(pending.request.group), self._clock.monotonic())
 
     def _look(self) -> None:
-        """Runs while somebody waits: does the node answer at all?"""
-        self._looking = None
-        waiting = [(GroupId(asked.request.group), asked.sent_at) for asked in self._awaited()]
+        """Fails the requests for unresponsive groups, and reschedules itself while any request is pending."""
+        self._silence_timer = None
+        waiting = [(GroupId(pending.request.group), pending.sent_at) for pending in self._iter_pending()]
         if not waiting:
             return
         # An overloaded node answers late, and requests that were given up would reach it a second time.
         if not self._is_only_slow() and (silent := self._silence.fallen(waiting, self._clock.monotonic())):
             self.give_up_groups(silent, "timed out")
-        self._looking = asyncio.get_running_loop().call_later(LOOK_SECONDS, self._look)
+        self._silence_timer = asyncio.get_running_loop().call_later(LOOK_SECONDS, self._look)
 
 
 class _Batches:
-    """The `Codec` of whoever asks: requests out, replies in."""
+    """The client's `Codec`, which batches requests and splits replies."""
 
     def join(self, entries: Sequence[tuple[int, meta_pb2.Request]]) -> meta_pb2.RequestBatch:
         for correlation, request in entries:
@@ -146,28 +148,27 @@ class _Batches:
         return [(reply.id, reply, reply.ByteSize()) for reply in message.replies]
 
 
-def _unanswered(asked: _Asked, why: DwError) -> DwError:
-    if asked.sent and asked.request.WhichOneof("body") == "proposal":
-        return OutcomeUnknown("meta.no_answer", f"no response to a proposal: {why.message}")
-    return Unavailable("meta.no_answer", f"no response from the node: {why.message}")
+def _unanswered(pending: _PendingRequest, cause: DwError) -> DwError:
+    if pending.sent and pending.request.WhichOneof("body") == "proposal":
+        return OutcomeUnknown("meta.no_answer", f"no response to a proposal: {cause.message}")
+    return Unavailable("meta.no_answer", f"no response from the node: {cause.message}")
 
 
-def _failed(name: str, error: BaseException) -> None:
+def _log_task_failure(name: str, error: BaseException) -> None:
     _log.error("link to a peer failed", task=name, error=repr(error))
 
 
 class Silence:
-    """Tells a node that is silent about a group from one that is slow, so that a paused leader is left within a second.
+    """Distinguishes an unresponsive peer from a slow one, so that a paused leader is abandoned within a second.
 
-    A group is silent at a peer when its oldest request has waited for `SILENT_SECONDS` and not one answer about the
-    group came in that time; a slow peer still answers some. Its requests are given up then, and until an answer
-    comes only one at a time is tried: others are refused before they are sent, so whoever asks turns to another node
-    at once.
+    A group is silent on a peer if its oldest request has waited `SILENT_SECONDS` without any reply for that group. A
+    slow peer still sends some replies. A silent group's requests are failed, and only one at a time is sent until a
+    reply arrives. The rest are refused unsent, so that callers try another node immediately.
 
-    Hazard: a peer may have carried out what was given up: a proposal's outcome is unknown, and its session keeps a
-    second one from taking effect.
+    Hazard: the peer may have executed a failed request. A proposal's outcome is then unknown, and its session prevents
+    a retry from applying twice.
 
-    There is one for each peer. Times are seconds of one monotonic clock.
+    Each peer has one instance. Times are monotonic seconds.
     """
 
     def __init__(self) -> None:
@@ -175,20 +176,20 @@ class Silence:
         self._silent: set[GroupId] = set()
 
     def heard(self, group: GroupId, now: float) -> None:
-        """Note that an answer about the group came."""
+        """Records a reply for the group."""
         self._heard[group] = now
         self._silent.discard(group)
 
     def over(self) -> None:
-        """Note that an answer came to what was given up: the peer is slow, and not silent."""
+        """Records a late reply to an abandoned request, which shows that the peer is only slow."""
         self._silent.clear()
 
     def includes(self, group: GroupId) -> bool:
-        """Whether the peer is silent about the group."""
+        """Returns whether the group is silent on this peer."""
         return group in self._silent
 
     def fallen(self, waiting: Iterable[tuple[GroupId, float]], now: float) -> set[GroupId]:
-        """Return the groups that are silent now, given (group, since when) of all requests, the oldest first."""
+        """Marks and returns the silent groups. `waiting` has each request's group and send time, oldest first."""
         oldest: dict[GroupId, float] = {}
         for group, since in waiting:
             oldest.setdefault(group, since)

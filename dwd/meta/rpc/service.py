@@ -1,4 +1,4 @@
-"""The other end of `GrpcPeers`: carries out what other nodes ask of the groups here."""
+"""Serves the proposals and queries that other nodes send with `GrpcPeers`."""
 
 from __future__ import annotations
 
@@ -41,19 +41,19 @@ from dwd.runtime.observability.tracing import Recording
 from dwd.runtime.tasks import Tasks
 
 STREAM_LIMITS = ServerLimits(requests_max=4_096, window_bytes=64 * MIB)
-"""Bounds of one stream: requests being carried out, and answers being made or waiting to be sent."""
+"""The per-stream limits on running requests, and on replies being built or waiting to be sent."""
 ANSWER_BYTES = 8 * KIB
-"""Reserved for an answer that is being made. Few are larger: pages of a listing."""
+"""The space reserved for each reply in progress. Few replies, such as listing pages, are larger."""
 SECONDS_MAX = 120.0
 ASIDE_BYTES = 128 * KIB
-"""A proposal above this is judged beside the event loop: that of 10,000 parts takes 20 ms."""
+"""Larger proposals are validated on a thread. A proposal with 10,000 parts takes 20 ms."""
 
 _Stream: TypeAlias = ServerStream[meta_pb2.Request, meta_pb2.Reply, Any]
 _log = structlog.get_logger("dwd.meta")
 
 
 class MetaService(meta_pb2_grpc.MetaServicer):
-    """Add with `RpcServer.add(lambda server: meta_pb2_grpc.add_MetaServicer_to_server(service, server))`."""
+    """The gRPC service that other nodes call for this node's groups."""
 
     def __init__(
         self, local: LocalGroups, host: LeadingHost, audit: StateChecker, clock: Clock, gaps: Gaps | None = None
@@ -65,11 +65,11 @@ class MetaService(meta_pb2_grpc.MetaServicer):
         self._clock = clock
 
     def register(self, server: grpc.aio.Server) -> None:
-        """For `RpcServer.add`."""
+        """Adds this service to the server. Pass this method to `RpcServer.add`."""
         meta_pb2_grpc.add_MetaServicer_to_server(self, server)
 
     def Exchange(self, request_iterator: Any, context: Any) -> Any:
-        """Serve one stream. `context` reads, not the iterator."""
+        """Serves one stream. Requests are read through `context` instead of the iterator."""
         return self._exchange(context)
 
     async def _exchange(self, context: Any) -> None:
@@ -77,17 +77,17 @@ class MetaService(meta_pb2_grpc.MetaServicer):
         pause = partial(self._gaps.seconds_for, caller_node(context))
         requests = _Requests(self._local, self._clock)
         carrier: GrpcServed[Any] = GrpcServed(context)
-        async with Tasks("meta.exchange", _failed) as tasks:
+        async with Tasks("meta.exchange", _log_task_failure) as tasks:
             await ServerStream(carrier, _Batches(), requests, requests.handle, limits=STREAM_LIMITS, pause=pause).run(
                 tasks
             )
 
     async def Testify(self, request: meta_pb2.TestifyRequest, context: Any) -> meta_pb2.TestifyReply:
         _require_node(context)
-        said = await self._checker.report_state(
+        report = await self._checker.report_state(
             GroupId(request.group), ReplicaId(request.replica), LogIndex(request.index)
         )
-        return meta_pb2.TestifyReply(digest=said.digest, rot=said.rot, quarantined=said.quarantined)
+        return meta_pb2.TestifyReply(digest=report.digest, rot=report.rot, quarantined=report.quarantined)
 
     async def Quarantine(self, request: meta_pb2.QuarantineRequest, context: Any) -> meta_pb2.QuarantineReply:
         _require_node(context)
@@ -113,7 +113,7 @@ class MetaService(meta_pb2_grpc.MetaServicer):
 
 
 class _Requests:
-    """The `Rules` of an exchange of metadata, and its handler."""
+    """Handles the requests of a metadata stream, and implements its `Rules`."""
 
     def __init__(self, local: LocalGroups, clock: Clock) -> None:
         self._local = local
@@ -128,7 +128,7 @@ class _Requests:
     def refusal(self, request: meta_pb2.Request, error: Exception) -> meta_pb2.Reply:
         if isinstance(error, InvariantViolation) or not isinstance(error, DwError):
             _log.error("request from another node failed", exc_info=error)
-            error = _unexpected(request, error)
+            error = _build_internal_error(request, error)
         return meta_pb2.Reply(error=wire.encode(error))
 
     def too_many(self) -> DwError:
@@ -136,9 +136,11 @@ class _Requests:
 
     def handle(self, calls: Sequence[Call[meta_pb2.Request]], stream: _Stream) -> None:
         for call in calls:
-            stream.carry_out(call, partial(self._traced if call.request.traced else self._reply, call.request))
+            stream.carry_out(
+                call, partial(self._reply_with_trace if call.request.traced else self._reply, call.request)
+            )
 
-    async def _traced(self, request: meta_pb2.Request) -> meta_pb2.Reply:
+    async def _reply_with_trace(self, request: meta_pb2.Request) -> meta_pb2.Reply:
         recording = Recording(self._clock, "meta.serve")
         try:
             with recording:
@@ -154,7 +156,7 @@ class _Requests:
         if request.WhichOneof("body") == "proposal":
             proposal = request.proposal
             if not is_batch(proposal):
-                await _check(group, proposal)
+                await _validate_proposal(group, proposal)
             outcome = await self._local.propose(group, proposal, deadline=deadline)
             return meta_pb2.Reply(outcome=encode_outcome(outcome))
         answer = await self._local.answer(group, codec.decode_question(request.question), deadline=deadline)
@@ -162,7 +164,7 @@ class _Requests:
 
 
 class _Batches:
-    """The `Codec` of whoever answers: replies out, requests in."""
+    """The server's `Codec`, which batches replies and splits requests."""
 
     def join(self, entries: Sequence[tuple[int, meta_pb2.Reply]]) -> meta_pb2.ReplyBatch:
         for correlation, reply in entries:
@@ -173,7 +175,7 @@ class _Batches:
         return [(request.id, request, request.ByteSize()) for request in message.requests]
 
 
-async def _check(group: GroupId, proposal: bytes) -> None:
+async def _validate_proposal(group: GroupId, proposal: bytes) -> None:
     if len(proposal) > ASIDE_BYTES:
         await asyncio.to_thread(check_proposal, group, proposal)
     else:
@@ -185,11 +187,11 @@ def _require_node(context: Any) -> None:
         raise PermissionDenied("meta.nodes_only", "only cluster nodes can exchange metadata")
 
 
-def _unexpected(request: meta_pb2.Request, error: Exception) -> DwError:
-    """Nobody knows how far a request came on which the node stumbled: a proposal may have been made."""
+def _build_internal_error(request: meta_pb2.Request, error: Exception) -> DwError:
+    """Returns the error for an internal failure. A proposal gets OutcomeUnknown, because it may be in the log."""
     kind = OutcomeUnknown if request.WhichOneof("body") == "proposal" else DwError
     return kind("meta.unexpected", f"the node failed to process the request ({type(error).__name__})")
 
 
-def _failed(name: str, error: BaseException) -> None:
+def _log_task_failure(name: str, error: BaseException) -> None:
     _log.error("exchange with a peer failed", task=name, error=repr(error))

@@ -1,7 +1,7 @@
-"""SQLite as the groups use it: how databases are opened, what identifies them, and its errors as ours.
+"""Opens and validates the groups' SQLite databases, and converts SQLite errors to DwError.
 
-WAL with synchronous=NORMAL: a commit costs no fsync and the file is consistent after power loss, as of some commit;
-the Raft log holds what came later. Checkpoints are made by `dwd.meta.store.checkpoints` alone.
+Databases use WAL mode with synchronous=NORMAL, so a commit needs no fsync. After a power loss the file is consistent as
+of some commit, and the Raft log has the rest. Only `dwd.meta.store.checkpoints` runs checkpoints.
 """
 
 from __future__ import annotations
@@ -53,7 +53,7 @@ WAL_BYTES_KEPT = 64 * 1024 * 1024
 
 @contextmanager
 def translated(doing: str) -> Iterator[None]:
-    """Errors of SQLite inside become DwErrors."""
+    """Converts SQLite errors raised in the block to DwError."""
     try:
         yield
     except apsw.Error as error:
@@ -69,33 +69,33 @@ def as_dw_error(error: apsw.Error, doing: str) -> DwError:
         return Busy(
             "meta.database_locked", f"the database was locked by another process while {doing}", hint="try again"
         )
-    lacking = short_of(error)
-    if lacking is not None:
-        return shortage(lacking, doing)
+    resource = short_of(error)
+    if resource is not None:
+        return shortage(resource, doing)
     if isinstance(error, (apsw.IOError, apsw.CantOpenError, apsw.ReadOnlyError, apsw.LockedError)):
         return StorageFailed("meta.database_failed", f"database error ({error}) while {doing}")
     return InvariantViolation(f"a statement failed unexpectedly ({error}) while {doing}")
 
 
 class Observer(Protocol):
-    """Whoever is told of each changed row. SQLite does not tell when it takes changes back."""
+    """Tells a row change listener about savepoints, because SQLite does not report rolled-back changes."""
 
     def settle(self) -> None:
-        """The changes so far stand."""
+        """Keeps the changes seen so far."""
         ...
 
     def forget(self) -> None:
-        """The changes since then were taken back."""
+        """Discards the changes since the last `settle`, which were rolled back."""
         ...
 
 
 class SqliteTx:
-    """`dwd.meta.core.tx.Tx` on a connection whose transactions someone else begins and ends."""
+    """Implements `dwd.meta.core.tx.Tx` on a connection. The caller begins and ends the transactions."""
 
     def __init__(self, connection: apsw.Connection, observer: Observer | None = None) -> None:
         self._connection = connection
         self._observer = observer
-        self._tentative = self._taken_back = 0
+        self._savepoint_depth = self._rolled_back = 0
         self._execute = connection.execute
 
     def rows(self, sql: LiteralString, bindings: Sequence[Value] = ()) -> Iterator[Row]:
@@ -114,35 +114,35 @@ class SqliteTx:
         return self._connection.changes()
 
     def changes(self) -> int:
-        return self._connection.total_changes() - self._taken_back
+        return self._connection.total_changes() - self._rolled_back
 
     @contextmanager
     def tentatively(self) -> Iterator[None]:
-        """Blocks inside another one stand or fall with it. Failures of the disk pass: they end the transaction."""
-        outermost, before = not self._tentative, self.changes()
+        """Runs the block in a savepoint, which nested blocks share. Disk errors propagate and end the transaction."""
+        outermost, before = not self._savepoint_depth, self.changes()
         if outermost:
             if self._observer is not None:
                 self._observer.settle()
             self._execute("SAVEPOINT tentative")
-        self._tentative += 1
+        self._savepoint_depth += 1
         try:
-            with _misfits_named():
+            with _translate_statement_errors():
                 yield
         except DwError:
             if outermost:
                 self._execute("ROLLBACK TO tentative; RELEASE tentative")
-                self._taken_back += self.changes() - before
+                self._rolled_back += self.changes() - before
                 if self._observer is not None:
                     self._observer.forget()
             raise
         finally:
-            self._tentative -= 1
+            self._savepoint_depth -= 1
         if outermost:
             self._execute("RELEASE tentative")
 
 
 @contextmanager
-def _misfits_named() -> Iterator[None]:
+def _translate_statement_errors() -> Iterator[None]:
     """Uses the name of SQLite's code, as its messages differ between its releases."""
     try:
         yield
@@ -153,7 +153,7 @@ def _misfits_named() -> Iterator[None]:
 
 
 def connect(path: Path, *, vfs: str, create: bool = False) -> apsw.Connection:
-    """A connection for the one writer."""
+    """Opens the connection for the database's only writer."""
     flags = apsw.SQLITE_OPEN_READWRITE | (apsw.SQLITE_OPEN_CREATE if create else 0)
     connection = apsw.Connection(str(path), flags=flags, vfs=vfs or None, statementcachesize=STATEMENTS_CACHED)
     connection.set_busy_timeout(BUSY_MS)
@@ -174,7 +174,7 @@ def connect(path: Path, *, vfs: str, create: bool = False) -> apsw.Connection:
 
 
 def connect_reader(path: Path, *, vfs: str, guest: bool = False) -> apsw.Connection:
-    """A connection that cannot write. It is used by one thread at a time.
+    """Opens a read-only connection, for use by one thread at a time.
 
     It makes no checkpoint, even when it closes last. A `guest` is in another process than the writer.
     """
@@ -195,13 +195,13 @@ def application_id(group: GroupId) -> int:
 
 
 def schema_of(group: GroupId) -> str:
-    """The SQL that makes an empty database of this group's kind."""
+    """Returns the SQL that creates an empty database for this kind of group."""
     folder = Path(__file__).parents[1] / "schema"
     return (read_data(folder / "common.sql") + read_data(folder / f"{group_kind(group)}.sql")).decode()
 
 
 def create(connection: apsw.Connection, *, cluster: ClusterId, group: GroupId, version: int) -> None:
-    """Tables and position of a replica that has applied nothing."""
+    """Creates the tables and initial log position of a new replica."""
     connection.pragma("application_id", application_id(group))
     connection.pragma("user_version", SCHEMA_VERSION)
     with connection:
@@ -220,13 +220,13 @@ def create(connection: apsw.Connection, *, cluster: ClusterId, group: GroupId, v
 def check_identity(
     connection: apsw.Connection, *, cluster: ClusterId, group: GroupId, versions: Versions, pages: bool = True
 ) -> None:
-    """Raises Corrupt (damaged, or another group's), VersionRefused (a newer daemon's, or another cluster's).
+    """Checks that the database is intact, belongs to this cluster and group, and has a supported version.
 
-    A group whose active version is not known here must not be applied by this daemon: it would do something else
-    with the commands than the other replicas.
+    Raises Corrupt if it is damaged or belongs to another group. Raises VersionRefused for another cluster or an
+    unsupported version, whose commands this daemon would apply differently from other replicas.
     """
-    found_id = _number(connection, "PRAGMA application_id")
-    version = _number(connection, "PRAGMA user_version")
+    found_id = _read_integer(connection, "PRAGMA application_id")
+    version = _read_integer(connection, "PRAGMA user_version")
     if found_id != application_id(group):
         raise Corrupt("meta.database_kind", f"the database does not belong to group {group}")
     if version > SCHEMA_VERSION:
@@ -249,15 +249,15 @@ def check_identity(
     active = read_version(connection)
     if active < 1:
         raise Corrupt("meta.database_damaged", f"group {group} has an invalid active version: {active}")
-    known = (
+    message = (
         f"group {group} is at version {active}, but this daemon supports only {versions.oldest} to {versions.newest}"
     )
     if active > versions.newest:
-        raise VersionRefused("meta.version_newer", known, hint=UPGRADE)
+        raise VersionRefused("meta.version_newer", message, hint=UPGRADE)
     if active < versions.oldest:
         raise VersionRefused(
             "meta.version_older",
-            known,
+            message,
             hint="run a dwd binary that supports both versions until the active version has been raised",
         )
     require_unchanged(
@@ -266,8 +266,8 @@ def check_identity(
 
 
 def size(connection: apsw.Connection) -> int:
-    """Bytes of the database file, as of the connection's transaction."""
-    return _number(connection, "PRAGMA page_count") * _number(connection, "PRAGMA page_size")
+    """Returns the database's size in bytes, as of the connection's transaction."""
+    return _read_integer(connection, "PRAGMA page_count") * _read_integer(connection, "PRAGMA page_size")
 
 
 def read_position(connection: apsw.Connection) -> SnapshotMeta:
@@ -292,8 +292,8 @@ def applied_in(path: Path, vfs: str) -> int:
 
 
 def read_version(connection: apsw.Connection) -> int:
-    """The active version of the group's commands."""
-    return _number(connection, "SELECT version FROM position")
+    """Returns the group's active version."""
+    return _read_integer(connection, "SELECT version FROM position")
 
 
 def write_position(connection: apsw.Connection, position: SnapshotMeta) -> None:
@@ -303,5 +303,5 @@ def write_position(connection: apsw.Connection, position: SnapshotMeta) -> None:
     )
 
 
-def _number(connection: apsw.Connection, sql: LiteralString) -> int:
+def _read_integer(connection: apsw.Connection, sql: LiteralString) -> int:
     return int(next(connection.execute(sql))[0])

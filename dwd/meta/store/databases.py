@@ -1,4 +1,4 @@
-"""All of a node's metadata databases: opened for the host, found by readers, discarded when a replica is given up."""
+"""Manages a node's metadata databases: opens them for the Raft host, provides readers, and deletes dropped replicas."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ _FIRST_TERM = Term(1)
 
 
 class Readable(Protocol):
-    """The part of `Databases` that readers need. Another process has it as `dwd.meta.store.guest`."""
+    """The part of `Databases` that readers need. `dwd.meta.store.guest` implements it for other processes."""
 
     def version(self, group: GroupId) -> int: ...
 
@@ -65,7 +65,7 @@ class Readable(Protocol):
 
 
 class Databases:
-    """`open` and `discard` are called by the host on worker threads; the rest on the event loop."""
+    """A node's databases. The host calls `open` and `discard` on worker threads; other calls run on the event loop."""
 
     def __init__(
         self,
@@ -84,7 +84,7 @@ class Databases:
         self._versions = versions
         self.meter = Meter()
         self.choose_process: ChooseProcess | None = None
-        """Is set before any group opens, on a node with shard processes."""
+        """Assigns shards to shard processes, if the node has any. It is set before any group opens."""
         self._wal_bytes_max = math.inf
         self._lock = threading.Lock()
         self._machines: dict[GroupId, SqliteMachine] = {}
@@ -96,7 +96,9 @@ class Databases:
         self._loop: asyncio.AbstractEventLoop | None = None
 
     def open(self, group: GroupId) -> StateMachine:
-        """For `Host(machines=...)`. Raises Corrupt: the host has it discarded and seeds the group again."""
+        """Opens the group's state machine for `Host`. If this raises Corrupt, the host discards and reseeds the
+        replica.
+        """
         choose_process = self.choose_process if group_kind(group) == "shard" else None
         machine = (DelegatingMachine if choose_process else SqliteMachine)(
             folder_of(self._root, group),
@@ -105,7 +107,7 @@ class Databases:
             files=self._files,
             vfs=self._vfs,
             on_changed=self._changed,
-            on_rest=partial(self._rested, group),
+            on_rest=partial(self._schedule_reader_close, group),
             versions=self._versions,
             wal_bytes_max=lambda: self._wal_bytes_max,
             meter=self.meter,
@@ -125,10 +127,10 @@ class Databases:
     def stopped_unix_ms(self) -> int:
         """Returns the time of the newest applied entry from before this process, or 0."""
         with self._lock:
-            return max((one.stopped_unix_ms for one in self._machines.values()), default=0)
+            return max((machine.stopped_unix_ms for machine in self._machines.values()), default=0)
 
     def discard(self, group: GroupId) -> None:
-        """For `Host(discard_machine=...)`: remove all that is stored of it."""
+        """Deletes all files of the group. `Host` calls this as `discard_machine`."""
         with self._lock:
             self._machines.pop(group, None)
         Generations(folder_of(self._root, group), self._files).discard()
@@ -138,8 +140,8 @@ class Databases:
         return stored_groups(self._files, self._root)
 
     def make_child(self, copies: Sequence[Path], resharding: Resharding, child: GroupId) -> SnapshotMeta:
-        """For `Host.found`: makes the child's database of copies of its parents, durably. They are used up."""
-        first = make_child(copies, resharding, child, vfs=self._vfs, versions=self._versions)
+        """Durably creates a child shard's database for `Host.found`. Consumes the copies of its parents."""
+        position = make_child(copies, resharding, child, vfs=self._vfs, versions=self._versions)
         generations = Generations(folder_of(self._root, child), self._files)
         path = generations.prepare()
         self._files.rename(copies[0], path)
@@ -148,7 +150,7 @@ class Databases:
             self._files.remove(copy)
         with self._lock:
             self._just_made.add(child)
-        return first
+        return position
 
     def copy(self, group: GroupId, target: Path) -> None:
         """Writes a copy of the group's database. It blocks. Raises Unavailable, NoSpace, StorageFailed, Corrupt."""
@@ -165,33 +167,38 @@ class Databases:
         return vacuum(machine, urgent=urgent, spare_bytes=spare_bytes, vfs=self._vfs)
 
     def mirrors(self, group: GroupId) -> Mirrors:
-        """Call it on the group's work queue (`Host.examine`). Raises Unavailable if the group is not on this node."""
+        """Returns the group's `Mirrors`. Call it on the group's work queue (`Host.examine`).
+
+        Raises Unavailable if the group is not on this node.
+        """
         return self._machine(group).mirrors
 
     def version(self, group: GroupId) -> int:
-        """The active version as far as it is known here: no group is below the oldest."""
+        """Returns the local replica's active version, or OLDEST if there is no replica here."""
         machine = self._machines.get(group)
         return OLDEST if machine is None else machine.version()
 
     def live_number(self, group: GroupId) -> int:
-        """Returns a number that rises whenever another file becomes the group's database, or 0. On any thread."""
+        """Returns a number that rises whenever another file becomes the group's database, or 0. Thread-safe."""
         machine = self._machines.get(group)
         return 0 if machine is None else machine.live.number
 
     def known_to(self, group: GroupId) -> int:
-        """Up to which version every member of the group knows its commands. The group itself may not be here, or its
-        copy far behind: a version of the control group, which every node has, is known to all nodes just as well.
+        """Returns the highest version that every member of the group is known to support.
+
+        The local replica may be absent or far behind. The control group's version also counts, because every node
+        supports it.
         """
         return max(self.version(group), self.version(CONTROL_GROUP))
 
     def readers(self, group: GroupId) -> Readers:
-        """Raises Unavailable when the group is not on this node."""
+        """Returns the group's read connections. Raises Unavailable if the group is not on this node."""
         machine = self._machine(group)
-        known = self._readers.get(group)
-        if known is not None and known[0] is machine:
-            return known[1]
-        if known is not None:
-            known[1].close()
+        cached = self._readers.get(group)
+        if cached is not None and cached[0] is machine:
+            return cached[1]
+        if cached is not None:
+            cached[1].close()
         readers = Readers(group, lambda: machine.live, self._threads, vfs=self._vfs, meter=self.meter)
         self._readers[group] = (machine, readers)
         self._loop = asyncio.get_running_loop()
@@ -200,11 +207,11 @@ class Databases:
         return readers
 
     def on_changed(self, callback: OnChanged) -> None:
-        """Call `callback`, on whichever thread applied, after control changed."""
+        """Registers a callback for control group changes. It runs on the thread that applied them."""
         self._watchers.append(callback)
 
     def close(self) -> None:
-        """After the host has stopped."""
+        """Closes the readers. Call it after the host has stopped."""
         self._threads.shutdown(wait=True)
         for _, readers in self._readers.values():
             readers.close()
@@ -218,17 +225,17 @@ class Databases:
             raise Unavailable("meta.not_here", f"group {group} is not on this node", group=group)
         return machine
 
-    def _rested(self, group: GroupId) -> None:
-        """On the group's thread: its machine closed its files, the readers should theirs."""
+    def _schedule_reader_close(self, group: GroupId) -> None:
+        """Schedules closing the readers, after the state machine has closed its files. Runs on the group's thread."""
         loop = self._loop
         if loop is not None:
             with suppress(RuntimeError):  # the loop ended meanwhile: `close` was called
                 loop.call_soon_threadsafe(self._close_readers, group)
 
     def _close_readers(self, group: GroupId) -> None:
-        known = self._readers.pop(group, None)
-        if known is not None:
-            known[1].close()
+        cached = self._readers.pop(group, None)
+        if cached is not None:
+            cached[1].close()
 
     def _changed(self, parts: frozenset[Part]) -> None:
         for callback in self._watchers:
@@ -238,30 +245,29 @@ class Databases:
 def stored_groups(files: Files, root: Path) -> set[GroupId]:
     """Returns the groups that have files below `root`."""
     names = files.list(root) if files.exists(root) else []
-    found = [match for name in names if (match := _FOLDER.fullmatch(name))]
-    return {GroupId(int(match[1], 16)) for match in found if files.list(root / match[0])}
+    matches = [match for name in names if (match := _FOLDER.fullmatch(name))]
+    return {GroupId(int(match[1], 16)) for match in matches if files.list(root / match[0])}
 
 
 def folder_of(root: Path, group: GroupId) -> Path:
-    """Returns where the generations of a group lie."""
+    """Returns the directory that holds the group's database generations."""
     return root / f"group-{hex_id(group)}"
 
 
 def make_child(
     copies: Sequence[Path], resharding: Resharding, child: GroupId, *, vfs: str, versions: Versions
 ) -> SnapshotMeta:
-    """Makes the database of a child out of copies of its closed parents.
+    """Turns the first copy of the closed parent shards into the child's database, and returns its log position.
 
-    A child begins behind the last entry that changed a parent, so the log indexes and stamps of a key go on rising.
+    The child starts after the last entry that changed a parent, so each key's log indexes and timestamps keep
+    increasing. Raises NoSpace, Corrupt or StorageFailed.
 
-    Invariant: all that the child begins with follows from the parents' rows. It does not depend on how far a
-    replica's log has gone on since, so every replica makes the same database.
-
-    Turns the first copy into the child, and returns where it stands. Raises NoSpace, Corrupt, StorageFailed.
+    Invariant: the child depends only on the parents' rows, not on how far a replica's log has advanced since. Every
+    replica therefore builds the same database.
     """
     with translated("creating a new shard"), ExitStack() as stack:
         parents = [stack.enter_context(closing(database.connect(path, vfs=vfs))) for path in copies]
-        ends = [_end_of(parent, resharding) for parent in parents]
+        ends = [_read_closing_position(parent, resharding) for parent in parents]
         first = SnapshotMeta(
             index=LogIndex(max(end.index for end in ends) + 1),
             term=_FIRST_TERM,
@@ -271,13 +277,13 @@ def make_child(
         if len(parents) == 1:
             _split(parents[0], resharding, child, first)
         else:
-            _level(parents, versions, At(index=first.index, stamp=first.stamp))
+            _align_versions(parents, versions, At(index=first.index, stamp=first.stamp))
             first = _merge(parents[0], parents[1], copies[1], resharding, first)
         parents[0].wal_checkpoint(mode=apsw.SQLITE_CHECKPOINT_TRUNCATE)
     return first
 
 
-def _end_of(parent: apsw.Connection, resharding: Resharding) -> SnapshotMeta:
+def _read_closing_position(parent: apsw.Connection, resharding: Resharding) -> SnapshotMeta:
     row = SqliteTx(parent).row(
         "SELECT log_index, stamp, configuration FROM closing WHERE resharding = ?", (resharding.id,)
     )
@@ -289,20 +295,20 @@ def _end_of(parent: apsw.Connection, resharding: Resharding) -> SnapshotMeta:
 
 
 def _split(copy: apsw.Connection, resharding: Resharding, child: GroupId, first: SnapshotMeta) -> None:
-    """The sums of the parent's state hash go on: no row is read for them."""
-    left = child == resharding.id
-    bounds = Bounds(resharding.start, resharding.cut) if left else Bounds(resharding.cut, resharding.end)
-    keeper = StateHasher(copy, group=resharding.parents[0])
-    keeper.load(database.read_position(copy), version=database.read_version(copy))
+    """Turns the copy into one child of a split. It inherits the parent's state hash sums, so no rows are rehashed."""
+    is_left = child == resharding.id
+    bounds = Bounds(resharding.start, resharding.cut) if is_left else Bounds(resharding.cut, resharding.end)
+    hasher = StateHasher(copy, group=resharding.parents[0])
+    hasher.load(database.read_position(copy), version=database.read_version(copy))
     with copy:
         split.become_child(SqliteTx(copy), bounds, resharding.cut)
-        _begin_as(copy, child, first)
-        keeper.hand_to(child)
-        keeper.store(first)
+        _assign_to_child(copy, child, first)
+        hasher.hand_to(child)
+        hasher.store(first)
 
 
-def _level(parents: Sequence[apsw.Connection], versions: Versions, at: At) -> None:
-    """A change of version may have reached only one parent before both closed. The other one catches up here."""
+def _align_versions(parents: Sequence[apsw.Connection], versions: Versions, at: At) -> None:
+    """Upgrades the older parent, because a version change may have reached only one of them before they closed."""
     lower, higher = sorted(parents, key=database.read_version)
     with lower:
         for version in range(database.read_version(lower), database.read_version(higher)):
@@ -320,12 +326,12 @@ def _merge(
     with left:
         index = merge.absorb(SqliteTx(left), Bounds(resharding.start, resharding.end), resharding.cut, at)
         first = SnapshotMeta(index=index, term=after.term, stamp=after.stamp, configuration=after.configuration)
-        _begin_as(left, GroupId(resharding.id), first)
-        left.execute("DELETE FROM main.state_hash")  # whoever opens the database makes it from the rows
+        _assign_to_child(left, GroupId(resharding.id), first)
+        left.execute("DELETE FROM main.state_hash")  # recomputed from the rows on the next open
     left.execute("DETACH other")
     return first
 
 
-def _begin_as(copy: apsw.Connection, child: GroupId, first: SnapshotMeta) -> None:
+def _assign_to_child(copy: apsw.Connection, child: GroupId, first: SnapshotMeta) -> None:
     copy.execute("UPDATE main.position SET group_id = ?; DELETE FROM main.checkpoints", (child,))
     database.write_position(copy, first)

@@ -1,4 +1,4 @@
-"""A shard's state machine that has a shard process apply its entries, and applies them itself while there is none.
+"""A shard's state machine that delegates applying entries to a shard process, or applies them itself if there is none.
 
 Snapshot installs, splits and rewrites take the database back, and the next batch delegates it again.
 
@@ -32,7 +32,7 @@ from dwd.raft.ports import Scan, StateHash
 
 
 class MachineProcess(Protocol):
-    """One process with a `MachineServer`. `machines` are the numbers of those that are delegated to it."""
+    """A process that runs a `MachineServer`. `machines` holds the numbers of the state machines delegated to it."""
 
     machines: set[int]
 
@@ -42,7 +42,7 @@ class MachineProcess(Protocol):
 
 
 ChooseProcess = Callable[[int], MachineProcess | None]
-"""Assigns the machine of that number to a process, if one serves."""
+"""Assigns the state machine with this number to a process. Returns None if no process is available."""
 
 
 class DelegatingMachine(SqliteMachine):

@@ -30,11 +30,11 @@ PACE = 1.0
 @frozen
 class DryRunResult:
     rows: int = 0
-    """How many rows were walked."""
+    """The number of rows scanned."""
     seconds: float = 0.0
     """How long the work took, without the pauses."""
     fault: str = ""
-    """Why the migrations would fail. It is empty where they ran to their end."""
+    """Why the migrations would fail, or an empty string if they completed."""
 
 
 def dry_run_migrations(
@@ -50,18 +50,18 @@ def dry_run_migrations(
         rows, seconds, pacer = 0, 0.0, Pacer(PACE)
         try:
             if applied_table.scope_of(tx) is Scope.SHARD and bounds.trimming_to(tx):
-                tx.run("DELETE FROM trimming")  # walks wait for the trim, which nobody does here
-            while not stop.is_set() and (command := stepper.next(found := applied_table.read(tx))):
+                tx.run("DELETE FROM trimming")  # backfills wait for a trim, which never runs here
+            while not stop.is_set() and (command := stepper.next(state := applied_table.read(tx))):
                 began = clock.monotonic()
                 try:
-                    rows += versioning.apply(tx, known, found.version, command, at)[0].count
+                    rows += versioning.apply(tx, known, state.version, command, at)[0].count
                     stepper.passed()
                 except Conflict as error:
                     if not stepper.narrows(command, error):
-                        return DryRunResult(rows=rows, seconds=seconds, fault=_explained(error))
-                worked = clock.monotonic() - began
-                seconds += worked
-                stop.wait(pacer.pause_after(worked))
+                        return DryRunResult(rows=rows, seconds=seconds, fault=_describe_failure(error))
+                step_seconds = clock.monotonic() - began
+                seconds += step_seconds
+                stop.wait(pacer.pause_after(step_seconds))
         except apsw.InterruptError:
             stop.set()
         if stop.is_set():
@@ -69,7 +69,7 @@ def dry_run_migrations(
         return DryRunResult(rows=rows, seconds=seconds)
 
 
-def _explained(error: Conflict) -> str:
+def _describe_failure(error: Conflict) -> str:
     """Adds SQLite's own message, which a replica must not put into a refusal."""
     cause = error.__cause__
     while cause is not None and not isinstance(cause, apsw.Error):
