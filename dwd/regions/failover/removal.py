@@ -1,4 +1,4 @@
-"""The job that takes a region out of its federation for good."""
+"""The job that permanently removes a region from its federation."""
 
 from __future__ import annotations
 
@@ -37,100 +37,108 @@ class RegionRemoveKind:
                 hint="run the command in a region that will remain",
             )
         transitions.remove(federation.charter, region.number)
-        dangers = await self._dangers(federation.charter, region, force=force)
-        alone = await job_spec.lone_decision(self._parts, region, force=force)
-        without = region.number if alone else 0
+        dangers = await self._check_dangers(federation.charter, region, force=force)
+        quorum_warnings = await job_spec.lone_decision(self._parts, region, force=force)
+        without = region.number if quorum_warnings else 0
         return JobPlan(
             steps=("remove",),
-            lines=_consequences(federation.charter, region),
-            warnings=(*dangers, *alone),
+            lines=_describe_consequences(federation.charter, region),
+            warnings=(*dangers, *quorum_warnings),
             details=FailoverSpec(
                 source=region.number, target=federation.own.number, without=without, forced=force
             ).encoded(),
         )
 
     async def run(self, job: RunningJob) -> None:
-        order, proven = job_spec.spec_of(job), await self._parts.charter()
-        region = proven.numbered(order.source)
+        spec, checked_config = job_spec.spec_of(job), await self._parts.charter()
+        region = checked_config.numbered(spec.source)
         if region.state is RegionState.REMOVED:
             return
-        if not order.forced:
-            await self._dangers(proven, region, force=False)
+        if not spec.forced:
+            await self._check_dangers(checked_config, region, force=False)
 
         def amend(charter: FederationConfig) -> FederationConfig:
-            if charter.revision != proven.revision:  # it may have been open meanwhile
+            if charter.revision != checked_config.revision:  # it may have been open meanwhile
                 raise Unavailable("failover.charter_changed", "the regions have changed since the plan was created")
-            return transitions.remove(charter, order.source)
+            return transitions.remove(charter, spec.source)
 
-        await self._parts.change(amend, without=order.without)
+        await self._parts.change(amend, without=spec.without)
 
     async def verify(self, job: RunningJob) -> None:
         region = (await self._parts.charter()).numbered(job_spec.spec_of(job).source)
         job.conclude(f"region {region.name} is {region.state.name.lower()}")
 
     async def cancelled(self, job: RunningJob) -> None:
-        """Undoes nothing: the one step is for good."""
+        """Undoes nothing, because a removal is permanent."""
 
-    async def _dangers(self, charter: FederationConfig, region: Region, *, force: bool) -> list[str]:
-        """Returns what could be lost. Raises SafetyRefused for the first of it, without `force`."""
-        name, found = region.name, list[str]()
+    async def _check_dangers(self, charter: FederationConfig, region: Region, *, force: bool) -> list[str]:
+        """Returns warnings about what could be lost. Without `force`, raises SafetyRefused for the first danger."""
+        name, warnings = region.name, list[str]()
 
-        def note(code: str, danger: str, advice: str) -> None:
-            found.append(job_spec.overridden(code, danger, advice, force=force))
+        def warn_or_refuse(code: str, danger: str, advice: str) -> None:
+            warnings.append(job_spec.overridden(code, danger, advice, force=force))
 
         if broken := ", ".join(_broken_strong_buckets(charter, region)):
             danger = f"these strong buckets would lose their majority or their second copy: {broken}"
-            note("failover.strong_voter", danger, "run `dwctl geo bucket NAME --consistency local` first")
+            warn_or_refuse("failover.strong_voter", danger, "run `dwctl geo bucket NAME --consistency local` first")
         if region.witness:
-            return found
+            return warnings
         if region.takes_writes:
-            note("failover.not_drained", f"{name} still accepts writes", f"run `dwctl region drain {name}` first")
-        heirs = job_spec.successors_of(charter, region)
+            warn_or_refuse(
+                "failover.not_drained", f"{name} still accepts writes", f"run `dwctl region drain {name}` first"
+            )
+        successors = job_spec.successors_of(charter, region)
         try:
-            for heir in heirs:
-                if why := await self._parts.gate.why_behind(charter, heir, region):
+            for successor in successors:
+                if why := await self._parts.gate.why_behind(charter, successor, region):
                     danger = f"{why}; without {name} it may lose later writes, and serve deleted objects again"
-                    note("failover.old_disks", danger, job_spec.await_catching_up(heir))
-            standing = await self._parts.gate.standing(charter, region, *heirs)
+                    warn_or_refuse("failover.old_disks", danger, job_spec.await_catching_up(successor))
+            standing = await self._parts.gate.standing(charter, region, *successors)
         except Unavailable:
-            note(
+            warn_or_refuse(
                 "failover.unreachable",
                 f"cannot verify that {name} has replicated all its changes",
                 "bring all regions back online",
             )
-            return found
+            return warnings
         if standing.stranded:
             danger = f"no other active region stores these buckets: {', '.join(standing.stranded)}"
-            note("failover.only_region", danger, "replicate them to another active region")
-        if not await self._settles(charter, region, standing):
-            note(
+            warn_or_refuse("failover.only_region", danger, "replicate them to another active region")
+        if not await self._wait_until_settled(charter, region, standing):
+            warn_or_refuse(
                 "failover.unsent",
                 f"{name} has changes that are not replicated yet",
                 "wait for replication (run `dwctl geo status` in that region)",
             )
-        return found
+        return warnings
 
-    async def _settles(self, charter: FederationConfig, region: Region, standing: RegionStanding) -> bool:
-        """Gives it a moment for the changes of others that it passes on: while those write it always has some."""
-        limit, heirs = self._parts.clock.monotonic() + SETTLE_SECONDS, job_spec.successors_of(charter, region)
-        while not standing.is_settled and self._parts.clock.monotonic() < limit:
+    async def _wait_until_settled(self, charter: FederationConfig, region: Region, standing: RegionStanding) -> bool:
+        """Waits briefly for the region's backlog to drain, and returns whether it did.
+
+        The region forwards the changes of other regions, so it always has a small backlog while they write.
+        """
+        deadline, successors = self._parts.clock.monotonic() + SETTLE_SECONDS, job_spec.successors_of(charter, region)
+        while not standing.is_settled and self._parts.clock.monotonic() < deadline:
             await asyncio.sleep(LOOK_SECONDS)
-            standing = await self._parts.gate.standing(charter, region, *heirs, mark=standing.mark)
+            standing = await self._parts.gate.standing(charter, region, *successors, mark=standing.mark)
         return standing.is_settled
 
 
 def _broken_strong_buckets(charter: FederationConfig, region: Region) -> list[str]:
-    """Returns the strong buckets that cannot keep their promise without the region."""
-    left = {one.number for one in charter.members()} - {region.number}
+    """Returns the strong buckets that would lose their majority or their second copy without the region."""
+    remaining = {member.number for member in charter.members()} - {region.number}
     return [
         pact.bucket
         for pact in charter.pacts
         if region.number in pact.voters
-        and (len(left.intersection(pact.voters)) < pact.majority or len(left.intersection(pact.holders)) < COPIES)
+        and (
+            len(remaining.intersection(pact.voters)) < pact.majority
+            or len(remaining.intersection(pact.holders)) < COPIES
+        )
     ]
 
 
-def _consequences(charter: FederationConfig, region: Region) -> tuple[str, ...]:
+def _describe_consequences(charter: FederationConfig, region: Region) -> tuple[str, ...]:
     lines = [f"{region.name} is removed permanently and cannot rejoin"]
     if not region.witness:
         lines.append(

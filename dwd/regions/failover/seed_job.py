@@ -24,10 +24,10 @@ from dwd.regions.replication.shard_config import readable_replication
 
 SEED, CATCH_UP, SERVE = STEPS = ("seed", "catch up", "serve")
 AT_ONCE = {"serve": "now"}
-"""The arguments with which the job waits for nothing."""
+"""The job arguments that mark the region as ready without waiting for its data."""
 LOOK_SECONDS = 1.0
 REST_FACTOR = 5
-"""Counting a long backlog is work for its sender: the job rests so many times as long as the answers took."""
+"""The pause between polls, as a multiple of the last poll's duration. Counting a long backlog loads the sender."""
 EXAMPLE_RATES = {"100 Mbit/s": 12_500_000, "1 Gbit/s": 125_000_000}
 
 
@@ -46,8 +46,10 @@ class SeedKind:
         name = federation.own.name
         if not federation.own.seeding:
             return JobPlan(steps=(SERVE,), lines=(f"{name} does not need seeding",))
-        found = await asyncio.gather(*(self._estimate(federation, one) for one in _sources(federation)))
-        estimates = tuple(line for _, line in found)
+        source_estimates = await asyncio.gather(
+            *(self._estimate(federation, source) for source in _sources(federation))
+        )
+        estimates = tuple(line for _, line in source_estimates)
         if arguments:
             danger = f"listings in {name} will miss the objects that have not arrived"
             warning = job_spec.overridden("failover.not_seeded", danger, "wait for seeding to finish", force=force)
@@ -61,15 +63,15 @@ class SeedKind:
                 ),
             ),
             estimates=estimates,
-            total=max((size for size, _ in found), default=0),
+            total=max((size for size, _ in source_estimates), default=0),
             unit="bytes",
         )
 
     async def run(self, job: RunningJob) -> None:
         if job.step_name == SEED:
-            await self._receive(job)
+            await self._wait_until_seeded(job)
         elif job.step_name == CATCH_UP:
-            await self._prove(job, self._parts.clock.unix_ms())
+            await self._wait_until_in_sync(job, self._parts.clock.unix_ms())
         else:
             own = (await self._federation()).own
             await self._parts.change(lambda charter: transitions.seeded(charter, own.number))
@@ -84,25 +86,25 @@ class SeedKind:
     async def _estimate(self, federation: Federation, source: Region) -> tuple[int, str]:
         """Returns the bytes that a region has to send, and a line of the plan."""
         try:
-            found = await self._parts.gate.standing(federation.charter, source, federation.own, without_accounts=True)
+            status = await self._parts.gate.standing(federation.charter, source, federation.own, without_accounts=True)
         except DwError as error:
             return 0, f"from {source.name}: not known yet ({error.message})"
-        size, limit = found.arrears.bytes, found.bytes_per_second
+        size, limit = status.arrears.bytes, status.bytes_per_second
         rates = {f"its limit of {format_bytes(limit)}/s": limit} if limit else EXAMPLE_RATES
         times = "".join(f", {format_duration(size / rate)} at {name}" for name, rate in rates.items() if size)
-        return size, f"from {source.name}: {job_spec.lacking(found)}{times}"
+        return size, f"from {source.name}: {job_spec.lacking(status)}{times}"
 
-    async def _receive(self, job: RunningJob) -> None:
+    async def _wait_until_seeded(self, job: RunningJob) -> None:
         """Returns once all buckets are known and seeded. Each region queues everything, but one copy is sent."""
         parts, total, left_before = self._parts, job.plan.total, 0
         while True:
             federation, began = await self._federation(), parts.clock.monotonic()
             left, blocker = 0, ""
             for source in _sources(federation):
-                found = await parts.gate.standing(federation.charter, source, federation.own, without_parked=True)
-                left = max(left, found.arrears.bytes)
-                if found.accounts_differ:
-                    blocker = f"{source.name} to send {job_spec.lacking(found)}"
+                status = await parts.gate.standing(federation.charter, source, federation.own, without_parked=True)
+                left = max(left, status.arrears.bytes)
+                if status.accounts_differ:
+                    blocker = f"{source.name} to send {job_spec.lacking(status)}"
             if not blocker and (bucket := self._bucket_reading_through((await self._federation()).own)):
                 blocker = f"bucket {bucket}, which still reads through to other regions"
             left = left if blocker else 0
@@ -113,7 +115,7 @@ class SeedKind:
                 return
             await job.wait(max(LOOK_SECONDS, REST_FACTOR * (parts.clock.monotonic() - began)))
 
-    async def _prove(self, job: RunningJob, since_unix_ms: int) -> None:
+    async def _wait_until_in_sync(self, job: RunningJob, since_unix_ms: int) -> None:
         proofs: dict[RegionId, SyncCheck] = {}
         while True:
             federation = await self._federation()
@@ -132,7 +134,7 @@ class SeedKind:
             await job.wait(LOOK_SECONDS)
 
     def _bucket_reading_through(self, own: Region) -> str:
-        """Returns a bucket whose reads would still fail without the other regions, or nothing."""
+        """Returns a bucket whose reads would still fail without the other regions, or an empty string."""
         view = self._parts.meta.view
         for row in view.buckets() if own.seeding else ():
             settings = readable_replication(view, row.name)
@@ -151,4 +153,4 @@ class SeedKind:
 def _sources(federation: Federation) -> list[Region]:
     """Returns the regions that the new one still waits for."""
     peers = federation.peers() if federation.own.seeding else ()
-    return [one for one in peers if not one.seeding and one.state is not RegionState.FENCED]
+    return [peer for peer in peers if not peer.seeding and peer.state is not RegionState.FENCED]

@@ -1,7 +1,7 @@
-"""The job that moves clients from a region without asking it.
+"""The unplanned failover job, which fences a region and moves its clients without contacting it.
 
-Hazard: a region that is only cut off takes writes until it hears of its fence, unless it is set to refuse them
-(`dwd.regions.failover.isolation`). They are merged when it returns.
+Hazard: a partitioned region accepts writes until it learns that it is fenced, unless it is set to refuse them
+(`dwd.regions.failover.isolation`). Those writes are merged when it returns.
 """
 
 from __future__ import annotations
@@ -35,22 +35,27 @@ class FenceKind:
         charter = matrix.federation.charter
         source = job_spec.region_in(charter, arguments, TO, REASON)
         target = job_spec.target_for(matrix, source, arguments)
-        order = FailoverSpec(
+        spec = FailoverSpec(
             source=source.number, target=target.number, forced=target.seeding or not target.takes_writes
         )
-        transitions.fence(charter, order.record(FailoverKind.UNPLANNED), opening=order.forced)
-        opened = []
-        if order.forced:
+        transitions.fence(charter, spec.record(FailoverKind.UNPLANNED), opening=spec.forced)
+        target_warnings = []
+        if spec.forced:
             danger = f"{target.name} is not ready, and would be opened although it may lack changes from {source.name}"
-            opened.append(job_spec.overridden("failover.target_closed", danger, "specify an open region", force=force))
+            target_warnings.append(
+                job_spec.overridden("failover.target_closed", danger, "specify an open region", force=force)
+            )
         await self._parts.gate.standing(charter, target)
-        alone = await job_spec.lone_decision(self._parts, source, force=force)
-        silent_ms, unheld = matrix.silent_ms(source), held_only_by(self._parts.meta.view, source, but_not=[target])
+        quorum_warnings = await job_spec.lone_decision(self._parts, source, force=force)
+        silent_ms, stranded_buckets = (
+            matrix.silent_ms(source),
+            held_only_by(self._parts.meta.view, source, but_not=[target]),
+        )
         return JobPlan(
             steps=("fence and switch traffic",),
             lines=(
                 f"{source.name} is fenced, and its clients are sent to {target.name}",
-                _while_cut_off(matrix, source),
+                _describe_partition_behavior(matrix, source),
                 (
                     f"when {source.name} returns, it rejects writes until its unreplicated writes are merged and "
                     "it has caught up"
@@ -61,20 +66,24 @@ class FenceKind:
                 f"{source.name} last responded {format_duration(silent_ms / 1000)} ago"
                 if silent_ms
                 else f"{source.name} is not known to be down: a planned failover would not risk any data",
-                _at_risk(matrix.risk(source, target)),
+                _describe_risk(matrix.risk(source, target)),
                 *await self._parts.describe_readiness(source, target, is_lost=True),
             ),
-            warnings=(*opened, *alone, *job_spec.unserved(charter, source, target, unheld)),
-            details=replace(order, without=source.number if alone else 0).encoded(),
+            warnings=(
+                *target_warnings,
+                *quorum_warnings,
+                *job_spec.unserved(charter, source, target, stranded_buckets),
+            ),
+            details=replace(spec, without=source.number if quorum_warnings else 0).encoded(),
         )
 
     async def run(self, job: RunningJob) -> None:
-        order, matrix = job_spec.spec_of(job), await self._parts.matrix()
-        source, target = map(matrix.federation.charter.numbered, (order.source, order.target))
+        spec, matrix = job_spec.spec_of(job), await self._parts.matrix()
+        source, target = map(matrix.federation.charter.numbered, (spec.source, spec.target))
         record = await job_spec.new_record(self._parts, job, FailoverKind.UNPLANNED)
         record = replace(record, silent_ms=matrix.silent_ms(source), risk=matrix.risk(source, target))
         await self._parts.change(
-            lambda charter: transitions.fence(charter, record, opening=order.forced), without=order.without
+            lambda charter: transitions.fence(charter, record, opening=spec.forced), without=spec.without
         )
 
     async def verify(self, job: RunningJob) -> None:
@@ -87,17 +96,17 @@ class FenceKind:
             await self._parts.outlast_lease(source, lease_ms)
         writes = "rejects writes, as configured" if lease_ms else "may accept writes until it learns of the failover"
         rto = format_duration((record.rto_ms or 0) / 1000)
-        job.conclude(f"{job.plan.lines[0]}; {source.name} {writes}; RTO {rto}; {_at_risk(record.risk)}")
+        job.conclude(f"{job.plan.lines[0]}; {source.name} {writes}; RTO {rto}; {_describe_risk(record.risk)}")
 
     async def cancelled(self, job: RunningJob) -> None:
-        """A fence that stands stays, until its region has caught up."""
+        """Records the cancellation. A region that is already fenced stays fenced until it has caught up."""
         record = await job_spec.new_record(self._parts, job, FailoverKind.UNPLANNED)
         await self._parts.change(
             lambda charter: transitions.cancel(charter, record), without=job_spec.spec_of(job).without
         )
 
 
-def _while_cut_off(matrix: Matrix, source: Region) -> str:
+def _describe_partition_behavior(matrix: Matrix, source: Region) -> str:
     if len(matrix.names) < isolation.MEMBERS_MIN:
         return (
             f"with only two regions, it is unknown whether {source.name} is down or cut off: if it is "
@@ -115,7 +124,7 @@ def _while_cut_off(matrix: Matrix, source: Region) -> str:
     )
 
 
-def _at_risk(risk: Risk | None) -> str:
+def _describe_risk(risk: Risk | None) -> str:
     if risk is None:
         return "at risk: not known yet, because the region has not reported its lag"
     amount, rpo = job_spec.changes(risk.operations, risk.bytes), format_duration(risk.rpo_ms / 1000)

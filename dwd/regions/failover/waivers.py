@@ -20,7 +20,7 @@ class Waiver:
 
 
 async def waive_refused_changes(context: FailoverContext, region: Region) -> None:
-    """Raises InvalidArgument unless this is that region."""
+    """Stores a waiver for the region's current epoch. Raises InvalidArgument if `region` is not the local one."""
     if (await context.paxos.federation(deadline=context.soon())).own.number != region.number:
         message = f"only region {region.name} can decide to reopen with rejected changes"
         raise InvalidArgument("failover.other_region", message, hint="select it with --context")

@@ -1,7 +1,7 @@
-"""Closes and opens shards for writes as the federation config says, and proves what a closed region has delivered.
+"""Blocks or allows shard writes according to the federation config, and reports what is left to replicate.
 
-Invariant: a shard's log orders its gate among its writes, and backlogs are read after every gate has committed. So no
-write commits after a proof, even from a node with a stale view.
+Invariant: gate commands and writes share the shard's log, and backlogs are read after every gate has committed. So no
+write commits after a closed region has reported its backlog, even from a node with a stale view.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ BUCKETS_NAMED_MAX = 10
 
 
 class WriteGate:
-    """Implements `Worker`, for the shards that are led here. Any node answers `AskStanding`."""
+    """A `Worker` that updates the write gates of the shards that this node leads. Any node answers `AskStanding`."""
 
     name = "failover.gate"
     idle_seconds = 2.0
@@ -56,8 +56,8 @@ class WriteGate:
         self._throttle = throttle
         self._disks = disks
         self._clock = clock
-        self._told: dict[GroupId, int] = {}
-        """The revision that each shard is known to follow, at least."""
+        self._applied_revisions: dict[GroupId, int] = {}
+        """The latest config revision that each shard is known to have applied."""
         links.serve(AskStanding, self._answer)
 
     async def work(self) -> Progress:
@@ -75,10 +75,13 @@ class WriteGate:
         without_parked: bool = False,
         without_accounts: bool = False,
     ) -> RegionStanding:
-        """Asks any region, also this one, as `AskStanding` says. Raises as `Links.ask` does."""
+        """Returns a region's replication status; see `AskStanding`. The region may be the local one.
+
+        Raises whatever `Links.ask` raises.
+        """
         request = AskStanding(
             charter=encode_charter(charter),
-            towards=tuple(one.number for one in towards),
+            towards=tuple(target.number for target in towards),
             mark=mark,
             without_parked=without_parked,
             without_accounts=without_accounts,
@@ -86,9 +89,10 @@ class WriteGate:
         return await self._ask(region, request)
 
     async def why_behind(self, charter: FederationConfig, region: Region, source: Region) -> str:
-        """Returns a reason while the region catches up on old disks. Raises as `Links.ask` does.
+        """Returns why a region that restarted with stale disks is behind `source`, or an empty string.
 
-        No backlog of the source shows that, because the region had acknowledged what it now lacks.
+        The source's backlog does not show this, because the region had acknowledged what it now lacks. Raises whatever
+        `Links.ask` raises.
         """
         request = AskStanding(
             charter=encode_charter(charter), towards=(source.number,), without_accounts=True, check_disks=True
@@ -102,7 +106,10 @@ class WriteGate:
         return ""
 
     async def pending_senders(self, bucket: str, mark: int) -> list[str]:
-        """Names the bucket's other regions that are silent, or have changes up to `mark` (0: any) for this one."""
+        """Returns the bucket's other regions that do not answer, or still have changes to send here.
+
+        Only changes up to the timestamp `mark` count. If it is 0, all changes count.
+        """
         if (federation := self._meta.view.federation()) is None:
             return []
         charter, own, pending = encode_charter(federation.charter), federation.own.number, list[str]()
@@ -123,15 +130,15 @@ class WriteGate:
         return sorted(pending)
 
     async def follow(self, charter: bytes, teller: Region) -> Federation:
-        """Returns once every shard follows this federation config, or the later one that is returned."""
+        """Learns a federation config and applies it, or a newer one, to every shard. Returns the applied federation."""
         await self._paxos.learn(charter, teller=teller, deadline=self._soon())
         federation = await self._paxos.federation(deadline=self._soon())
         await self._enforce(federation, list(self._meta.shards()))
         return federation
 
     async def _ask(self, region: Region, request: AskStanding) -> RegionStanding:
-        here = self._meta.view.federation()
-        if here is not None and here.own.number == region.number:
+        federation = self._meta.view.federation()
+        if federation is not None and federation.own.number == region.number:
             return await self._answer(region, request)
         return await self._links.ask(region, request, deadline=self._soon())
 
@@ -139,33 +146,35 @@ class WriteGate:
         deadline = self._soon()
         federation = await self.follow(request.charter, asker)
         towards = [federation.charter.numbered(number) for number in request.towards]
-        mark = request.mark or await self._mark(deadline)
-        found = await backlogs(
+        mark = request.mark or await self._read_high_watermark(deadline)
+        all_backlogs = await backlogs(
             self._meta, bucket=request.bucket, without_parked=request.without_parked, deadline=deadline
         )
-        owed = [one for one in found if one.region in request.towards and (not mark or one.oldest <= mark)]
+        pending = [
+            entry for entry in all_backlogs if entry.region in request.towards and (not mark or entry.oldest <= mark)
+        ]
         if request.check_disks:
             for peer in towards:
                 await self._disks.require_current(peer, deadline=deadline)
         unsettled = (await self._meta.read(SumAccounts(), deadline=deadline)).unsettled
         if request.without_parked:
-            names = {one.name for one in unsettled}
-            owed = [one for one in owed if one.bucket not in names]
+            names = {account.name for account in unsettled}
+            pending = [backlog for backlog in pending if backlog.bucket not in names]
         compared = [] if request.without_accounts else towards
         equal = [await self._accounts.is_equal(region, deadline=deadline) for region in compared]
         view = self._meta.view
         stranded = held_only_by(view, federation.own, but_not=towards)
-        clashing = sorted({one.name for one in unsettled if one.notes.values(LIVE) and view.shared_bucket(one.name)})
+        clashing = sorted({row.name for row in unsettled if row.notes.values(LIVE) and view.shared_bucket(row.name)})
         return RegionStanding(
             mark=mark,
-            arrears=total_backlog(owed, self._clock.unix_ms()),
+            arrears=total_backlog(pending, self._clock.unix_ms()),
             accounts_differ=not all(equal),
             stranded=_bucket_names(stranded, asker),
             clashing=_bucket_names(clashing, asker),
             bytes_per_second=min(filter(None, map(self._throttle.limit, request.towards)), default=0),
         )
 
-    async def _mark(self, deadline: float) -> int:
+    async def _read_high_watermark(self, deadline: float) -> int:
         shares = {group: await shares_of(self._meta, group, deadline=deadline) for group in self._meta.shards()}
         await self._meta.refresh_view(deadline=deadline)  # it then knows every bucket with a write
         mark = 0
@@ -178,16 +187,19 @@ class WriteGate:
         return mark
 
     async def _enforce(self, federation: Federation, groups: list[GroupId]) -> None:
-        """Tells shards of every revision, also of one that changes nothing: that overtakes older commands under way."""
+        """Sends the current write gate to the shards that lack this revision.
+
+        Even a revision that changes nothing is sent, because it supersedes older commands still in flight.
+        """
         revision = federation.charter.revision
 
-        async def tell(group: GroupId) -> None:
+        async def set_gate(group: GroupId) -> None:
             command = SetWriteGate(revision=revision, refusal=federation.why_closed(), pacts=federation.charter.pacts)
             await self._meta.shard(group, command, deadline=self._soon())
-            self._told[group] = revision
+            self._applied_revisions[group] = revision
 
-        if behind := [group for group in groups if self._told.get(group, 0) < revision]:
-            await for_each_concurrent(behind, tell, at_once=SHARDS_AT_ONCE)
+        if behind := [group for group in groups if self._applied_revisions.get(group, 0) < revision]:
+            await for_each_concurrent(behind, set_gate, at_once=SHARDS_AT_ONCE)
 
     def _soon(self) -> float:
         return self._clock.monotonic() + STANDING_SECONDS

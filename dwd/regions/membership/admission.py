@@ -23,18 +23,19 @@ CERTIFICATES_KEPT_MAX = 4_096
 
 
 class RegionAdmission:
-    """Implements `dwd.net.rpc.admission.Admission`. The peers that it names are regions, or hold a token of this
-    one.
-    """
+    """Implements `dwd.net.rpc.admission.Admission`. It accepts other regions and holders of a local join token."""
 
     def __init__(self, federation: Callable[[], Federation | None]) -> None:
         self._federation = federation
 
     def identify(self, certificate: bytes) -> Peer:
-        """Raises Unauthenticated, VersionRefused, Unavailable."""
-        federation = self._known()
+        """Returns the region or token holder that owns the certificate.
+
+        Raises Unauthenticated, VersionRefused or Unavailable.
+        """
+        federation = self._require_federation()
         for region in federation.charter.regions:
-            peer = _signed_by(certificate, region.authorities, region.cluster)
+            peer = _identify_if_signed(certificate, region.authorities, region.cluster)
             own = region.number == federation.own.number
             if peer is not None and peer.kind is (PeerKind.JOIN if own else PeerKind.NODE):
                 return peer if own else replace(peer, kind=PeerKind.REGION, name=str(region.number), node_id=None)
@@ -45,10 +46,10 @@ class RegionAdmission:
             raise PermissionDenied("federation.method", f"{peer} is not allowed to call {method}")
 
     def region_of(self, peer: Peer, epoch: int, audience: Audience) -> Region:
-        """Returns the region that asks under `epoch`. Raises PermissionDenied, Unavailable."""
-        return admitted(self._known().charter.numbered(int(peer.name)), epoch, audience)
+        """Returns the caller's region after checking its state and epoch. Raises PermissionDenied or Unavailable."""
+        return admitted(self._require_federation().charter.numbered(int(peer.name)), epoch, audience)
 
-    def _known(self) -> Federation:
+    def _require_federation(self) -> Federation:
         federation = self._federation()
         if federation is None:
             raise Unavailable("federation.none", "the remote node is not part of a federation yet")
@@ -56,7 +57,9 @@ class RegionAdmission:
 
 
 def admitted(region: Region, epoch: int, audience: Audience) -> Region:
-    """Returns the region, if it is among the audience while it speaks under `epoch`."""
+    """Returns the region if it may send the request. Rejects removed regions and stale epochs unless `audience` allows
+    them.
+    """
     if region.state is RegionState.REMOVED and audience < Audience.REMOVED:
         raise PermissionDenied(
             "federation.removed",
@@ -73,7 +76,7 @@ def admitted(region: Region, epoch: int, audience: Audience) -> Region:
 
 
 @lru_cache(maxsize=CERTIFICATES_KEPT_MAX)
-def _signed_by(certificate: bytes, authorities: str, cluster: str) -> Peer | None:
+def _identify_if_signed(certificate: bytes, authorities: str, cluster: str) -> Peer | None:
     if issuer_in(certificate, authorities.encode()) is None:
         return None
     return parse_identity(certificate, ClusterId(cluster))

@@ -32,10 +32,10 @@ class ConfigGossip:
         self._paxos = paxos
         self._clock = clock
         self.silences: Counter[RegionId] = Counter()
-        """How many greetings of this node each region has left unanswered."""
+        """The number of this node's gossip requests that failed, by region."""
 
     async def work(self) -> Progress:
-        federation = self._member()
+        federation = self._federation_if_member()
         if federation is not None and self._meta.leads(CONTROL_GROUP):
             await self.greet_all(federation)
             if federation.own.authorities != authorities_in(self._meta.view.topology()):
@@ -43,24 +43,24 @@ class ConfigGossip:
         return Progress.IDLE
 
     async def greet_all(self, federation: Federation) -> dict[str, float | DwError]:
-        """Returns for each other region, by name, the seconds that it took to answer, or why it did not."""
-        found: dict[str, float | DwError] = {}
+        """Gossips with every other region. Returns the response time in seconds, or the error, by region name."""
+        results: dict[str, float | DwError] = {}
 
         async def greet(region: Region) -> None:
             began = self._clock.monotonic()
             try:
                 await self._paxos.greet(region, federation.charter, deadline=began + STEP_SECONDS)
-                found[region.name] = self._clock.monotonic() - began
+                results[region.name] = self._clock.monotonic() - began
             except DwError as error:
-                found[region.name] = error
+                results[region.name] = error
                 self.silences[region.number] += 1
 
         await for_each_concurrent(federation.others(), greet, at_once=len(federation.others()))
-        return found
+        return results
 
     async def unaware(self) -> tuple[str, ...]:
-        """Tells all regions which authorities this one has now. Returns those that have not heard."""
-        federation = self._member()
+        """Publishes this region's current CAs to all regions. Returns the names of those that could not be updated."""
+        federation = self._federation_if_member()
         if federation is None:
             return ()
         answers = await self.greet_all(await self._publish(federation))
@@ -76,7 +76,7 @@ class ConfigGossip:
         await self._paxos.change(amend, deadline=deadline)
         return await self._paxos.federation(deadline=deadline)
 
-    def _member(self) -> Federation | None:
+    def _federation_if_member(self) -> Federation | None:
         federation = self._meta.view.federation()
         return None if federation is None or federation.own.state is RegionState.REMOVED else federation
 

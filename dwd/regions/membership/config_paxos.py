@@ -5,7 +5,7 @@ group keeps its votes. Any node of any region proposes. There is no leader, so n
 
 Invariants:
 * all regions that have a revision have the same config under it, as long as no member lies;
-* a data-region list is never learnt, accepted or proposed on the word of a witness, and an older one never returns.
+* a data-region list that only a witness reports is never learned, accepted or proposed, nor is an older one.
 
 Hazard: a region that returns with old disks has forgotten its votes. That matters only for a revision undecided then.
 Source: Lamport 2001, "Paxos made simple"; docs/adr/0041-federation-configuration-by-paxos.md.
@@ -36,7 +36,7 @@ TELL_SECONDS = 1.0
 """How long a change waits for regions to learn it. `ConfigGossip` updates the rest."""
 RIVAL_PAUSE_SECONDS_MAX = 0.3
 BALLOT_RANDOM_BITS = 40
-"""A ballot is a round, and random bits that tell proposers apart."""
+"""A ballot number is a round number followed by this many random bits, which distinguish proposers."""
 
 
 class ConfigPaxos:
@@ -48,18 +48,18 @@ class ConfigPaxos:
         self._clock = clock
         self._rng = rng
         links.serve(Ballot, self._vote)
-        links.serve(Greeting, self._greeted)
+        links.serve(Greeting, self._handle_greeting)
 
     async def federation(self, *, deadline: float) -> Federation:
         """Returns the federation from the control group. Raises NotFound federation.none."""
-        found = federation_of(await self._meta.read(GetCharter(), deadline=deadline))
-        if found is None:
+        federation = federation_of(await self._meta.read(GetCharter(), deadline=deadline))
+        if federation is None:
             raise NotFound(
                 "federation.none",
                 "this cluster is not part of a federation",
                 hint="create one with `dwctl region init NAME`, or join one with `dwctl region join`",
             )
-        return found
+        return federation
 
     async def change(
         self,
@@ -84,8 +84,8 @@ class ConfigPaxos:
             voters = [region for region in base.members() if region.number != without]
             number = ((highest >> BALLOT_RANDOM_BITS) + 1) << BALLOT_RANDOM_BITS | self._rng.bits(BALLOT_RANDOM_BITS)
             ballot = Ballot(charter=encode_charter(base), ballot=number)
-            votes = await self._poll(federation, voters, ballot, believed, deadline)
-            if _carried(votes, base, ballot):
+            votes = await self._collect_votes(federation, voters, ballot, believed, deadline)
+            if _is_granted(votes, base, ballot):
                 unfinished = max(votes, key=lambda vote: vote.accepted).proposal
                 proposed = decode_charter(unfinished) if unfinished else amend(base)
                 if proposed == base:
@@ -97,8 +97,8 @@ class ConfigPaxos:
                         "federation.witness", message, hint="run the command in a region that stores objects"
                     )
                 ballot = replace(ballot, proposal=unfinished or encode_charter(proposed))
-                votes = await self._poll(federation, voters, ballot, believed, deadline)
-                if _carried(votes, base, ballot):
+                votes = await self._collect_votes(federation, voters, ballot, believed, deadline)
+                if _is_granted(votes, base, ballot):
                     await self.learn(ballot.proposal, deadline=deadline)
                     await self._announce(federation, Greeting(revision=proposed.revision, charter=ballot.proposal))
                     if not unfinished:
@@ -111,11 +111,11 @@ class ConfigPaxos:
         """Stores a decided config unless a later one is known, and returns the one in force.
 
         Raises NotFound if it lacks this cluster, Conflict if it cannot follow the local one, VersionRefused, and
-        Unavailable federation.unvouched if the word of `teller` is not enough.
+        Unavailable federation.unvouched if the sender, `teller`, is a witness that reports an unknown data-region list.
         """
         charter, known = decode_charter(encoded), self._meta.view.federation()
         if known is None:
-            return await self._keep(charter, encoded, replaces=0, deadline=deadline)
+            return await self._store_config(charter, encoded, replaces=0, deadline=deadline)
         while True:
             if known.charter.identity != charter.identity:
                 raise Conflict("federation.other", "this cluster belongs to another federation")
@@ -123,8 +123,8 @@ class ConfigPaxos:
                 return known
             if teller is not None:
                 await self._require_vouched(teller, (encoded,), deadline=deadline)
-            same = charter.numbered(known.own.number).cluster == known.own.cluster
-            if charter.roster_revision < known.charter.roster_revision or not same:
+            same_cluster = charter.numbered(known.own.number).cluster == known.own.cluster
+            if charter.roster_revision < known.charter.roster_revision or not same_cluster:
                 message = (
                     f"revision {charter.revision} of the federation configuration is not a valid successor of the "
                     f"one in {known.own.name}"
@@ -132,29 +132,35 @@ class ConfigPaxos:
                 raise Conflict(
                     "federation.forked", message, hint="compare the output of `dwctl region list` in all regions"
                 )
-            known = await self._keep(charter, encoded, replaces=known.charter.revision, deadline=deadline)
+            known = await self._store_config(charter, encoded, replaces=known.charter.revision, deadline=deadline)
 
     async def secede(self, *, deadline: float) -> Federation:
         """Detaches this removed region into its own federation. Raises as `config_changes.secede` does."""
         while True:
             known = await self.federation(deadline=deadline)
-            alone = secede(known)
-            if alone == known.charter:
+            standalone = secede(known)
+            if standalone == known.charter:
                 return known
-            await self._keep(alone, encode_charter(alone), replaces=known.charter.revision, deadline=deadline)
+            await self._store_config(
+                standalone, encode_charter(standalone), replaces=known.charter.revision, deadline=deadline
+            )
 
     async def greet(self, region: Region, charter: FederationConfig, *, deadline: float) -> None:
-        """Returns once the region has this config or a later one, which this region then has too. Raises DwError."""
+        """Exchanges configs with a region, so that both have the newer one. Raises DwError."""
         greeting = Greeting(revision=charter.revision)
-        news = await self._links.ask(region, greeting, deadline=deadline)
-        if news.revision > charter.revision:
-            await self.learn(news.charter, teller=region, deadline=deadline)
-        elif news.revision < charter.revision:
+        reply = await self._links.ask(region, greeting, deadline=deadline)
+        if reply.revision > charter.revision:
+            await self.learn(reply.charter, teller=region, deadline=deadline)
+        elif reply.revision < charter.revision:
             await self._links.ask(region, replace(greeting, charter=encode_charter(charter)), deadline=deadline)
 
-    async def _keep(self, charter: FederationConfig, encoded: bytes, *, replaces: int, deadline: float) -> Federation:
+    async def _store_config(
+        self, charter: FederationConfig, encoded: bytes, *, replaces: int, deadline: float
+    ) -> Federation:
         cluster = self._meta.view.topology().cluster
-        own = next((one for one in charter.regions if cluster is not None and one.cluster == cluster.cluster), None)
+        own = next(
+            (entry for entry in charter.regions if cluster is not None and entry.cluster == cluster.cluster), None
+        )
         if own is None:
             raise NotFound("federation.not_named", "the federation configuration does not include this cluster")
         command = LearnCharter(
@@ -168,21 +174,23 @@ class ConfigPaxos:
         await self._meta.control(command, deadline=deadline)
         return await self.federation(deadline=deadline)
 
-    async def _require_vouched(self, teller: Region, told: tuple[bytes, ...], *vouched: str, deadline: float) -> None:
+    async def _require_vouched(
+        self, sender: Region, configs: tuple[bytes, ...], *vouched: str, deadline: float
+    ) -> None:
         """Raises Unavailable if a witness reports a data-region list that this region neither has nor voted for."""
-        if not teller.witness:
+        if not sender.witness:
             return
         row = await self._meta.read(GetCharter(), deadline=deadline)
         known = {*vouched, *_rosters(row.charter, row.proposal)}
-        for charter in map(decode_charter, filter(None, told)):
-            if teller.number != row.own and regions_digest(charter) not in known:
-                raise unvouched(teller, decode_charter(row.charter), charter)
+        for charter in map(decode_charter, filter(None, configs)):
+            if sender.number != row.own and regions_digest(charter) not in known:
+                raise unvouched(sender, decode_charter(row.charter), charter)
 
-    async def _poll(
+    async def _collect_votes(
         self, federation: Federation, voters: list[Region], ballot: Ballot, believed: str, deadline: float
     ) -> list[CharterRow]:
         """Returns the first majority's answers. A witness with an unknown data-region list counts as silent."""
-        vouched, doubts = (believed, *_rosters(ballot.charter, ballot.proposal)), list[DwError]()
+        vouched, witness_errors = (believed, *_rosters(ballot.charter, ballot.proposal)), list[DwError]()
         votes: list[CharterRow] = []
         silent: dict[str, str] = {}
         majority = len(voters) // 2 + 1
@@ -198,16 +206,16 @@ class ConfigPaxos:
             except DwError as error:
                 silent[region.name] = error.code
                 if error.code == UNVOUCHED and region.witness:
-                    doubts.append(error)
+                    witness_errors.append(error)
             if len(votes) == majority:
-                for task in asking:
+                for task in tasks:
                     task.cancel()
 
         async with asyncio.TaskGroup() as group:
-            asking = [group.create_task(ask(region)) for region in voters]
+            tasks = [group.create_task(ask(region)) for region in voters]
         if len(votes) < majority:
-            if doubts:
-                raise doubts[0]
+            if witness_errors:
+                raise witness_errors[0]
             names = ", ".join(f"{name} ({code})" for name, code in sorted(silent.items()))
             raise Unavailable(
                 "federation.no_quorum",
@@ -220,11 +228,11 @@ class ConfigPaxos:
         return votes
 
     async def _announce(self, federation: Federation, greeting: Greeting) -> None:
-        async def tell(region: Region) -> None:
+        async def notify(region: Region) -> None:
             with suppress(DwError):
                 await self._links.ask(region, greeting, deadline=self._clock.monotonic() + TELL_SECONDS)
 
-        await for_each_concurrent(federation.others(), tell, at_once=len(federation.others()))
+        await for_each_concurrent(federation.others(), notify, at_once=len(federation.others()))
 
     async def _vote(self, proposer: Region, ballot: Ballot) -> CharterRow:
         deadline, revision = self._soon(), decode_charter(ballot.charter).revision
@@ -237,7 +245,7 @@ class ConfigPaxos:
         await self._meta.control(vote, deadline=deadline)
         return await self._meta.read(GetCharter(), deadline=deadline)
 
-    async def _greeted(self, sender: Region, greeting: Greeting) -> CharterNews:
+    async def _handle_greeting(self, sender: Region, greeting: Greeting) -> CharterNews:
         if greeting.charter and sender.state is not RegionState.REMOVED:
             await self.learn(greeting.charter, teller=sender, deadline=self._soon())
         charter = (self._meta.view.federation() or await self.federation(deadline=self._soon())).charter
@@ -249,10 +257,10 @@ class ConfigPaxos:
 
 
 def _rosters(*encoded: bytes) -> list[str]:
-    return [regions_digest(decode_charter(one)) for one in encoded if one]
+    return [regions_digest(decode_charter(config)) for config in encoded if config]
 
 
-def _carried(votes: list[CharterRow], base: FederationConfig, ballot: Ballot) -> bool:
-    """Returns whether all of these promised the ballot, or accepted its proposal."""
+def _is_granted(votes: list[CharterRow], base: FederationConfig, ballot: Ballot) -> bool:
+    """Returns whether every voter promised the ballot or, in phase two, accepted its proposal."""
     granted = {(vote.revision, vote.accepted if ballot.proposal else vote.promised) for vote in votes}
     return granted == {(base.revision, ballot.ballot)}

@@ -1,4 +1,4 @@
-"""How a cluster becomes a region: it founds a federation, or takes up an invitation.
+"""Turns a cluster into a region, by creating a federation or accepting an invitation.
 
 An invitation is a join token (`dwd.net.pki.tokens`) that the federation config names. So the newcomer knows the
 inviter's authority before its first call, and that call is under mutual TLS too.
@@ -29,7 +29,7 @@ from dwd.regions.membership.rpc.links import apply_with
 
 @frozen
 class Enrolment:
-    """Both ends of joining. Every step may be repeated."""
+    """Implements joining for both the new region and the inviting one. Every step is idempotent."""
 
     cluster: ClusterId
     meta: MetaClient
@@ -38,10 +38,10 @@ class Enrolment:
 
     async def found(self, name: str, endpoints: tuple[str, ...], priority: int, *, deadline: float) -> Federation:
         """Makes this cluster the first region. Raises InvalidArgument, Conflict, Unavailable."""
-        authorities = await self._authorities(deadline)
+        authorities = await self._read_authorities(deadline)
         known = self.meta.view.federation()
         if known is not None and known.own.name != name:
-            raise _taken(known)
+            raise _already_member_error(known)
         region = Region(
             number=RegionId(1),
             name=name,
@@ -54,27 +54,33 @@ class Enrolment:
         return await self.paxos.learn(encode_charter(charter), deadline=deadline)
 
     async def join(self, text: str, endpoints: tuple[str, ...], *, deadline: float) -> Federation:
-        """Takes up the invitation in a token. Raises InvalidArgument, Conflict, Unavailable, and as `admit` does."""
-        token, authorities = decode_token(text, clock=self.clock), await self._authorities(deadline)
+        """Joins a federation with an invitation token.
+
+        Raises InvalidArgument, Conflict, Unavailable, or whatever `admit` raises.
+        """
+        token, authorities = decode_token(text, clock=self.clock), await self._read_authorities(deadline)
         known = self.meta.view.federation()
         if known is not None:
             if all(region.cluster != token.cluster_id for region in known.others()):
-                raise _taken(known)
+                raise _already_member_error(known)
             return known
         buckets = (await self.meta.read(ListBuckets(limit=1), deadline=deadline)).buckets
         application = Application(
             cluster=self.cluster, endpoints=endpoints, authorities=authorities, has_buckets=bool(buckets)
         )
-        news = await apply_with(token, application, self.clock, deadline=deadline)
-        return await self.paxos.learn(news.charter, deadline=deadline)
+        reply = await apply_with(token, application, self.clock, deadline=deadline)
+        return await self.paxos.learn(reply.charter, deadline=deadline)
 
     async def admit(self, token: str, application: Application) -> CharterNews:
-        """Answers a cluster that holds this id's token. Raises SafetyRefused, and as `config_changes.admit` does."""
+        """Admits the cluster that presented the token with this ID, and returns the new config.
+
+        Raises SafetyRefused, or whatever `config_changes.admit` raises.
+        """
         deadline = self.clock.monotonic() + CHANGE_SECONDS
         check_cluster_id(application.cluster)
         authorities_of(application.authorities.encode())
         charter = (await self.paxos.federation(deadline=deadline)).charter
-        if application.has_buckets and any(one.token == token and one.witness for one in charter.invitations):
+        if application.has_buckets and any(invite.token == token and invite.witness for invite in charter.invitations):
             raise SafetyRefused(
                 "federation.witness_has_buckets",
                 "a witness stores no data, but this cluster has buckets",
@@ -92,7 +98,7 @@ class Enrolment:
             charter = await self.paxos.change(amend, deadline=deadline)
         return CharterNews(revision=charter.revision, charter=encode_charter(charter))
 
-    async def _authorities(self, deadline: float) -> str:
+    async def _read_authorities(self, deadline: float) -> str:
         topology = await self.meta.read(GetTopology(), deadline=deadline)
         if self.meta.version(CONTROL_GROUP) < VERSION:
             raise Unavailable(
@@ -103,7 +109,7 @@ class Enrolment:
         return authorities_in(topology)
 
 
-def _taken(known: Federation) -> Conflict:
+def _already_member_error(known: Federation) -> Conflict:
     return Conflict(
         "federation.other",
         f"this cluster is already region {known.own.name} of a federation",

@@ -11,7 +11,7 @@ from dwd.regions.membership.ports import Ask, Audience
 
 @frozen
 class CharterNews:
-    """The revision that a region has, with the federation config where the caller's is older."""
+    """A region's config revision. It includes the encoded config if the caller's is older."""
 
     revision: int
     charter: bytes = b""
@@ -19,7 +19,7 @@ class CharterNews:
 
 @frozen
 class Greeting(Ask[CharterNews]):
-    """Tells which revision the caller has. The region learns `charter`, if one comes along from a member."""
+    """A gossip request with the caller's config revision. A member may attach its encoded config as `charter`."""
 
     audience: ClassVar[Audience] = Audience.REMOVED
     revision: int
@@ -28,7 +28,7 @@ class Greeting(Ask[CharterNews]):
 
 @frozen
 class Ballot(Ask[CharterRow]):
-    """Asks a region to learn `charter`, and to vote on its successor as `VoteOnCharter` does."""
+    """A Paxos request: the region learns the config in `charter` and votes on the next one; see `VoteOnCharter`."""
 
     audience: ClassVar[Audience] = Audience.STALE
     charter: bytes
@@ -38,7 +38,7 @@ class Ballot(Ask[CharterRow]):
 
 @frozen
 class Application:
-    """What a cluster says of itself when it takes up an invitation. The answer is `CharterNews`."""
+    """A cluster's request to join a federation that invited it. The reply is `CharterNews`."""
 
     cluster: str
     endpoints: tuple[str, ...]

@@ -1,4 +1,4 @@
-"""How one region asks another."""
+"""The interface for requests between regions."""
 
 from __future__ import annotations
 
@@ -13,47 +13,49 @@ AnswerT_co = TypeVar("AnswerT_co", covariant=True)
 A = TypeVar("A")
 
 UNKNOWN_METHOD = "rpc.unknown_method"
-"""The code of the refusal by a region whose nodes all run a release without that kind of request."""
+"""The error code returned when no node of a region supports the request type."""
 
 
 class Audience(IntEnum):
-    """Who may send a kind of request. Each includes those before it."""
+    """The regions that may send a request type. Each level includes the previous ones."""
 
     MEMBERS = 0
     STALE = 1
-    """Also a region that was fenced and has not heard of it."""
+    """Also allows a fenced region that still uses its old epoch."""
     REMOVED = 2
-    """Also one that was removed."""
+    """Also allows a removed region."""
 
 
 @frozen
 class Ask(Generic[AnswerT_co]):
-    """A request to another region, which names the type of its answer. Carrying it out twice does no harm.
+    """An idempotent request to another region. The type parameter is the type of the reply.
 
     Request and answer have messages of the same names and fields (`dwd.meta.codec`).
     """
 
     audience: ClassVar[Audience] = Audience.MEMBERS
     bulk: ClassVar[bool] = False
-    """It is large, and travels on a connection where it holds up no small ones."""
+    """Whether the request is large, and uses a separate connection so that it does not delay small ones."""
     carries_objects: ClassVar[bool] = False
-    """It may outlast its deadline while the other node answers pings, since any number of them share the link."""
+    """Whether the request may exceed its deadline while the peer answers pings. Many transfers may share the link."""
     node_errors: ClassVar[tuple[str, ...]] = ()
-    """The codes of errors that another node of the region may not have, so that the next one is asked."""
+    """The error codes that may be specific to one node. They cause a retry on the region's next node."""
 
 
 R = TypeVar("R", bound=Ask[Any])
 
 
 class Links(Protocol):
-    """This node's ways to the other regions."""
+    """This node's connections to the other regions."""
 
     async def ask(self, region: Region, request: Ask[A], *, deadline: float) -> A:
-        """Returns the answer of any node of the region. Raises the DwError of its handler; Unavailable or
-        DeadlineExceeded where none answers, although one may have acted.
+        """Sends a request to any node of the region, and returns the reply.
+
+        Raises the handler's DwError. Raises Unavailable or DeadlineExceeded if no node answers, although one may have
+        executed the request.
         """
         ...
 
     def serve(self, kind: type[R], handler: Callable[[Region, R], Awaitable[object]]) -> None:
-        """Has `handler` answer requests of that kind. It is told which member asks, proven by its certificate."""
+        """Registers the handler for a request type. It receives the calling region, authenticated by certificate."""
         ...

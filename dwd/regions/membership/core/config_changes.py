@@ -63,7 +63,7 @@ def with_region(charter: FederationConfig, region: Region) -> FederationConfig:
         raise InvalidArgument("federation.label", f"a region can have at most {LABELS_MAX} labels")
     for label in region.labels:
         REGION_LABEL.check(label)
-    regions = {one.number: one for one in (*charter.regions, region)}
+    regions = {member.number: member for member in (*charter.regions, region)}
     return replace(charter, regions=tuple(regions[number] for number in sorted(regions)))
 
 
@@ -74,7 +74,7 @@ def invite(charter: FederationConfig, invitation: Invitation, now_unix_ms: int) 
         raise AlreadyExists(
             "federation.name_taken", f"region {invitation.name} already exists", hint="choose another name"
         )
-    others = [one for one in charter.invitations if one.name != invitation.name and one.expires_unix_ms > now_unix_ms]
+    others = [old for old in charter.invitations if old.name != invitation.name and old.expires_unix_ms > now_unix_ms]
     if len(others) >= INVITATIONS_MAX:
         raise Busy(
             "federation.invitations",
@@ -93,11 +93,11 @@ def admit(
     authorities: str,
     now_unix_ms: int = 0,
 ) -> FederationConfig:
-    """Makes a cluster the region that it was invited to be. Raises PermissionDenied, InvalidArgument, AlreadyExists."""
+    """Adds an invited cluster as a region. Raises PermissionDenied, InvalidArgument or AlreadyExists."""
     known = next((region for region in charter.regions if region.cluster == cluster), None)
     if known in charter.members() and known is not None and known.token == token:
         return charter
-    invitation = next((one for one in charter.invitations if one.token == token), None)
+    invitation = next((candidate for candidate in charter.invitations if candidate.token == token), None)
     if invitation is None:
         raise PermissionDenied(
             "federation.not_invited",
@@ -123,14 +123,15 @@ def admit(
         joined_unix_ms=now_unix_ms,
         seeding=not invitation.witness,
     )
-    left = tuple(one for one in charter.invitations if one is not invitation)
-    return with_region(replace(charter, invitations=left), region)
+    remaining = tuple(candidate for candidate in charter.invitations if candidate is not invitation)
+    return with_region(replace(charter, invitations=remaining), region)
 
 
 def secede(federation: Federation) -> FederationConfig:
-    """Returns the config under which a removed region goes on alone. Raises Conflict.
+    """Returns the config under which a removed region runs standalone. Raises Conflict.
 
-    It has a new identity, so no former member takes it for an update. Regions keep their numbers, which dots contain.
+    The config has a new identity, so no former member mistakes it for an update. Regions keep their numbers, because
+    the IDs of stored writes contain them.
     """
     own, charter = federation.own, federation.charter
     if not federation.others():
@@ -141,8 +142,8 @@ def secede(federation: Federation) -> FederationConfig:
         hint = f"run `dwctl region remove {own.name}` in another region first"
         raise Conflict("federation.state", f"region {own.name} has not been notified of its removal", hint=hint)
     regions = tuple(
-        replace(one, state=RegionState.ACTIVE if one == own else RegionState.REMOVED, successor=0, seeding=False)
-        for one in charter.regions
+        replace(entry, state=RegionState.ACTIVE if entry == own else RegionState.REMOVED, successor=0, seeding=False)
+        for entry in charter.regions
     )
     # Strong configs close in order, or chosen writes that are still drafts here would be swept away.
     pacts = tuple(replace(pact, state=PactState.CLOSING) for pact in charter.pacts if own.number in pact.holders)

@@ -16,8 +16,13 @@ UNVOUCHED = "federation.unvouched"
 
 
 def regions_digest(charter: FederationConfig) -> str:
-    """Returns a fingerprint of the data-region list. It covers any new field of regions unless `_entry` drops it."""
-    roster = (charter.identity, charter.roster_revision, charter.invitations, tuple(map(_entry, charter.regions)))
+    """Returns a hash of the data-region list. It covers every field of a region that `_digest_entry` keeps."""
+    roster = (
+        charter.identity,
+        charter.roster_revision,
+        charter.invitations,
+        tuple(map(_digest_entry, charter.regions)),
+    )
     return hashlib.sha256(repr((roster, _strong_configs(charter))).encode()).hexdigest()[:32]
 
 
@@ -30,10 +35,10 @@ def successor(base: FederationConfig, amended: FederationConfig) -> FederationCo
 
 def unvouched(witness: Region, known: FederationConfig, told: FederationConfig) -> Unavailable:
     """Returns the error for a data-region list that only a witness reports."""
-    entries = {_entry(one) for one in known.regions} ^ {_entry(one) for one in told.regions}
+    entries = {_digest_entry(entry) for entry in known.regions} ^ {_digest_entry(entry) for entry in told.regions}
     invited = set(known.invitations) ^ set(told.invitations)
-    names = sorted({region.name for region, _ in entries} | {one.name for one in invited})
-    names += sorted({f"bucket {one.bucket}" for one in set(_strong_configs(known)) ^ set(_strong_configs(told))})
+    names = sorted({region.name for region, _ in entries} | {invitation.name for invitation in invited})
+    names += sorted({f"bucket {config.bucket}" for config in set(_strong_configs(known)) ^ set(_strong_configs(told))})
     return Unavailable(
         UNVOUCHED,
         f"only the witness {witness.name} reports a change to the trusted regions, affecting {names}",
@@ -45,12 +50,15 @@ def unvouched(witness: Region, known: FederationConfig, told: FederationConfig) 
 
 
 def _strong_configs(charter: FederationConfig) -> list[Pact]:
-    """Returns the strong-bucket configs without their states. Their holders get objects, and their witnesses keys."""
+    """Returns the strong-bucket configs without their states. They decide which regions receive objects and keys."""
     return [replace(pact, state=PactState.ACTIVE) for pact in charter.pacts]
 
 
-def _entry(region: Region) -> tuple[Region, str]:
-    """Drops what failovers change, and how a witness is reached. Authorities stand apart, since `repr` hides them."""
+def _digest_entry(region: Region) -> tuple[Region, str]:
+    """Returns the region without its failover state and, for a witness, without its endpoints and CAs.
+
+    The CAs are also returned separately, because `repr` hides them.
+    """
     state = RegionState.REMOVED if region.state is RegionState.REMOVED else RegionState.ACTIVE
     region = replace(region, state=state, epoch=1, priority=0, labels=(), successor=0, seeding=False)
     if region.witness:
