@@ -1,7 +1,7 @@
-"""Compares all buckets with the other regions: when an operator asks, on schedule, and after a link has healed.
+"""Compares all buckets with the other regions: on request, on schedule, and after a link recovers.
 
-Feeds trust acknowledgements. This finds what a region has lost after giving them, as one that returns with old disks.
-Nothing of it is stored: a node that starts to lead control compares soon, and so does a region that was restored.
+Replication trusts acknowledgments. This finds data that a region lost after acknowledging it, for example by restarting
+with stale disks. No progress is stored, so a new control leader or a restored region compares soon after it starts.
 """
 
 from __future__ import annotations
@@ -29,22 +29,22 @@ from dwd.runtime.worker import Progress
 
 EVERY_SECONDS = 3_600.0
 SETTLE_SECONDS = 20.0
-"""The delay after a start or healing. It lets the feeds go first, so that what they bring need not be listed."""
+"""The delay after startup or link recovery. Normal replication catches up first, leaving less to compare."""
 AGAIN_SECONDS = 120.0
 """The delay after a pass that repaired something, or could not compare everything."""
 PROOF_PAUSE_SECONDS_MIN = 0.5
-"""The delay after a pass that proved nothing. It doubles up to AGAIN_SECONDS."""
+"""The delay after a failed sync check. It doubles up to AGAIN_SECONDS."""
 SLICE_SECONDS = 3.0
 SLICE_LINES_MAX = 200
-"""Buckets and examples after which a slice ends, so that it fits a message."""
-_OF_ONE_BUCKET = frozenset({"geo.bucket_unknown", "geo.not_shared", "geo.settings_behind", "geo.settings_unknown"})
-_EXCHANGING = frozenset({RegionState.ACTIVE, RegionState.DRAINING, RegionState.FENCED})
+"""The number of buckets and examples after which a comparison pauses, so that its result fits in a message."""
+_BUCKET_ERROR_CODES = frozenset({"geo.bucket_unknown", "geo.not_shared", "geo.settings_behind", "geo.settings_unknown"})
+_REPLICATING_STATES = frozenset({RegionState.ACTIVE, RegionState.DRAINING, RegionState.FENCED})
 
 _log = structlog.get_logger("dwd.geo")
 
 
 class Bookmark(NamedTuple):
-    """Where a pass goes on."""
+    """The position at which a comparison resumes."""
 
     bucket: str = ""
     leaf: int = 0
@@ -60,7 +60,7 @@ class _Pass:
 
 @dataclass(slots=True, kw_only=True)
 class SyncCheck:
-    """The search for one pass that finds two regions equal in all that was written up to `since_unix_ms`.
+    """The state of a check, repeated until it passes, that two regions agree on all writes up to `since_unix_ms`.
 
     Equal roots show that. While clients write, roots differ, and every differing entry must be newer and in transit.
     Differences that only an operator can repair do not block the check: `left` counts them.
@@ -69,7 +69,7 @@ class SyncCheck:
     since_unix_ms: int
     at: Bookmark = Bookmark()  # noqa: RUF009 - immutable
     flaw: str = ""
-    """Why the latest pass proves nothing."""
+    """Why the latest pass failed."""
     left: int = 0
     holds: bool = False
     due: float = 0.0
@@ -77,7 +77,7 @@ class SyncCheck:
 
 
 class AntiEntropy:
-    """Implements `Worker`, on the control leader. `silences` counts the greetings that each region has missed."""
+    """A `Worker` that runs on the control leader. `silences` counts the failed gossip requests to each region."""
 
     name = "geo.compare"
     idle_seconds = 5.0
@@ -86,15 +86,17 @@ class AntiEntropy:
         self._meta, self._links, self._clock = meta, links, clock
         self._silences = silences
         self._passes: dict[RegionId, _Pass] = {}
-        self._healings: dict[RegionId, SyncCheck] = {}
+        self._sync_checks: dict[RegionId, SyncCheck] = {}
         self._trees = Trees(meta, clock)
         self._trees.serve(links)
 
     async def compare(
         self, own: Region, other: Region, start: Bookmark, *, bucket: str = "", mend: bool
     ) -> tuple[list[BucketDiff], Bookmark | None]:
-        """Compares the buckets that both regions hold, or this one, for a few seconds. Returns where to go on, if
-        anywhere. Errors stand in the findings; one that concerns more than its bucket ends the pass.
+        """Compares the buckets that both regions store, or only `bucket`, for a few seconds.
+
+        Returns the results and the position to resume from, or None when done. Errors are recorded in the results. An
+        error that affects more than one bucket ends the pass.
         """
         view, pause_at = self._meta.view, self._clock.monotonic() + SLICE_SECONDS
         results: list[BucketDiff] = []
@@ -102,21 +104,21 @@ class AntiEntropy:
             settings = readable_replication(view, name)
             if name < start.bucket or (settings is not None and not all(map(settings.holds, (own, other)))):
                 continue
-            lines = sum(1 + len(one.examples) for one in results)
+            lines = sum(1 + len(result.examples) for result in results)
             if results and (lines >= SLICE_LINES_MAX or self._clock.monotonic() >= pause_at):
                 return results, Bookmark(name)
-            found, identity = BucketDiff(bucket=name, region=other), view.shared_bucket(name)
-            results.append(found)
+            diff, identity = BucketDiff(bucket=name, region=other), view.shared_bucket(name)
+            results.append(diff)
             try:
-                partial = frozenset(one.number for one in (own, other) if view.replication(name).is_filtered(one))
-                found.by_rules = bool(partial)
+                partial = frozenset(side.number for side in (own, other) if view.replication(name).is_filtered(side))
+                diff.by_rules = bool(partial)
                 comparison = Comparison(
                     trees=self._trees,
                     links=self._links,
                     clock=self._clock,
                     identity=identity,
                     mend=mend,
-                    found=found,
+                    found=diff,
                     partial=partial,
                 )
                 if (
@@ -126,8 +128,8 @@ class AntiEntropy:
             except InvariantViolation:
                 raise
             except DwError as error:
-                found.trouble = error
-                if error.code not in _OF_ONE_BUCKET:
+                diff.trouble = error
+                if error.code not in _BUCKET_ERROR_CODES:
                     break
         return results, None
 
@@ -138,48 +140,48 @@ class AntiEntropy:
         if proof.at == Bookmark():
             proof.flaw, proof.left = "", 0
         accounts = await self._meta.read(SumAccounts(), deadline=self._clock.monotonic() + LOCAL_SECONDS)
-        clashing = {one.name for one in accounts.unsettled}
-        results, following = await self.compare(own, other, proof.at, mend=True)
-        for found in results:
-            proof.left += found.counts[Cause.DAMAGED] + found.counts[Cause.REFUSED]
-            if found.trouble is not None:
-                if found.bucket not in clashing or found.trouble.code not in _OF_ONE_BUCKET:
-                    proof.flaw = found.trouble.message
-            elif found.counts[Cause.MISSING] or 0 < stamp_ms(Stamp(found.oldest)) <= proof.since_unix_ms:
-                proof.flaw = f"bucket {found.bucket} differs from its copy in {other.name}"
-        proof.at, proof.holds = following or Bookmark(), following is None and not proof.flaw
-        if following is None and proof.flaw:
+        clashing = {account.name for account in accounts.unsettled}
+        results, resume_at = await self.compare(own, other, proof.at, mend=True)
+        for diff in results:
+            proof.left += diff.counts[Cause.DAMAGED] + diff.counts[Cause.REFUSED]
+            if diff.trouble is not None:
+                if diff.bucket not in clashing or diff.trouble.code not in _BUCKET_ERROR_CODES:
+                    proof.flaw = diff.trouble.message
+            elif diff.counts[Cause.MISSING] or 0 < stamp_ms(Stamp(diff.oldest)) <= proof.since_unix_ms:
+                proof.flaw = f"bucket {diff.bucket} differs from its copy in {other.name}"
+        proof.at, proof.holds = resume_at or Bookmark(), resume_at is None and not proof.flaw
+        if resume_at is None and proof.flaw:
             proof.pause_seconds = backoff.doubled(proof.pause_seconds, PROOF_PAUSE_SECONDS_MIN, AGAIN_SECONDS)
             proof.due = self._clock.monotonic() + proof.pause_seconds
         return proof.holds
 
     def doubt(self, region: RegionId) -> None:
-        """Restarts healing, because the region is or just was unreachable."""
+        """Starts a new sync check, because the region is or just was unreachable."""
         due = self._clock.monotonic() + self.idle_seconds
-        self._healings[region] = SyncCheck(since_unix_ms=self._clock.unix_ms(), due=due)
+        self._sync_checks[region] = SyncCheck(since_unix_ms=self._clock.unix_ms(), due=due)
 
     def is_healing(self, region: RegionId) -> bool:
-        """Returns whether the region was doubted, and not found equal since."""
-        return region in self._healings and not self._healings[region].holds
+        """Returns whether the region has a sync check that has not passed yet."""
+        return region in self._sync_checks and not self._sync_checks[region].holds
 
     async def work(self) -> Progress:
         federation = self._meta.view.federation()
-        if federation is None or federation.own.state not in _EXCHANGING or not self._meta.leads(CONTROL_GROUP):
+        if federation is None or federation.own.state not in _REPLICATING_STATES or not self._meta.leads(CONTROL_GROUP):
             self._passes.clear()
             return Progress.IDLE
         progress = Progress.IDLE
         for region in federation.peers():
             silences, now = self._silences.get(region.number, 0), self._clock.monotonic()
-            known = self._passes.get(region.number)
-            if region.state not in _EXCHANGING:
+            scheduled = self._passes.get(region.number)
+            if region.state not in _REPLICATING_STATES:
                 self._passes.pop(region.number, None)
-            elif known is None or (known.silences != silences and known.due > now + SETTLE_SECONDS):
+            elif scheduled is None or (scheduled.silences != silences and scheduled.due > now + SETTLE_SECONDS):
                 self._passes[region.number] = _Pass(due=now + SETTLE_SECONDS, silences=silences)
-            elif known.due <= now:
-                await self._go_on(federation, region, known)
+            elif scheduled.due <= now:
+                await self._continue_pass(federation, region, scheduled)
                 progress = Progress.BUSY
-            if region.state in _EXCHANGING and self.is_healing(region.number):
-                proof = self._healings[region.number]
+            if region.state in _REPLICATING_STATES and self.is_healing(region.number):
+                proof = self._sync_checks[region.number]
                 if await self.prove(federation.own, region, proof):
                     _log.info(
                         "comparison confirmed that the regions are in sync again",
@@ -190,15 +192,15 @@ class AntiEntropy:
                     progress = Progress.BUSY
         return progress
 
-    async def _go_on(self, federation: Federation, region: Region, state: _Pass) -> None:
-        results, following = await self.compare(federation.own, region, state.at, mend=True)
-        for found in results:
-            missing, damaged = found.counts[Cause.MISSING], found.counts[Cause.DAMAGED]
-            state.clean = state.clean and not missing and found.trouble is None
+    async def _continue_pass(self, federation: Federation, region: Region, state: _Pass) -> None:
+        results, resume_at = await self.compare(federation.own, region, state.at, mend=True)
+        for diff in results:
+            missing, damaged = diff.counts[Cause.MISSING], diff.counts[Cause.DAMAGED]
+            state.clean = state.clean and not missing and diff.trouble is None
             if missing or damaged:
-                _log.warning("regions differ", region=region.name, bucket=found.bucket, resent=missing, damaged=damaged)
-        if following is not None:
-            state.at = following
+                _log.warning("regions differ", region=region.name, bucket=diff.bucket, resent=missing, damaged=damaged)
+        if resume_at is not None:
+            state.at = resume_at
         else:
             due = self._clock.monotonic() + (EVERY_SECONDS if state.clean else AGAIN_SECONDS)
             self._passes[region.number] = _Pass(due=due, silences=state.silences)

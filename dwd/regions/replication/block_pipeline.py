@@ -1,6 +1,6 @@
 """Sends the blocks of one version through the window, without waiting for the answer to each.
 
-Invariant: a block keeps its room in the window until it and all earlier blocks are acknowledged. The receiver resumes
+Invariant: a block keeps its window reservation until it and all earlier blocks are acknowledged. The receiver resumes
 at its first gap, so a failure repeats at most what the window held.
 """
 
@@ -27,7 +27,7 @@ class BlockProgress:
 
     @classmethod
     def completed(cls) -> BlockProgress:
-        """Returns the predecessor of a first block."""
+        """Returns a finished progress, for use as the first block's predecessor."""
         progress = cls()
         progress.sent.set()
         progress.acknowledged.set()
@@ -35,10 +35,10 @@ class BlockProgress:
 
 
 SendOneBlock = Callable[[PlacedBlock, BlockProgress, BlockProgress], Awaitable[Acknowledgement]]
-"""Takes a block, the progress of the previous block, and its own, in which it sets `sent`."""
+"""Sends one block, given the previous block's progress and its own. It sets `sent` on its own."""
 
 
-class _NotTaken(Exception):
+class _BlockRejected(Exception):
     def __init__(self, answer: Acknowledgement) -> None:
         self.answer = answer
 
@@ -59,7 +59,7 @@ async def send_blocks(
             raise
         await previous.acknowledged.wait()
         if answer != TAKEN:
-            raise _NotTaken(answer)
+            raise _BlockRejected(answer)
         window.record_delivery(room)
         own.acknowledged.set()
 
@@ -77,7 +77,7 @@ async def send_blocks(
                 if not pipelined:
                     await own.acknowledged.wait()
     except BaseExceptionGroup as failures:
-        if isinstance(error := first_error(failures), _NotTaken):
+        if isinstance(error := first_error(failures), _BlockRejected):
             return error.answer
         raise error from failures
     return TAKEN

@@ -31,9 +31,9 @@ from dwd.runtime.observability.metrics import Audience, counter
 
 BRANCHES_AT_ONCE = 16
 EXAMPLES_MAX = 25
-"""Differences of each cause that are named. All are counted."""
+"""The maximum number of differences listed per cause. All differences are counted."""
 
-_MENDED = counter(
+_RESENT_VERSIONS = counter(
     "dwd.geo.mended",
     "Versions that a comparison found missing and queued for resending",
     "{change}",
@@ -48,7 +48,7 @@ class Cause(StrEnum):
     DAMAGED = "damaged"
     """Both hold the same write, with different ETags. Only writing it again helps."""
     MISSING = "missing"
-    """One lacks what it had acknowledged, and nothing is sending it."""
+    """One region lacks a write that it had acknowledged, and nothing is resending it."""
     REFUSED = "refused"
     UNDER_WAY = "under way"
 
@@ -58,18 +58,21 @@ _CAUSES = {Delivery.ACKNOWLEDGED: Cause.MISSING, Delivery.UNDER_WAY: Cause.UNDER
 
 @frozen
 class Difference:
-    """`newer` is what one side lacks: this region if `lacked_here`."""
+    """An entry, `newer`, that one region lacks. That is the local region if `lacked_here` is set."""
 
     newer: Sighting
     lacked_here: bool
     cause: Cause
     relayed: bool = False
-    """It closes a conflict record, and a partial region leaves its delivery to the decider. No proof waits for it."""
+    """Whether this is a conflict resolution that a partial replica leaves to the resolving region to send.
+
+    Sync checks do not wait for it.
+    """
 
 
 @dataclass(slots=True, kw_only=True)
 class BucketDiff:
-    """What a comparison has found so far. `oldest` is the stamp of the first change that is missing or under way."""
+    """The results of a comparison so far. `oldest` is the timestamp of the oldest missing or in-flight change."""
 
     bucket: str
     region: Region
@@ -80,7 +83,7 @@ class BucketDiff:
     oldest: int = 0
     trouble: DwError | None = None
     by_rules: bool = False
-    """One side holds a part of the bucket. Then roots may differ, and the entries alone tell."""
+    """Whether one region stores only part of the bucket. The roots may then differ, so only the entries count."""
 
     def note(self, difference: Difference) -> None:
         """Counts a difference, and keeps it if it is among the first of its cause."""
@@ -93,7 +96,7 @@ class BucketDiff:
 
 @frozen
 class Comparison:
-    """Fills `found`. With `mend`, what is missing on either side enters the retry queue of the other."""
+    """Compares one bucket and records the results in `found`. With `mend`, missing versions are resent."""
 
     trees: Trees
     links: Links
@@ -102,121 +105,132 @@ class Comparison:
     mend: bool
     found: BucketDiff
     on_unmatched: Callable[[Sequence[Sighting]], Awaitable[None]] | None = None
-    """It is given, page by page, the entries of this region in whose slots the other has another write or none."""
+    """Called with each page of local entries for which the other region has a different write, or none."""
     partial: frozenset[RegionId] = frozenset()
-    """Those of the two regions that hold a part of the bucket."""
+    """The compared regions that store only part of the bucket."""
     _oldest_here: dict[str, int] = field(default_factory=dict)
     _oldest_there: dict[str, int] = field(default_factory=dict)
 
     async def run(self, first_leaf: int, *, pause_at: float) -> int:
-        """Returns the leaf to go on with, or LEAVES at the end. Raises as `Trees` and `Links` do."""
-        found, bucket = self.found, self.found.bucket
-        mine = await self.trees.nodes(bucket, self.identity)
-        found.here = root_of(mine)
-        answer = await self._ask(CompareRoot(bucket=bucket, identity=self.identity, root=found.here))
-        found.there = answer.root
-        if found.here == found.there:
+        """Compares until `pause_at`, and returns the next leaf, or LEAVES when done.
+
+        Raises whatever `Trees` and `Links` raise.
+        """
+        diff, bucket = self.found, self.found.bucket
+        local = await self.trees.nodes(bucket, self.identity)
+        diff.here = root_of(local)
+        answer = await self._ask(CompareRoot(bucket=bucket, identity=self.identity, root=diff.here))
+        diff.there = answer.root
+        if diff.here == diff.there:
             return LEAVES
-        branches = tuple(_unequal(mine, answer.branches, first_leaf // FANOUT))
+        branches = tuple(_differing_nodes(local, answer.branches, first_leaf // FANOUT))
         for first in range(0, len(branches), BRANCHES_AT_ONCE):
-            some = branches[first : first + BRANCHES_AT_ONCE]
-            mine = await self.trees.nodes(bucket, self.identity, some)
-            theirs = await self._ask(TellLeaves(bucket=bucket, identity=self.identity, branches=some))
-            for leaves in _batches(_unequal(mine, theirs.nodes, first_leaf)):
-                ask = TellSightings(bucket=bucket, identity=self.identity, leaves=leaves, after=None)
-                while (reached := await self._page(ask)) is not None:
-                    ask = replace(ask, after=reached)
+            batch = branches[first : first + BRANCHES_AT_ONCE]
+            local = await self.trees.nodes(bucket, self.identity, batch)
+            remote = await self._ask(TellLeaves(bucket=bucket, identity=self.identity, branches=batch))
+            for leaves in _batch_leaves(_differing_nodes(local, remote.nodes, first_leaf)):
+                request = TellSightings(bucket=bucket, identity=self.identity, leaves=leaves, after=None)
+                while (last_slot := await self._page(request)) is not None:
+                    request = replace(request, after=last_slot)
                 if self.clock.monotonic() >= pause_at:
                     return leaves[-1] + 1
         return LEAVES
 
     async def _page(self, ask: TellSightings) -> Slot | None:
-        """Compares as far as the pages of both sides reach. Returns that slot, or None at the end of the leaves."""
+        """Compares one page from each region. Returns the last slot that both cover, or None at the end."""
         region = self.found.region
         pages = (await self.trees.sightings(region, ask), await self._ask(ask), await self.trees.sightings(region, ask))
         ends = [page.sightings[-1].slot if page.sightings else None for page in pages if page.more]
-        reached = min(ends, key=place_of, default=None)
-        if ends and place_of(reached) <= place_of(ask.after):
+        last_slot = min(ends, key=place_of, default=None)
+        if ends and place_of(last_slot) <= place_of(ask.after):
             raise Corrupt("geo.malformed", f"region {region.name} sent a page that does not advance the cursor")
-        before, theirs, after = (
-            {one.slot: one for one in page.sightings if not ends or place_of(one.slot) <= place_of(reached)}
+        before, remote, after = (
+            {entry.slot: entry for entry in page.sightings if not ends or place_of(entry.slot) <= place_of(last_slot)}
             for page in pages
         )
         differences = [
-            *_lacking(_meant(before, theirs, self._oldest_there), theirs, lacked_here=False),
-            *_lacking(_meant(theirs, after, self._oldest_here), after, lacked_here=True),
+            *_find_differences(_expected_entries(before, remote, self._oldest_there), remote, lacked_here=False),
+            *_find_differences(_expected_entries(remote, after, self._oldest_here), after, lacked_here=True),
         ]
-        for one in differences:
-            self.found.note(replace(one, cause=Cause.UNDER_WAY, relayed=True) if self._is_relayed(one) else one)
+        for entry in differences:
+            self.found.note(replace(entry, cause=Cause.UNDER_WAY, relayed=True) if self._is_relayed(entry) else entry)
         if self.on_unmatched is not None:
-            await self.on_unmatched([one for at, one in after.items() if at not in theirs or theirs[at].dot != one.dot])
+            await self.on_unmatched(
+                [entry for slot, entry in after.items() if slot not in remote or remote[slot].dot != entry.dot]
+            )
         if self.mend:
-            await self._repair([one for one in differences if one.cause is Cause.MISSING])
-        return reached
+            await self._repair([entry for entry in differences if entry.cause is Cause.MISSING])
+        return last_slot
 
-    def _is_relayed(self, one: Difference) -> bool:
-        """A partial region counts such a tombstone as acknowledged although it waits
-        (`dwd.regions.replication.replacements`).
+    def _is_relayed(self, difference: Difference) -> bool:
+        """Returns whether this is a conflict tombstone that a partial replica holds back but counts as acknowledged.
+
+        See `dwd.regions.replication.replacements`.
         """
-        if one.cause is not Cause.MISSING or not one.newer.has_replacement:
+        if difference.cause is not Cause.MISSING or not difference.newer.has_replacement:
             return False
-        other = {self.found.region.number}
-        partial_sender = self.partial & other if one.lacked_here else self.partial - other
-        return bool(partial_sender - {region_of(one.newer.dot)})
+        remote = {self.found.region.number}
+        partial_sender = self.partial & remote if difference.lacked_here else self.partial - remote
+        return bool(partial_sender - {region_of(difference.newer.dot)})
 
     async def _repair(self, missing: Sequence[Difference]) -> None:
         for lacked_here in (False, True):
-            if slots := tuple(one.newer.slot for one in missing if one.lacked_here == lacked_here):
-                ask = SendAgain(bucket=self.found.bucket, identity=self.identity, slots=slots)
-                await (self._ask(ask) if lacked_here else self.trees.send_again(self.found.region, ask))
-                _MENDED.add(len(slots), region=self.found.region.name)
+            if slots := tuple(diff.newer.slot for diff in missing if diff.lacked_here == lacked_here):
+                request = SendAgain(bucket=self.found.bucket, identity=self.identity, slots=slots)
+                await (self._ask(request) if lacked_here else self.trees.send_again(self.found.region, request))
+                _RESENT_VERSIONS.add(len(slots), region=self.found.region.name)
 
     async def _ask(self, request: Ask[A]) -> A:
         return await self.links.ask(self.found.region, request, deadline=self.clock.monotonic() + ASK_SECONDS)
 
 
-def _meant(
+def _expected_entries(
     sender: dict[Slot, Sighting], receiver: dict[Slot, Sighting], oldest: dict[str, int]
 ) -> dict[Slot, Sighting]:
-    """Returns what the receiver is to hold. `oldest` has the rank of its first version of each key, and carries that
-    from page to page.
+    """Returns the sender's entries that the receiver should have.
+
+    `oldest` maps each key to the rank of the receiver's oldest version. It is updated in place for the next page.
     """
     for key in oldest.keys() - {slot.key for slot in (*sender, *receiver)}:
         del oldest[key]
-    living = {slot: rank_of(slot, one.dated) for slot, one in receiver.items() if not one.deleted}
-    for slot, rank in living.items():
+    live_ranks = {slot: rank_of(slot, entry.dated) for slot, entry in receiver.items() if not entry.deleted}
+    for slot, rank in live_ranks.items():
         if rank:
             oldest[slot.key] = min(rank, oldest.get(slot.key, rank))
     return {
-        slot: one
-        for slot, one in sender.items()
-        if not one.left_out or slot in living or oldest.get(slot.key, math.inf) < rank_of(slot, one.dated)
+        slot: entry
+        for slot, entry in sender.items()
+        if not entry.left_out or slot in live_ranks or oldest.get(slot.key, math.inf) < rank_of(slot, entry.dated)
     }
 
 
-def _lacking(
+def _find_differences(
     sender: dict[Slot, Sighting], receiver: dict[Slot, Sighting], *, lacked_here: bool
 ) -> Iterator[Difference]:
     """Yields what the receiver lacks. A tombstone with nothing to delete is no difference: it may be collected."""
-    for slot, one in sender.items():
-        held = receiver.get(slot)
-        if one.deleted and (held is None or held.deleted):
+    for slot, entry in sender.items():
+        received = receiver.get(slot)
+        if entry.deleted and (received is None or received.deleted):
             continue
-        if held is not None and held.rank > one.rank:
+        if received is not None and received.rank > entry.rank:
             continue
-        if held is None or held.rank < one.rank or not all(covers(held.edits, dot) for dot in one.edits):
-            yield Difference(newer=one, lacked_here=lacked_here, cause=_CAUSES[one.delivery])
-        elif held.etag != one.etag and not lacked_here:
-            yield Difference(newer=one, lacked_here=False, cause=Cause.DAMAGED)
+        if (
+            received is None
+            or received.rank < entry.rank
+            or not all(covers(received.edits, dot) for dot in entry.edits)
+        ):
+            yield Difference(newer=entry, lacked_here=lacked_here, cause=_CAUSES[entry.delivery])
+        elif received.etag != entry.etag and not lacked_here:
+            yield Difference(newer=entry, lacked_here=False, cause=Cause.DAMAGED)
 
 
-def _unequal(mine: Sequence[TreeNode], theirs: Sequence[TreeNode], first: int) -> dict[int, int]:
-    """Returns the numbers from `first` on where the nodes differ, in order, each with the versions of the fuller."""
+def _differing_nodes(mine: Sequence[TreeNode], theirs: Sequence[TreeNode], first: int) -> dict[int, int]:
+    """Maps each differing node number from `first` on, in order, to the larger of its two version counts."""
     differing = sorted((node.number, node.versions) for node in set(mine) ^ set(theirs))
     return {number: versions for number, versions in differing if number >= first}
 
 
-def _batches(versions_by_leaf: dict[int, int]) -> Iterator[tuple[int, ...]]:
+def _batch_leaves(versions_by_leaf: dict[int, int]) -> Iterator[tuple[int, ...]]:
     """Yields the leaves in groups that fill about a page."""
     batch: list[int] = []
     rows = 0

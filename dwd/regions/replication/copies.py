@@ -1,7 +1,7 @@
-"""Tells another region what this one holds in some slots, so that the other may delete its own copies.
+"""Reports which versions this region stores, so that another region can delete its own copies.
 
-Invariant: only a region that holds all of the bucket answers, and not while it drops its own copies. A region declares
-its job before it asks, so two regions never rely on each other.
+Invariant: a region answers only if it stores the whole bucket and is not dropping its own copies. A region records its
+job before it asks, so two regions never rely on each other.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ BUCKET_GONE = "geo.bucket_gone"
 
 @frozen
 class Held:
-    """The register in a slot, as far as a comparison needs it. Without one, `dot` is 0."""
+    """The fields of a version's CRDT register that a comparison needs. `dot`, the write ID, is 0 if absent."""
 
     dot: Stamp = NO_DOT
     dated: Stamp = NO_DOT
@@ -45,9 +45,9 @@ class Held:
     vector: tuple[Stamp, ...] = ()
     edits: tuple[Stamp, ...] = ()
     horizon: int = 0
-    """Deletions up to this position may be forgotten."""
+    """The timestamp up to which tombstones may have been garbage-collected."""
     has_replacement: bool = False
-    """It closes a conflict record whose contents were kept, and is not about to be collected."""
+    """Whether this tombstone resolves a conflict by keeping its content, and is not about to be collected."""
 
     def has_deleted(self, one: Sighting) -> bool:
         """Returns whether this is a tombstone that had seen the version with all its edits."""
@@ -55,7 +55,7 @@ class Held:
         return not self.lives and is_later and all(covers(self.vector, dot) for dot in (one.dot, *one.edits))
 
     def has_overruled(self, one: Sighting) -> bool:
-        """Returns whether this is what a strategy has written in the place of the version."""
+        """Returns whether a conflict strategy wrote this entry to replace the version."""
         return self.lives and self.dated == one.dated and self.dot > one.dot
 
     def may_have_deleted(self, one: Sighting) -> bool:
@@ -63,18 +63,18 @@ class Held:
         return not self.dot and self.horizon > one.dot
 
     def may_follow_deletion_of(self, one: Sighting) -> bool:
-        """Returns whether this is a later write, which knows nothing of the version if that was deleted in between."""
+        """Returns whether this is a later write that may follow an already collected deletion of the version."""
         return self.dated > one.dated and self.horizon > one.dot
 
 
 @frozen
 class CopiesAnswer:
-    """One for each slot that was asked for, in that order."""
+    """The state of each requested slot, in request order."""
 
     held: tuple[Held, ...]
 
     def paired(self, asked: Sequence[Sighting]) -> Iterator[tuple[Sighting, Held]]:
-        """Raises Corrupt unless the lengths are equal."""
+        """Pairs each requested entry with its result. Raises Corrupt if the counts differ."""
         if len(asked) != len(self.held):
             raise Corrupt("geo.malformed", "a region did not return a result for every version")
         return zip(asked, self.held, strict=True)
@@ -82,8 +82,9 @@ class CopiesAnswer:
 
 @frozen
 class AskAboutCopies(Ask[CopiesAnswer]):
-    """Asks what a region holds. Refused: Conflict geo.not_whole, geo.bucket_gone. With `leaving`, it is also refused
-    while the region takes the caller for a holder.
+    """Asks which versions a region stores. Fails with Conflict geo.not_whole or geo.bucket_gone.
+
+    With `leaving`, it also fails while the region still replicates the bucket to the caller.
     """
 
     bulk: ClassVar[bool] = True
@@ -100,16 +101,16 @@ class CopyCheck:
         self._meta, self._clock = context.meta, context.clock
 
     def serve(self, links: Links) -> None:
-        """Begins to answer other regions."""
+        """Registers the handler for requests from other regions."""
         links.serve(AskAboutCopies, self._copies)
 
     async def _copies(self, asker: Region, ask: AskAboutCopies) -> CopiesAnswer:
         if len(ask.slots) > STEP_ROWS:
             raise InvalidArgument("geo.malformed", f"a request can contain at most {STEP_ROWS} versions")
-        await self._require_whole(asker, ask.bucket, ask.identity)
-        view, found = self._meta.view, dict[Slot, Held]()
+        await self._require_full_copy(asker, ask.bucket, ask.identity)
+        view, states = self._meta.view, dict[Slot, Held]()
         if ask.leaving:
-            await self._require_left(asker, ask.bucket)
+            await self._require_feeds_ended(asker, ask.bucket)
         by_group: defaultdict[GroupId, list[Slot]] = defaultdict(list)
         for slot in ask.slots:
             by_group[view.group_of(ask.bucket, slot.key)].append(slot)
@@ -117,31 +118,31 @@ class CopyCheck:
             query = FindEntries(bucket=ask.bucket, slots=tuple(slots))
             answer = await self._meta.read_group(group, query, deadline=self._soon())
             horizon = max(answer.horizon, view.bucket_revived(ask.bucket, ask.identity))
-            found |= dict.fromkeys(slots, Held(horizon=horizon))
+            states |= dict.fromkeys(slots, Held(horizon=horizon))
             for entry in answer.entries:
-                one = entry.register
-                found[entry.slot] = Held(
-                    dot=one.dot,
-                    dated=one.dated,
-                    lives=not one.deleted,
-                    vector=one.vector,
-                    edits=one.notes.seen,
+                register = entry.register
+                states[entry.slot] = Held(
+                    dot=register.dot,
+                    dated=register.dated,
+                    lives=not register.deleted,
+                    vector=register.vector,
+                    edits=register.notes.seen,
                     horizon=horizon,
-                    has_replacement=one.replacement is not None and await self._is_kept(ask.bucket, entry),
+                    has_replacement=register.replacement is not None and await self._is_retained(ask.bucket, entry),
                 )
-        await self._require_whole(asker, ask.bucket, ask.identity)  # it was whole for all the time of the reading
-        return CopiesAnswer(held=tuple(found[slot] for slot in ask.slots))
+        await self._require_full_copy(asker, ask.bucket, ask.identity)  # the copy must stay complete during the read
+        return CopiesAnswer(held=tuple(states[slot] for slot in ask.slots))
 
-    async def _is_kept(self, bucket: str, tombstone: SharedEntry) -> bool:
-        """Returns whether it stays for another day, or because some region has yet to take it."""
+    async def _is_retained(self, bucket: str, tombstone: SharedEntry) -> bool:
+        """Returns whether the tombstone will remain for another day, or has yet to reach some region."""
         if stamp_ms(tombstone.changed) > self._clock.unix_ms() - TOMBSTONE_MS_MIN + DAY_MS:
             return True
         query = GetDelivery(bucket=bucket, slot=tombstone.slot)
         delivery = await self._meta.read_key(bucket, tombstone.slot.key, query, deadline=self._soon())
         return len(delivery.reached) < len(delivery.filters)
 
-    async def _require_left(self, asker: Region, bucket: str) -> None:
-        """Every shard must have ended the caller's feed, so that a later one offers it everything again."""
+    async def _require_feeds_ended(self, asker: Region, bucket: str) -> None:
+        """Raises Unavailable until every shard has ended the caller's feed, so that a later feed resends everything."""
         require_version(DropCopies(bucket=bucket, copies=()), self._meta.version(CONTROL_GROUP))
         follows = self._meta.view.replication(bucket).holds(asker)
         for group in self._meta.holders(bucket):
@@ -152,7 +153,7 @@ class CopyCheck:
                 "geo.settings_behind", f"the regions do not yet agree on which of them store bucket {bucket}"
             )
 
-    async def _require_whole(self, asker: Region, name: str, identity: int) -> None:
+    async def _require_full_copy(self, asker: Region, name: str, identity: int) -> None:
         if asker.witness:
             raise PermissionDenied("federation.witness", "a witness cannot read or change objects")
         row = (await self._meta.read(GetBucket(name=name), deadline=self._soon())).bucket
@@ -176,4 +177,4 @@ def drops(view: ControlView, bucket: str, copies: Iterable[Copy]) -> dict[GroupI
     by_group: defaultdict[GroupId, list[Copy]] = defaultdict(list)
     for copy in copies:
         by_group[view.group_of(bucket, copy.slot.key)].append(copy)
-    return {group: DropCopies(bucket=bucket, copies=tuple(some)) for group, some in by_group.items()}
+    return {group: DropCopies(bucket=bucket, copies=tuple(batch)) for group, batch in by_group.items()}

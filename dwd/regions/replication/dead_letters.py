@@ -1,4 +1,4 @@
-"""Changes that another region has refused: finding them, and having them tried again."""
+"""Lists and retries the changes that another region has rejected."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ async def pages(
         query = SurveyFailures(bucket=bucket, region=region, parked=True, after=Slot(key=key, name=0))
         while True:
             page = await meta.read_group(group, query, deadline=deadline)
-            wanted = [one for one in page.sightings if key in {"", one.slot.key}]
+            wanted = [entry for entry in page.sightings if key in {"", entry.slot.key}]
             yield wanted
             if not page.more or len(wanted) < len(page.sightings):
                 break
@@ -32,10 +32,10 @@ async def retry(meta: MetaClient, bucket: str, region: RegionId, *, key: str = "
     """Makes dead letters due now, and returns how many. Those that are refused again are deferred again."""
     count = 0
     async for page in pages(meta, bucket, region, key=key, deadline=deadline):
-        debts = []
-        for one in page:
-            reason = one.reason if has_outlived_bucket(one.reason) and not force else ""
-            debts.append(Debt(slot=one.slot, changed=one.changed, reason=reason, forced=force))
-        await owe(meta, bucket, region, debts, deadline=deadline)
-        count += len(debts)
+        retries = []
+        for entry in page:
+            reason = entry.reason if has_outlived_bucket(entry.reason) and not force else ""
+            retries.append(Debt(slot=entry.slot, changed=entry.changed, reason=reason, forced=force))
+        await owe(meta, bucket, region, retries, deadline=deadline)
+        count += len(retries)
     return count

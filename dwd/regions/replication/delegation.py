@@ -1,4 +1,4 @@
-"""Has the other nodes of this region read and send blocks for a shard's leader, each over its own connections.
+"""Lets a shard's leader delegate block transfers to the region's other nodes, which use their own connections.
 
 The leader keeps the window and records all progress. It sends a block itself whenever another node fails to.
 """
@@ -17,7 +17,7 @@ from dwd.meta.view import ControlView
 from dwd.regions.replication.messages import PIPELINING_VERSION, Acknowledgement, SendBlock
 
 AVOID_SECONDS = 300.0
-"""A node that failed is left out for so long. One without a route to the region fails only after a timeout."""
+"""How long a failed node is skipped. A node without a route to the region fails only after a timeout."""
 
 CallNode = Callable[[NodeId, SendBlock], Awaitable[Acknowledgement]]
 
@@ -25,7 +25,7 @@ _log = structlog.get_logger("dwd.geo")
 
 
 class Delegates:
-    """Chooses among the nodes in turn, including this one."""
+    """Assigns block transfers to the nodes in round-robin order, including this node."""
 
     def __init__(self, *, node: NodeId, view: ControlView, call: CallNode, clock: Clock) -> None:
         self._node, self._view, self._call, self._clock = node, view, call, clock
@@ -48,7 +48,9 @@ class Delegates:
             return None
 
     def forget_failures(self, region: RegionId) -> None:
-        """Call it when this node cannot reach the region either, since the other nodes were then not at fault."""
+        """Stops skipping failed nodes. Call it when this node cannot reach the region either, as they were not at
+        fault.
+        """
         self._avoided_until = {key: until for key, until in self._avoided_until.items() if key[1] != region}
 
     def _choose_node(self, region: RegionId) -> NodeId:

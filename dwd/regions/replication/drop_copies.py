@@ -1,4 +1,4 @@
-"""The job that drops the copies of a bucket which this region holds no more, and the worker that starts it.
+"""The job that drops local copies of a bucket that moved to other regions, and the worker that starts it.
 
 Invariants:
 * nothing is dropped until a whole pass has found every version safe to drop, and each page is compared again;
@@ -45,9 +45,9 @@ AGAIN_SECONDS = 3_600.0
 
 @frozen
 class UnknownCopies:
-    """Marks a bucket with a copy of which no holder knew, until its copies are dropped.
+    """Marks a bucket with a local copy that its current regions have no record of, until its copies are dropped.
 
-    Once the holders collect younger tombstones, that copy looks deleted. A later job must not conclude that it is.
+    Once those regions collect newer tombstones, that copy looks deleted. A later job must not conclude that it is.
     """
 
 
@@ -62,13 +62,13 @@ class DropCopiesKind:
         self._unknown = Records("unknown-copies", UnknownCopies, meta=meta, clock=clock)
 
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:
-        """Raises Unavailable until the holders have everything."""
+        """Plans the job. Raises Unavailable until the bucket's regions have received all changes."""
         if set(arguments) != {"bucket"}:
             raise InvalidArgument("job.arguments", "the job takes one argument: bucket")
-        bucket, holders = arguments["bucket"], await self._holders(arguments["bucket"])
+        bucket, holders = arguments["bucket"], await self._find_full_replicas(arguments["bucket"])
         require_version(DropCopies(bucket=bucket, copies=()), self._meta.version(CONTROL_GROUP))
         if await backlogs(self._meta, bucket=bucket, deadline=self._soon()):
-            raise _waiting(f"changes to bucket {bucket} are still being replicated")
+            raise _copies_needed_error(f"changes to bucket {bucket} are still being replicated")
         for holder in holders:
             await self._ask(holder, bucket, ())
         names = ", ".join(holder.name for holder in holders)
@@ -89,21 +89,21 @@ class DropCopiesKind:
         if job.cursor:
             done, key, name = json.loads(job.cursor)
             after = Slot(key=key, name=name)
-        first = (await self._holders(bucket))[0]
+        first = (await self._find_full_replicas(bucket))[0]
         async for page in self._trees.pages(first, bucket, self._meta.view.shared_bucket(bucket), after):
             if losers := await self._compare(bucket, page, first, forced=job.plan.details == FORCED):
                 await self._drop(job, bucket, losers)  # they become conflict records, which travel to the holders
-                raise _waiting(f"{losers[0].slot.key!r} conflicts with a write from another region")
+                raise _copies_needed_error(f"{losers[0].slot.key!r} conflicts with a write from another region")
             if job.step_name == DROP:
-                await self._drop(job, bucket, (Copy(slot=one.slot, changed=one.changed) for one in page))
-            done += sum(not one.deleted for one in page)
+                await self._drop(job, bucket, (Copy(slot=entry.slot, changed=entry.changed) for entry in page))
+            done += sum(not entry.deleted for entry in page)
             last = page[-1].slot
             await job.report(done=done, cursor=json.dumps([done, last.key, last.name], ensure_ascii=False).encode())
 
     async def verify(self, job: RunningJob) -> None:
         bucket = job.arguments["bucket"]
-        if left := await self.copies(bucket):
-            copies = counted(left, "new copy", "new copies")
+        if remaining := await self.copies(bucket):
+            copies = counted(remaining, "new copy", "new copies")
             raise Conflict(
                 "geo.copies_left", f"{copies} in bucket {bucket} arrived while the others were being dropped"
             )
@@ -111,13 +111,13 @@ class DropCopiesKind:
         job.conclude(f"this region has no copies of bucket {bucket}")
 
     async def cancelled(self, job: RunningJob) -> None:
-        """Undoes nothing: the holders have what was dropped."""
+        """Undoes nothing, because the bucket's regions have everything that was dropped."""
 
     async def copies(self, bucket: str) -> int:
-        """Returns how many versions of the bucket lie in this region."""
-        return sum([one.objects async for one in usage(self._meta, [bucket], deadline=self._soon())])
+        """Returns the number of the bucket's versions stored in this region."""
+        return sum([row.objects async for row in usage(self._meta, [bucket], deadline=self._soon())])
 
-    async def _holders(self, bucket: str) -> list[Region]:
+    async def _find_full_replicas(self, bucket: str) -> list[Region]:
         await self._meta.refresh_view(deadline=self._soon())
         view, federation = self._meta.view, self._meta.view.federation()
         if federation is None or not view.shared_bucket(bucket):
@@ -128,55 +128,55 @@ class DropCopiesKind:
                 "geo.still_held", f"region {federation.own.name} is still configured to store bucket {bucket}"
             )
         holders = list(filter(settings.holds_all, federation.peers()))
-        if not holders or any(one.state is RegionState.FENCED for one in holders):
-            raise _waiting(f"a region of bucket {bucket} is fenced or removed")
+        if not holders or any(holder.state is RegionState.FENCED for holder in holders):
+            raise _copies_needed_error(f"a region of bucket {bucket} is fenced or removed")
         return holders
 
     async def _compare(self, bucket: str, page: Sequence[Sighting], first: Region, *, forced: bool) -> list[Copy]:
-        """Returns the versions that have lost against a holder's write which had not seen them.
+        """Returns the local versions that lost a conflict with a concurrent write in one of the bucket's regions.
 
-        Raises Unavailable unless each other one is in all holders, or was delivered and has been deleted there.
-        Raises Conflict for one of which no holder can know.
+        Raises Unavailable unless every other version is in all those regions, or was delivered and deleted there.
+        Raises Conflict for a version that none of them has a record of.
         """
-        holders = await self._holders(bucket)
-        for one in page:
-            if one.delivery is not Delivery.ACKNOWLEDGED or one.left_out or first not in holders:
-                raise _waiting(f"{one.slot.key!r} has not reached region {first.name}")
-        versions = [one for one in page if not one.deleted]
+        holders = await self._find_full_replicas(bucket)
+        for entry in page:
+            if entry.delivery is not Delivery.ACKNOWLEDGED or entry.left_out or first not in holders:
+                raise _copies_needed_error(f"{entry.slot.key!r} has not reached region {first.name}")
+        versions = [entry for entry in page if not entry.deleted]
         answers = [await self._ask(holder, bucket, versions) for holder in holders]
         trusts_horizon = await self._unknown.find(bucket) is None
         losers = []
-        for one, *helds in zip(versions, *answers, strict=True):
-            is_gone = not any(held.lives for held in helds)
-            is_known = any(held.dot or (trusts_horizon and held.may_have_deleted(one)) for held in helds)
+        for entry, *remotes in zip(versions, *answers, strict=True):
+            is_gone = not any(remote.lives for remote in remotes)
+            is_known = any(remote.dot or (trusts_horizon and remote.may_have_deleted(entry)) for remote in remotes)
             if is_gone and not (forced or is_known):
                 await self._unknown.put(bucket, UnknownCopies())
                 raise Conflict(
                     "geo.copy_unknown",
-                    f"no region of bucket {bucket} has {one.slot.key!r} or a record of its deletion",
+                    f"no region of bucket {bucket} has {entry.slot.key!r} or a record of its deletion",
                     hint=(
                         "if one of its regions ran on outdated disks, add this region to the bucket again and run "
                         f"`dwctl geo sync`; if the objects were deleted, run `dwctl geo drop-copies {bucket} "
                         "--force`"
                     ),
                 )
-            for holder, held in zip(holders, helds, strict=True):
-                if _displaces(held, one):
-                    losers.append(Copy(slot=one.slot, changed=one.changed, withdrawn=True, lost_to=held.dated))
+            for holder, remote in zip(holders, remotes, strict=True):
+                if _displaces(remote, entry):
+                    losers.append(Copy(slot=entry.slot, changed=entry.changed, withdrawn=True, lost_to=remote.dated))
                     break
-                if not (_includes(held, one) or (is_gone and not held.dot)):
-                    raise _waiting(f"region {holder.name} lacks {one.slot.key!r}")
+                if not (_includes(remote, entry) or (is_gone and not remote.dot)):
+                    raise _copies_needed_error(f"region {holder.name} lacks {entry.slot.key!r}")
         return losers
 
     async def _ask(self, holder: Region, bucket: str, versions: Sequence[Sighting]) -> list[Held]:
-        identity, slots = self._meta.view.shared_bucket(bucket), tuple(one.slot for one in versions)
-        ask = AskAboutCopies(bucket=bucket, identity=identity, slots=slots, leaving=True)
+        identity, slots = self._meta.view.shared_bucket(bucket), tuple(entry.slot for entry in versions)
+        request = AskAboutCopies(bucket=bucket, identity=identity, slots=slots, leaving=True)
         try:
-            answer = await self._links.ask(holder, ask, deadline=self._clock.monotonic() + ASK_SECONDS)
+            answer = await self._links.ask(holder, request, deadline=self._clock.monotonic() + ASK_SECONDS)
         except Conflict as error:
             if error.code != NOT_WHOLE:
                 raise
-            raise _waiting(error.message) from error
+            raise _copies_needed_error(error.message) from error
         return [held for _, held in answer.paired(versions)]
 
     async def _drop(self, job: RunningJob, bucket: str, copies: Iterable[Copy]) -> None:
@@ -196,15 +196,17 @@ class LeftBuckets:
     def __init__(self, *, meta: MetaClient, kind: DropCopiesKind, jobs: JobStore, clock: Clock) -> None:
         self._meta, self._kind, self._jobs, self._clock = meta, kind, jobs, clock
         self._due: dict[tuple[str, int], float] = {}
-        """When to look again at each bucket that was left, by its name and the time of its last move."""
+        """When to recheck each bucket that left this region, by its name and the time of its last move."""
 
     async def work(self) -> Progress:
         view, federation = self._meta.view, self._meta.view.federation()
         if federation is None or federation.own.witness or not self._meta.leads(CONTROL_GROUP):
             return Progress.IDLE
-        named = ((name, readable_replication(view, name)) for name in view.buckets_with(REPLICATION))
-        left = [(name, one.moved_unix_ms) for name, one in named if one and not one.holds(federation.own)]
-        self._due = {move: self._due.get(move, 0.0) for move in left}
+        configs = ((name, readable_replication(view, name)) for name in view.buckets_with(REPLICATION))
+        moves = [
+            (name, config.moved_unix_ms) for name, config in configs if config and not config.holds(federation.own)
+        ]
+        self._due = {move: self._due.get(move, 0.0) for move in moves}
         for move, due in self._due.items():
             if due <= self._clock.monotonic() and not drop_job(view, move[0]):
                 with suppress(Unavailable, Conflict, NotFound):
@@ -220,16 +222,16 @@ class LeftBuckets:
             )
 
 
-def _includes(held: Held, one: Sighting) -> bool:
-    rank = (held.dated, held.dot)
-    return rank > one.rank or (rank == one.rank and all(covers(held.edits, dot) for dot in one.edits))
+def _includes(remote: Held, local: Sighting) -> bool:
+    rank = (remote.dated, remote.dot)
+    return rank > local.rank or (rank == local.rank and all(covers(remote.edits, dot) for dot in local.edits))
 
 
-def _displaces(held: Held, one: Sighting) -> bool:
+def _displaces(remote: Held, local: Sighting) -> bool:
     """Returns whether the holder's write has won against this one without having seen it."""
-    unseen = (held.dated, held.dot) > one.rank and not covers(held.vector, one.dot)
-    return unseen and not held.may_follow_deletion_of(one)
+    unseen = (remote.dated, remote.dot) > local.rank and not covers(remote.vector, local.dot)
+    return unseen and not remote.may_follow_deletion_of(local)
 
 
-def _waiting(why: str) -> Unavailable:
+def _copies_needed_error(why: str) -> Unavailable:
     return Unavailable("geo.copies_needed", f"cannot drop the copies yet: {why}", hint="see `dwctl geo status`")

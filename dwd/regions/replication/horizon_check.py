@@ -1,7 +1,7 @@
 """Checks old versions against the tombstone horizons of other regions, which may have deleted and forgotten them.
 
 A region knows up to when it has collected tombstones, and rejects older versions. One that joined later has no such
-horizon, and cannot tell its seed from stale data on old disks. So it accepts only what no other region would reject.
+horizon, and cannot tell its initial sync from stale data. So it accepts only what no other region would reject.
 
 Hazard: fenced and removed regions are not asked, or no region could be seeded to replace a lost one.
 """
@@ -29,22 +29,22 @@ from dwd.regions.replication.shard_config import TOMBSTONE_MS_MIN, require_holde
 from dwd.runtime.concurrency import for_each_concurrent
 
 DOUBT_MS = TOMBSTONE_MS_MIN - 3_600_000
-"""No region has forgotten the deletion of a younger version, even with a clock that is an hour ahead."""
+"""The age below which no region can have collected a version's tombstone, even with a clock an hour ahead."""
 ASK_SECONDS = 10.0
-_EMPTIED = "geo.bucket_was_deleted"
+_BUCKET_DELETED_CODE = "geo.bucket_was_deleted"
 OUTLIVED_BUCKET = failed(
     Conflict(
-        _EMPTIED,
+        _BUCKET_DELETED_CODE,
         "the region had this version before the bucket was deleted, so the version was probably deleted too",
         hint="delete the remaining copy, or force its replication to keep it",
     )
 )
-"""The sender's own refusal. The receiver cannot tell: its tombstones went with the bucket."""
+"""A rejection made by the sender. The receiver cannot detect this, as its tombstones were deleted with the bucket."""
 
 
 @frozen
 class Doubt:
-    """A version, and when its sender last had reason to believe that it exists."""
+    """An old version to check, and the last time that its sender knew it to exist."""
 
     slot: Slot
     vouched: Stamp
@@ -74,16 +74,16 @@ class HorizonCheck:
         links.serve(AskAboutDoubts, self._answer)
 
     async def objections(self, sender: Region, offer: Offer, new: Iterable[Offered]) -> dict[Slot, Acknowledgement]:
-        """Returns the answers for those `new` versions that are not to be taken. Young ones cost no call."""
+        """Returns a rejection for each `new` version that must not be accepted. Recent versions need no remote call."""
         view, old_unix_ms = self._meta.view, self._clock.unix_ms() - DOUBT_MS
-        old = (one for one in new if one.content is not None and stamp_ms(one.vouched) < old_unix_ms)
+        old = (item for item in new if item.content is not None and stamp_ms(item.vouched) < old_unix_ms)
         doubts = tuple(Doubt(slot=one.slot, vouched=one.vouched) for one in old)
         if not doubts or (federation := view.federation()) is None:
             return {}
         request = AskAboutDoubts(bucket=offer.bucket, identity=offer.identity, doubts=doubts)
         peers = filter(view.replication(offer.bucket).holds_all, federation.peers())
-        return await _objections(
-            self._links, [one for one in peers if one.number != sender.number], request, self._soon()
+        return await _collect_rejections(
+            self._links, [peer for peer in peers if peer.number != sender.number], request, self._soon()
         )
 
     async def _answer(self, asking: Region, request: AskAboutDoubts) -> DoubtsAnswer:
@@ -108,33 +108,42 @@ class HorizonCheck:
 
 def has_outlived_bucket(reason: str) -> bool:
     """Returns whether a retry-queue entry with this reason is sent only by force."""
-    return _EMPTIED in reason
+    return _BUCKET_DELETED_CODE in reason
 
 
 async def vouch_for(replicator: ObjectReplicator, owed: list[Debt], sifted: int) -> list[Debt]:
-    """Forces the queue entries that earlier rules left out, since they may be older than the receiver's tombstones.
+    """Marks entries that earlier filters excluded as forced, since they may predate the receiver's tombstone horizon.
 
-    An entry is unchanged if another holder objects or is silent. If the version exists, that holder sends it too.
+    An entry is unchanged if another region rejects it or does not answer. If the version exists, that region sends it
+    too.
     """
     view, clock, bucket = replicator.context.meta.view, replicator.context.clock, replicator.row.name
     settings, federation = view.replication(bucket), view.federation()
     peers = filter(settings.knows_all, () if federation is None else federation.peers())
-    knowing = [one for one in peers if one.number != replicator.region.number]
-    anew = {debt.slot: debt.changed for debt in owed if debt.changed <= sifted}
-    old = [Doubt(slot=slot, vouched=at) for slot, at in anew.items() if stamp_ms(at) < clock.unix_ms() - DOUBT_MS]
+    informed_peers = [peer for peer in peers if peer.number != replicator.region.number]
+    to_force = {entry.slot: entry.changed for entry in owed if entry.changed <= sifted}
+    old = [
+        Doubt(slot=slot, vouched=stamp)
+        for slot, stamp in to_force.items()
+        if stamp_ms(stamp) < clock.unix_ms() - DOUBT_MS
+    ]
     for first in range(0, len(old), OFFERED_MAX):
-        ask = AskAboutDoubts(
+        request = AskAboutDoubts(
             bucket=bucket, identity=replicator.identity, doubts=tuple(old[first : first + OFFERED_MAX])
         )
-        for slot in await _objections(replicator.links, knowing, ask, clock.monotonic() + ASK_SECONDS):
-            anew.pop(slot, None)
-    return [replace(debt, forced=True, parked=False, due_unix_ms=0) if debt.slot in anew else debt for debt in owed]
+        for slot in await _collect_rejections(
+            replicator.links, informed_peers, request, clock.monotonic() + ASK_SECONDS
+        ):
+            to_force.pop(slot, None)
+    return [
+        replace(entry, forced=True, parked=False, due_unix_ms=0) if entry.slot in to_force else entry for entry in owed
+    ]
 
 
-async def _objections(
+async def _collect_rejections(
     links: Links, holders: list[Region], request: AskAboutDoubts, deadline: float
 ) -> dict[Slot, Acknowledgement]:
-    found: dict[Slot, Acknowledgement] = {}
+    rejections: dict[Slot, Acknowledgement] = {}
 
     async def ask(region: Region) -> None:
         try:
@@ -143,16 +152,16 @@ async def _objections(
             raise
         except DwError as error:
             for doubt in request.doubts:
-                found.setdefault(doubt.slot, failed(_unconfirmed(region, error)))
+                rejections.setdefault(doubt.slot, failed(_unconfirmed_error(region, error)))
         else:
-            found.update(dict.fromkeys(answer.slots, failed(reworded_error(maybe_deleted()))))
+            rejections.update(dict.fromkeys(answer.slots, failed(reworded_error(maybe_deleted()))))
 
-    asked = [one for one in holders if one.state is not RegionState.FENCED]
-    await for_each_concurrent(asked, ask, at_once=len(asked))
-    return found
+    unfenced = [holder for holder in holders if holder.state is not RegionState.FENCED]
+    await for_each_concurrent(unfenced, ask, at_once=len(unfenced))
+    return rejections
 
 
-def _unconfirmed(region: Region, error: DwError) -> Unavailable:
+def _unconfirmed_error(region: Region, error: DwError) -> Unavailable:
     return Unavailable(
         "geo.age_unconfirmed",
         (

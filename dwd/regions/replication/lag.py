@@ -19,7 +19,7 @@ from dwd.regions.replication import shard_config
 
 @frozen
 class Lag:
-    """Several backlogs as one. `seconds` is the age of the oldest change in them."""
+    """The sum of several backlogs. `seconds` is the age of the oldest change, and `parked` counts dead letters."""
 
     seconds: float
     operations: int
@@ -28,56 +28,56 @@ class Lag:
 
 
 def lag_of(found: Sequence[Backlog], now_unix_ms: int) -> Lag:
-    """Returns the sum of the backlogs. Its seconds are zero only where there is none."""
+    """Returns the sum of the backlogs. `seconds` is zero only if there are none."""
     return Lag(
-        seconds=max((max(now_unix_ms - stamp_ms(one.oldest), 1) for one in found), default=0) / 1000,
-        operations=sum(one.operations for one in found),
-        bytes=sum(one.bytes for one in found),
-        parked=sum(one.parked for one in found),
+        seconds=max((max(now_unix_ms - stamp_ms(backlog.oldest), 1) for backlog in found), default=0) / 1000,
+        operations=sum(backlog.operations for backlog in found),
+        bytes=sum(backlog.bytes for backlog in found),
+        parked=sum(backlog.parked for backlog in found),
     )
 
 
 async def backlogs(
     meta: MetaClient, *, bucket: str = "", without_parked: bool = False, deadline: float
 ) -> tuple[Backlog, ...]:
-    """Returns what each region lacks of each bucket, or of this one, summed over the shards.
+    """Returns each region's backlog for every bucket, or only for `bucket`, summed over the shards.
 
     An empty answer proves that all that was written before the call has arrived. Raises as `MetaClient` does.
     """
     await meta.refresh_view(deadline=deadline)
-    found: list[Backlog] = []
+    per_shard: list[Backlog] = []
     for group in meta.holders(bucket) if bucket else meta.shards():
-        found += await shard_backlogs(meta, group, bucket=bucket, without_parked=without_parked, deadline=deadline)
-    return summed(found)
+        per_shard += await shard_backlogs(meta, group, bucket=bucket, without_parked=without_parked, deadline=deadline)
+    return summed(per_shard)
 
 
 def summed(found: Iterable[Backlog]) -> tuple[Backlog, ...]:
-    """Returns one backlog for each bucket and region, in their order."""
+    """Sums the backlogs by bucket and region, and returns them sorted."""
     sums: dict[tuple[str, RegionId], Backlog] = {}
-    for one in found:
-        before = sums.get((one.bucket, one.region))
-        sums[one.bucket, one.region] = one if before is None else _added(before, one)
+    for backlog in found:
+        before = sums.get((backlog.bucket, backlog.region))
+        sums[backlog.bucket, backlog.region] = backlog if before is None else _add_backlogs(before, backlog)
     return tuple(sums[key] for key in sorted(sums))
 
 
 async def shard_backlogs(
     meta: MetaClient, group: GroupId, *, bucket: str = "", without_parked: bool = False, deadline: float
 ) -> list[Backlog]:
-    """Returns what each region lacks of one shard."""
+    """Returns each region's backlogs in one shard."""
     federation = meta.view.federation()
     if federation is None:
         return []
     shares = await shard_config.shares_of(meta, group, bucket=bucket, deadline=deadline)
-    found: list[Backlog] = []
+    per_bucket: list[Backlog] = []
     for row in (meta.view.bucket(bucket),) if bucket else meta.view.buckets():
         if row is not None and group in meta.holders(row.name):
-            found += await _of_bucket(
+            per_bucket += await _read_bucket_backlogs(
                 meta, group, federation, row, shares.get(row.name), without_parked=without_parked, deadline=deadline
             )
-    return found
+    return per_bucket
 
 
-async def _of_bucket(
+async def _read_bucket_backlogs(
     meta: MetaClient,
     group: GroupId,
     federation: Federation,
@@ -87,9 +87,9 @@ async def _of_bucket(
     without_parked: bool,
     deadline: float,
 ) -> list[Backlog]:
-    """A region that does not follow all of the bucket yet lacks all of it, as far as anybody knows."""
-    peers = _followers(meta, federation, row, share)
-    found: dict[RegionId, Backlog] = {}
+    """Returns one bucket's backlogs in a shard. A region whose feed is not ready is assumed to lack everything."""
+    peers = _filters_by_peer(meta, federation, row, share)
+    by_region: dict[RegionId, Backlog] = {}
     following: set[RegionId] = set()
     if share is not None and (share.created, share.identity) == (row.created, meta.view.shared_bucket(row.name)):
         following = (
@@ -99,18 +99,20 @@ async def _of_bucket(
         if states - {(share.head, None, None)}:
             query = GetBacklogs(bucket=row.name, without_parked=without_parked)
             answer = await meta.read_group(group, query, deadline=deadline)
-            found = {one.region: one for one in answer.backlogs}
+            by_region = {backlog.region: backlog for backlog in answer.backlogs}
     if unknown := set(peers) - following:
         for usage in (await meta.read_group(group, GetUsage(bucket=row.name), deadline=deadline)).buckets:
             for region in unknown if usage.objects else ():
-                found[region] = Backlog(
+                by_region[region] = Backlog(
                     bucket=row.name, region=region, operations=usage.objects, bytes=usage.bytes, oldest=row.created
                 )
-    return [found[region] for region in peers if region in found]
+    return [by_region[region] for region in peers if region in by_region]
 
 
-def _followers(meta: MetaClient, federation: Federation, row: BucketRow, share: Share | None) -> dict[RegionId, str]:
-    """Returns the fingerprint of each one's filters. A bucket whose settings cannot be read stays shared as it was."""
+def _filters_by_peer(
+    meta: MetaClient, federation: Federation, row: BucketRow, share: Share | None
+) -> dict[RegionId, str]:
+    """Returns the fingerprint of each peer's filters. If the settings are unreadable, the existing feeds are used."""
     settings = shard_config.readable_replication(meta.view, row.name)
     if settings is not None:
         return {region.number: fingerprint(settings.filters(region)) for region in settings.peers(federation)}
@@ -118,12 +120,12 @@ def _followers(meta: MetaClient, federation: Federation, row: BucketRow, share: 
     return members if share is None else {feed.region: feed.filters for feed in share.feeds if feed.region in members}
 
 
-def _added(one: Backlog, other: Backlog) -> Backlog:
+def _add_backlogs(first: Backlog, second: Backlog) -> Backlog:
     return replace(
-        one,
-        operations=one.operations + other.operations,
-        bytes=one.bytes + other.bytes,
-        oldest=min(one.oldest, other.oldest),
-        parked=one.parked + other.parked,
-        newest=max(one.newest, other.newest),
+        first,
+        operations=first.operations + second.operations,
+        bytes=first.bytes + second.bytes,
+        oldest=min(first.oldest, second.oldest),
+        parked=first.parked + second.parked,
+        newest=max(first.newest, second.newest),
     )

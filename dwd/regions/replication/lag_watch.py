@@ -1,8 +1,8 @@
-"""Keeps the latest backlogs on every node, for metrics and for whoever cannot wait for the shards.
+"""Caches the replication backlogs on every node, for metrics and for callers that cannot wait for the shards.
 
-A shard is read again only when this node's replica of it has moved, or the control state has changed.
+A shard is reread only when its local replica has advanced, or the control state has changed.
 
-Hazard: a replica that is cut off does not move either. So shards led elsewhere are read every DOUBT_SECONDS anyway.
+Hazard: a partitioned replica does not advance either. So shards led elsewhere are reread every DOUBT_SECONDS anyway.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from dwd.runtime.worker import Progress
 
 LOOK_SECONDS = 1.0
 REST_FACTOR = 10
-"""A scan is followed by a rest of so many times its length: counting a long backlog takes a while."""
+"""The pause after a scan, as a multiple of its duration. Counting a long backlog is slow."""
 REST_SECONDS_MAX = 30.0
 DOUBT_SECONDS = 30.0
 SCAN_SECONDS = 20.0
@@ -71,9 +71,7 @@ class _Scan:
 
 
 class LagWatch:
-    """Implements `Worker`. `backlogs` is what `dwd.regions.replication.lag.backlogs` would have returned `age_seconds`
-    ago.
-    """
+    """A `Worker` that caches the result of `dwd.regions.replication.lag.backlogs` in `backlogs`."""
 
     name = "geo.lag"
 
@@ -82,7 +80,7 @@ class LagWatch:
         self._clock = clock
         self._scans: dict[GroupId, _Scan] = {}
         self._control = 0
-        self._known_at = float("-inf")
+        self._measured_at = float("-inf")
         self._by_bucket: dict[str, list[Backlog]] = {}
         self._by_region: dict[str, Lag] = {}
         self.backlogs: tuple[Backlog, ...] = ()
@@ -91,7 +89,7 @@ class LagWatch:
     @property
     def age_seconds(self) -> float:
         """Returns the age of the backlog figures, which is infinite before the first scan."""
-        return self._clock.monotonic() - self._known_at
+        return self._clock.monotonic() - self._measured_at
 
     def of_bucket(self, bucket: str) -> tuple[Backlog, ...]:
         """Returns the backlogs of one bucket, cheaply enough for each request."""
@@ -102,12 +100,12 @@ class LagWatch:
         return {group: scan.backlogs for group, scan in self._scans.items()}
 
     def control_changed(self) -> None:
-        """Has every shard read again."""
+        """Invalidates the cached scans, so that every shard is reread."""
         self._control += 1
 
     @contextmanager
     def exported(self) -> Iterator[None]:
-        """Feeds the gauges meanwhile. Each node tells of the whole region: take their maximum, not their sum."""
+        """Exports the gauges while the context is open. Each node reports the whole region, so aggregate with max."""
         with ExitStack() as stack:
             for instrument, pick in _GAUGES.items():
                 stack.callback(instrument.watch(partial(self._reading, pick)))
@@ -120,26 +118,26 @@ class LagWatch:
             return Progress.IDLE
         began, now_unix_ms = self._clock.monotonic(), self._clock.unix_ms()
         self._scans = {group: await self._scan(group) for group in self._meta.shards()}
-        self.backlogs = summed(one for scan in self._scans.values() for one in scan.backlogs)
+        self.backlogs = summed(backlog for scan in self._scans.values() for backlog in scan.backlogs)
         self._by_bucket = {}
-        for one in self.backlogs:
-            self._by_bucket.setdefault(one.bucket, []).append(one)
+        for backlog in self.backlogs:
+            self._by_bucket.setdefault(backlog.bucket, []).append(backlog)
         self._by_region = {
-            region.name: lag_of([one for one in self.backlogs if one.region == region.number], now_unix_ms)
+            region.name: lag_of([backlog for backlog in self.backlogs if backlog.region == region.number], now_unix_ms)
             for region in federation.peers()
         }
-        self._known_at = began
+        self._measured_at = began
         self.idle_seconds = min(max(LOOK_SECONDS, (self._clock.monotonic() - began) * REST_FACTOR), REST_SECONDS_MAX)
         return Progress.IDLE
 
     async def _scan(self, group: GroupId) -> _Scan:
         position, control, now = self._meta.position(group), self._control, self._clock.monotonic()
-        known = self._scans.get(group)
-        unmoved = known is not None and position > 0 and (known.position, known.control) == (position, control)
-        if known is not None and unmoved and (self._meta.leads(group) or now < known.began + DOUBT_SECONDS):
-            return known
-        found = await shard_backlogs(self._meta, group, deadline=now + SCAN_SECONDS)
-        return _Scan(position=position, control=control, began=now, backlogs=tuple(found))
+        cached = self._scans.get(group)
+        unchanged = cached is not None and position > 0 and (cached.position, cached.control) == (position, control)
+        if cached is not None and unchanged and (self._meta.leads(group) or now < cached.began + DOUBT_SECONDS):
+            return cached
+        backlogs = await shard_backlogs(self._meta, group, deadline=now + SCAN_SECONDS)
+        return _Scan(position=position, control=control, began=now, backlogs=tuple(backlogs))
 
     def _reading(self, pick: Callable[[Lag], float]) -> Reading:
         return [(pick(lag), {"region": name}) for name, lag in self._by_region.items()]

@@ -1,10 +1,10 @@
-"""Requests between regions as unary gRPC calls: one method for each kind, named after it.
+"""Sends requests between regions as unary gRPC calls, with one method per request type.
 
-The listener trusts the authorities of all regions. That is why it is not the cluster's own: nothing that nodes and
-operators may do is served here. A channel to a region trusts that region's authorities alone.
+The listener trusts the CAs of all regions. It is therefore separate from the cluster's listener, and serves no node or
+operator API. A channel to a region trusts only that region's CAs.
 
-Large requests are spread over connections of their own. Linux buffers at most 4 MiB for a connection by default, and
-gRPC's window starts at about as much, so one connection cannot fill a long link. Small requests use another.
+Large requests are striped over dedicated connections. Linux buffers at most 4 MiB per connection by default, and gRPC's
+initial window is similar. So one connection cannot fill a high-latency link. Small requests use a separate connection.
 """
 
 from __future__ import annotations
@@ -45,23 +45,23 @@ from dwd.runtime.tasks import Tasks
 
 EPOCH = "dwd-region-epoch"
 SHUNNED_SECONDS = 5.0
-"""An endpoint that did not answer is asked last for so long."""
+"""How long an endpoint that did not answer is tried last."""
 LEAVE_SECONDS = 60.0
 """How long calls may go on over channels that were replaced."""
 KNOCK_SECONDS = 10.0
 LIMITS = Limits(calls_max=512, calls_per_peer_max=256, connections_max=256, wide_area=True)
 STRIPED_BYTES_MIN = 16 * KIB
 STRIPE_BYTES, STRIPE_REQUESTS = 2 * MIB, 8
-"""A request passes over a connection with so many unanswered bytes, or with so many times its own size."""
+"""A request skips a connection that has this many bytes in flight, or this multiple of the request's size."""
 STRIPES_MAX = 16
 """The connections for large requests from this node to one region."""
 STRIPES_PER_LISTENER = 96
-"""All nodes of all other regions share so many of a listener's connections. The rest stay free for small requests."""
+"""The listener connections that all remote nodes share for large requests. The rest are for small requests."""
 
 _log = structlog.get_logger("dwd.federation")
 
 
-class _Way(NamedTuple):
+class _ChannelKey(NamedTuple):
     authorities: str
     address: str
     bulk: bool
@@ -70,10 +70,10 @@ class _Way(NamedTuple):
 
 
 class GrpcLinks:
-    """Implements `Links`. Handlers are added before `start`.
+    """Implements `Links` over gRPC. Register handlers before `start`.
 
-    Without an address to `listen` on, the node asks other regions and is not asked. `proxies` say where it dials
-    regions, by name, instead of at their endpoints. `count_nodes` returns the size of this region.
+    Without a `listen` address, the node only sends requests. `proxies` maps region names to addresses to dial instead
+    of their endpoints. `count_nodes` returns the size of this region.
     """
 
     def __init__(
@@ -87,7 +87,7 @@ class GrpcLinks:
         count_nodes: Callable[[], int] = lambda: 1,
     ) -> None:
         self._count_nodes = count_nodes
-        self._unanswered_bytes: Counter[_Way] = Counter()
+        self._unanswered_bytes: Counter[_ChannelKey] = Counter()
         self._proxies = proxies
         self._credential = credential
         self._federation = federation
@@ -98,18 +98,18 @@ class GrpcLinks:
             self._server = RpcServer(
                 listen, credential, admission, clock=clock, limits=LIMITS, identify=admission.identify
             )
-        self._channels: dict[_Way, grpc.aio.Channel] = {}
-        self._shunned: dict[str, float] = {}
-        self._asked = 0
+        self._channels: dict[_ChannelKey, grpc.aio.Channel] = {}
+        self._avoided_until: dict[str, float] = {}
+        self._rotation_count = 0
         self._closing = Tasks("links", lambda _, error: _log.warning("failed to close channel", exc_info=error))
 
     async def start(self) -> int:
-        """Returns the port that it listens on, or 0. Raises as `RpcServer.start` does."""
+        """Starts the listener and returns its port, or 0 if there is none. Raises whatever `RpcServer.start` raises."""
         self.charter_changed()
         return 0 if self._server is None else await self._server.start()
 
     async def close(self) -> None:
-        """Ends all calls, both ways."""
+        """Ends all incoming and outgoing calls."""
         if self._server is not None:
             await self._server.stop(grace_seconds=0)
         for channel in list(self._channels.values()):
@@ -117,9 +117,9 @@ class GrpcLinks:
         await self._closing.close()
 
     def renew(self, credential: Credential) -> None:
-        """Shows this certificate on every connection from now on."""
+        """Switches the listener and all channels to a new certificate."""
         self._credential = credential
-        self._leave(list(self._channels))
+        self._retire_channels(list(self._channels))
         self.charter_changed()
 
     def charter_changed(self) -> None:
@@ -127,9 +127,9 @@ class GrpcLinks:
         federation = self._federation()
         if federation is None:
             return
-        wanted = {(one.authorities, address) for one in federation.others() for address in self._addresses(one)}
-        self._leave([way for way in self._channels if way[:2] not in wanted])
-        self._shunned.clear()
+        wanted = {(peer.authorities, address) for peer in federation.others() for address in self._addresses(peer)}
+        self._retire_channels([key for key in self._channels if key[:2] not in wanted])
+        self._avoided_until.clear()
         if self._server is not None:
             bundle = "".join(region.authorities for region in federation.charter.regions)
             self._server.renew(replace(self._credential, authority=bundle.encode()))
@@ -140,10 +140,10 @@ class GrpcLinks:
                 await handler(self._calling_region(context, kind.audience), decode_value(kind, request))
             )
 
-        self._add(kind.__name__, answer)
+        self._add_unary_method(kind.__name__, answer)
 
     def serve_stream(self, name: str, handler: Callable[[Region, Carrier[bytes]], Awaitable[None]]) -> None:
-        """Has `handler` take the streams of that name. It is told which member has opened one."""
+        """Registers the handler for streams with this name. It receives the region that opened the stream."""
 
         async def answer(_requests: object, context: grpc.aio.ServicerContext[Any, Any]) -> None:
             await handler(self._calling_region(context, Audience.MEMBERS), GrpcServed(context))
@@ -153,49 +153,52 @@ class GrpcLinks:
 
     @asynccontextmanager
     async def stream(self, region: Region, name: str) -> AsyncIterator[Carrier[bytes]]:
-        """Opens a stream to one node of the region, for the time of the block. Raises Unavailable."""
-        trouble = ""
-        for address in self._in_turn(self._addresses(region)):
-            way = _Way(region.authorities, address, bulk=True)
-            why = "" if way in self._channels else await _hindrance(address, KNOCK_SECONDS)
-            if not why:
-                opened: Any = self._channel(way).stream_stream(f"/{SERVICE}/{name}")(metadata=self._metadata())
-                stream = GrpcStream[bytes](opened)
+        """Opens a stream to one node of the region, and cancels it on exit. Raises Unavailable."""
+        first_failure = ""
+        for address in self._rotate_addresses(self._addresses(region)):
+            key = _ChannelKey(region.authorities, address, bulk=True)
+            reason = "" if key in self._channels else await _check_dial_target(address, KNOCK_SECONDS)
+            if not reason:
+                rpc: Any = self._channel(key).stream_stream(f"/{SERVICE}/{name}")(metadata=self._metadata())
+                stream = GrpcStream[bytes](rpc)
                 try:
                     await stream.connected(KNOCK_SECONDS)
                 except DwError as error:
-                    why = error.code.removeprefix("rpc.")
+                    reason = error.code.removeprefix("rpc.")
                 else:
                     try:
                         yield stream
                     finally:
-                        opened.cancel()
+                        rpc.cancel()
                     return
-            self._shunned[address] = self._clock.monotonic() + SHUNNED_SECONDS
-            trouble = trouble or f"{address}: {why}"
-        raise _unreachable(region, trouble)
+            self._avoided_until[address] = self._clock.monotonic() + SHUNNED_SECONDS
+            first_failure = first_failure or f"{address}: {reason}"
+        raise _unreachable_error(region, first_failure)
 
     def serve_applications(self, handler: Callable[[str, Application], Awaitable[CharterNews]]) -> None:
-        """Has `handler` answer those who hold a token of this region. It is told the token's id."""
+        """Registers the handler for join requests. It receives the ID of the caller's join token."""
 
         async def answer(request: bytes, context: grpc.aio.ServicerContext[Any, Any]) -> bytes:
             return encode_value(await handler(peer_of(context).name, decode_value(Application, request)))
 
-        self._add(Application.__name__, answer)
+        self._add_unary_method(Application.__name__, answer)
 
     async def ask(self, region: Region, request: Ask[A], *, deadline: float) -> A:
         encoded, metadata = encode_value(request), self._metadata()
-        trouble, refusal = "", None
-        for address in self._in_turn(self._addresses(region)):
-            way, had_seconds = _Way(region.authorities, address, request.bulk), deadline - self._clock.monotonic()
-            why = "" if way in self._channels else await _hindrance(address, had_seconds)
-            if not why:
+        first_failure, refusal = "", None
+        for address in self._rotate_addresses(self._addresses(region)):
+            key, seconds_left = (
+                _ChannelKey(region.authorities, address, request.bulk),
+                deadline - self._clock.monotonic(),
+            )
+            reason = "" if key in self._channels else await _check_dial_target(address, seconds_left)
+            if not reason:
                 seconds = deadline - self._clock.monotonic()
                 if request.carries_objects and seconds > 0:
                     seconds = SLOW_LINK_SECONDS
                 try:
                     answer = await self._call(
-                        region, way, type(request).__name__, encoded, seconds=seconds, metadata=metadata
+                        region, key, type(request).__name__, encoded, seconds=seconds, metadata=metadata
                     )
                 except DwError as error:
                     if error.code in {UNKNOWN_METHOD, *request.node_errors}:  # in an upgrade, only some know a method
@@ -203,23 +206,25 @@ class GrpcLinks:
                         continue
                     if not (error.retryable and error.code.startswith("rpc.")):
                         raise
-                    why = error.code.removeprefix("rpc.")
+                    reason = error.code.removeprefix("rpc.")
                 else:
-                    found: A = decode_value(answer_of(type(request)), answer)
-                    return found
-            if had_seconds > 0:
-                self._shunned[address] = self._clock.monotonic() + SHUNNED_SECONDS
-            trouble = trouble or f"{address}: {why}"
-        if refusal is not None and not trouble:
+                    reply: A = decode_value(answer_of(type(request)), answer)
+                    return reply
+            if seconds_left > 0:
+                self._avoided_until[address] = self._clock.monotonic() + SHUNNED_SECONDS
+            first_failure = first_failure or f"{address}: {reason}"
+        if refusal is not None and not first_failure:
             raise refusal
-        raise _unreachable(region, trouble)
+        raise _unreachable_error(region, first_failure)
 
     async def knock(self, address: str) -> str:
-        """Returns why the address does not lead to a listener for regions of this very cluster. Empty: it does.
+        """Checks that the address reaches this cluster's inter-region listener. Returns the problem, or an empty
+        string.
 
-        TLS shows the cluster. Only that listener refuses one of its own nodes with the codes of `RegionAdmission`.
+        TLS identifies the cluster. Only that listener rejects the cluster's own nodes with the codes of
+        `RegionAdmission`.
         """
-        if why := await _hindrance(address, KNOCK_SECONDS):
+        if why := await _check_dial_target(address, KNOCK_SECONDS):
             return why
         code = ""
         async with _dial(address, self._credential) as channel:
@@ -239,32 +244,32 @@ class GrpcLinks:
     async def _call(
         self,
         region: Region,
-        way: _Way,
+        key: _ChannelKey,
         name: str,
         encoded: bytes,
         *,
         seconds: float,
         metadata: tuple[tuple[str, str], ...],
     ) -> bytes:
-        channel = self._channel(way)  # it connects only when it is used, and shows that the address was checked
-        if way.bulk and len(encoded) >= STRIPED_BYTES_MIN:
-            way = self._choose_stripe(region, way, len(encoded))
-            channel = self._channel(way)
+        channel = self._channel(key)  # it connects only when it is used, and shows that the address was checked
+        if key.bulk and len(encoded) >= STRIPED_BYTES_MIN:
+            key = self._choose_stripe(region, key, len(encoded))
+            channel = self._channel(key)
         method: Any = channel.unary_unary(f"/{SERVICE}/{name}")
-        self._unanswered_bytes[way] += len(encoded)
+        self._unanswered_bytes[key] += len(encoded)
         try:
             return await call(method, encoded, seconds=seconds, mutation=False, metadata=metadata)
         finally:
-            self._unanswered_bytes -= Counter({way: len(encoded)})
+            self._unanswered_bytes -= Counter({key: len(encoded)})
 
-    def _choose_stripe(self, region: Region, way: _Way, size: int) -> _Way:
+    def _choose_stripe(self, region: Region, key: _ChannelKey, size: int) -> _ChannelKey:
         """Returns the first connection that is not full, so that few are opened and TCP keeps their windows wide."""
         federation = self._federation()
         senders = max(1, self._count_nodes() * (1 if federation is None else len(federation.peers())))
         count = min(max(2, STRIPES_MAX // len(self._addresses(region))), STRIPES_PER_LISTENER // senders)
-        stripes = [way._replace(stripe=number) for number in range(1, count + 1)]
+        stripes = [key._replace(stripe=number) for number in range(1, count + 1)]
         full_bytes = min(STRIPE_BYTES, STRIPE_REQUESTS * size)
-        chosen = min(stripes, key=lambda stripe: self._unanswered_bytes[stripe] // full_bytes, default=way)
+        chosen = min(stripes, key=lambda stripe: self._unanswered_bytes[stripe] // full_bytes, default=key)
         for spare in stripes[chosen.stripe : 2 * chosen.stripe]:  # a handshake would stall the window as it doubles
             if spare not in self._channels:
                 self._channel(spare).get_state(try_to_connect=True)
@@ -278,34 +283,36 @@ class GrpcLinks:
         epoch = next((str(value) for name, value in context.invocation_metadata() or () if name == EPOCH), "")
         return self._admission.region_of(peer_of(context), parse_number(epoch) or 0, audience)
 
-    def _add(self, method: str, answer: Callable[..., Awaitable[bytes]]) -> None:
+    def _add_unary_method(self, method: str, answer: Callable[..., Awaitable[bytes]]) -> None:
         if self._server is not None:
             self._server.add_generic(SERVICE, {method: grpc.unary_unary_rpc_method_handler(answer)})
 
     def _addresses(self, region: Region) -> Sequence[str]:
         return self._proxies.get(region.name) or region.endpoints
 
-    def _in_turn(self, addresses: Sequence[str]) -> list[str]:
-        self._asked += 1
-        first, now = self._asked % max(len(addresses), 1), self._clock.monotonic()
-        return sorted([*addresses[first:], *addresses[:first]], key=lambda one: self._shunned.get(one, 0) > now)
+    def _rotate_addresses(self, addresses: Sequence[str]) -> list[str]:
+        self._rotation_count += 1
+        first, now = self._rotation_count % max(len(addresses), 1), self._clock.monotonic()
+        return sorted(
+            [*addresses[first:], *addresses[:first]], key=lambda address: self._avoided_until.get(address, 0) > now
+        )
 
-    def _channel(self, way: _Way) -> grpc.aio.Channel:
-        if way not in self._channels:
-            self._channels[way] = _dial(way.address, replace(self._credential, authority=way.authorities.encode()))
-        return self._channels[way]
+    def _channel(self, key: _ChannelKey) -> grpc.aio.Channel:
+        if key not in self._channels:
+            self._channels[key] = _dial(key.address, replace(self._credential, authority=key.authorities.encode()))
+        return self._channels[key]
 
-    def _leave(self, ways: list[_Way]) -> None:
-        for way in ways:
-            _ = self._closing.spawn(self._channels.pop(way).close(LEAVE_SECONDS), name=way.address)
+    def _retire_channels(self, keys: list[_ChannelKey]) -> None:
+        for key in keys:
+            _ = self._closing.spawn(self._channels.pop(key).close(LEAVE_SECONDS), name=key.address)
 
 
 async def apply_with(token: JoinToken, application: Application, clock: Clock, *, deadline: float) -> CharterNews:
-    """Takes up an invitation at the region that made it. Raises what that answers, or Unavailable."""
-    trouble: DwError = Unavailable("federation.unreachable", "the token contains no address")
+    """Sends a join request to the region that issued the token. Raises that region's error, or Unavailable."""
+    last_error: DwError = Unavailable("federation.unreachable", "the token contains no address")
     for address in token.addresses:
-        if why := await _hindrance(address, deadline - clock.monotonic()):
-            trouble = _inviter_silent(address, why)
+        if why := await _check_dial_target(address, deadline - clock.monotonic()):
+            last_error = _inviter_unreachable_error(address, why)
             continue
         async with _dial(address, token.credential) as channel:
             method: Any = channel.unary_unary(APPLY)
@@ -316,11 +323,11 @@ async def apply_with(token: JoinToken, application: Application, clock: Clock, *
                 )
             except Unavailable as error:
                 silent = error.code.startswith("rpc.")
-                trouble = _inviter_silent(address, error.code.removeprefix("rpc.")) if silent else error
-    raise trouble
+                last_error = _inviter_unreachable_error(address, error.code.removeprefix("rpc.")) if silent else error
+    raise last_error
 
 
-def _inviter_silent(address: str, why: str) -> Unavailable:
+def _inviter_unreachable_error(address: str, why: str) -> Unavailable:
     return Unavailable(
         "federation.unreachable",
         f"the inviting region is unreachable ({address}: {why})",
@@ -331,10 +338,10 @@ def _inviter_silent(address: str, why: str) -> Unavailable:
     )
 
 
-async def _hindrance(address: str, seconds: float) -> str:
-    """Returns why an address is not to be dialled, or nothing.
+async def _check_dial_target(address: str, seconds: float) -> str:
+    """Returns why an address must not be dialed, or an empty string.
 
-    gRPC resolves a name once more. Whoever answers otherwise then gets a TLS handshake, and no request.
+    gRPC resolves the name again. If it then reaches a different host, that host gets a TLS handshake but no request.
     """
     host, _, port = address.rpartition(":")
     try:
@@ -352,9 +359,9 @@ def _dial(address: str, credential: Credential) -> grpc.aio.Channel:
     return grpc.aio.secure_channel(address, channel_credentials(credential), options=options)
 
 
-def _unreachable(region: Region, trouble: str) -> Unavailable:
+def _unreachable_error(region: Region, reason: str) -> Unavailable:
     return Unavailable(
         "federation.unreachable",
-        f"region {region.name} is unreachable ({trouble})",
+        f"region {region.name} is unreachable ({reason})",
         hint="check that its nodes are running, their certificates are valid, and its endpoints are reachable",
     )
