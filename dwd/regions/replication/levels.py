@@ -1,4 +1,4 @@
-"""Gives the object API its quorums and the RPO guard, and answers the quorums of other regions."""
+"""Provides cross-region quorums and the RPO guard to the object API, and serves other regions' quorum requests."""
 
 from __future__ import annotations
 
@@ -42,10 +42,10 @@ class Levels:
         self._links, self._sender, self._lag = links, sender, lag
 
     def serve(self) -> None:
-        """Begins to answer the object API and other regions."""
+        """Registers with the object API, and registers the handlers for other regions."""
         self._context.regions.port = self
-        self._links.serve(AskKeyState, self._key_state)
-        self._links.serve(AskToCarry, self._carry)
+        self._links.serve(AskKeyState, self._report_key_state)
+        self._links.serve(AskToCarry, self._send_version)
 
     def majority(
         self, federation: Federation, row: BucketRow, settings: Replication, key: str, *, deadline: float
@@ -77,22 +77,22 @@ class Levels:
             await asyncio.sleep(min(pause, (deadline - self._clock.monotonic()) / 2))
 
     def _lag_at_most(self, bucket: str) -> tuple[float, str]:
-        """Returns seconds and their reason. What was written since the last look may all be waiting."""
-        unseen, federation = self._lag.age_seconds, self._meta.view.federation()
+        """Returns an upper bound on the lag in seconds, and its cause. Writes since the last scan may be pending."""
+        scan_age, federation = self._lag.age_seconds, self._meta.view.federation()
         worst = min(self._lag.of_bucket(bucket), key=lambda backlog: backlog.oldest, default=None)
         if worst is not None and federation is not None:
             seconds = (self._clock.unix_ms() - stamp_ms(worst.oldest)) / 1000
-            if seconds >= unseen:
+            if seconds >= scan_age:
                 return seconds, f"region {federation.charter.numbered(worst.region).name} is {seconds:.0f} s behind"
-        return unseen, "its lag is not known yet" if math.isinf(
-            unseen
-        ) else f"its lag was last measured {unseen:.0f} s ago"
+        return scan_age, "its lag is not known yet" if math.isinf(
+            scan_age
+        ) else f"its lag was last measured {scan_age:.0f} s ago"
 
-    async def _key_state(self, asking: Region, request: AskKeyState) -> KeyStateAnswer:
+    async def _report_key_state(self, asking: Region, request: AskKeyState) -> KeyStateAnswer:
         bucket_asked_for(self._meta.view, asking, request.query.bucket, request.query.identity)
         return await key_state(self._meta, request.query, deadline=self._clock.monotonic() + LOCAL_SECONDS)
 
-    async def _carry(self, asking: Region, request: AskToCarry) -> Acknowledgement:
+    async def _send_version(self, asking: Region, request: AskToCarry) -> Acknowledgement:
         row = bucket_asked_for(self._meta.view, asking, request.bucket, request.identity)
         return await self._sender.replicator(asking, row).carry(request.slot)
 

@@ -15,16 +15,18 @@ from dwd.meta.core.shard.rows import PlacedBlock
 from dwd.regions.membership.ports import Ask
 
 OFFERED_MAX = 100
-"""Versions in one offer."""
+"""The maximum number of versions in one offer."""
 REASON_CHARACTERS_MAX = 300
 PIPELINING_VERSION = 20
-"""Nodes of this version take early blocks, and know `SendBlock`."""
+"""The first version whose nodes accept pipelined blocks and support `SendBlock`."""
 
 
 @frozen
 class Piece:
-    """A block, or the inline bytes of a version. `length`, `crc32c`, `plain` and `packing` are as in the sender's
-    `StoredBlock`; `wire_packing` says what was done to `data` for the way.
+    """A block, or the inline bytes of a version.
+
+    `length`, `crc32c`, `plain` and `packing` match the sender's `StoredBlock`. `wire_packing` says how `data` was
+    compressed for the transfer.
     """
 
     data: bytes = field(repr=False)
@@ -37,36 +39,40 @@ class Piece:
 
 @frozen
 class Offered:
-    """One version. The sealing of `content` holds the data key unwrapped, unless a customer's key wraps it."""
+    """An offered version. `content.sealing` holds the unwrapped data key, unless a customer key wraps it."""
 
     slot: Slot
     register: Register
     vouched: Stamp
-    """As in `MergeRemote`."""
+    """The last time that the sender knew the version to exist; see `MergeRemote`."""
     content: Content | None = None
     inline: Piece | None = None
     block: Piece | None = None
     left_out: bool = False
-    """No rule chooses it for the receiver, so it comes without content."""
+    """Whether replication rules exclude the version for the receiver. It then has no content."""
     without_replacement: bool = False
-    """It closes a conflict record, and the receiver will never get the replacement
-    (`dwd.regions.replication.replacements`).
+    """Whether this resolves a conflict with a replacement version that the receiver will never get.
+
+    See `dwd.regions.replication.replacements`.
     """
     replacement_overwritten: bool = False
-    """The replacement has left no record that the receiver lacks, so a write that covers it ends the wait."""
+    """Whether the replacement was overwritten without leaving a conflict record that the receiver lacks.
+
+    The receiver may then accept any write that supersedes the replacement.
+    """
 
 
 class Reception(IntEnum):
     """What a region did with a version."""
 
     TAKEN = 0
-    """It holds the version durably, or one that wins over it; or rules leave the version out."""
+    """The region has durably stored this version or a winning one, or replication rules exclude it."""
     WANTED = 1
-    """It needs the bytes, or the replacement of the conflict record that is closed."""
+    """The region needs the bytes, or the version that replaces a resolved conflict record."""
     DEFERRED = 2
-    """It cannot take it now, for a reason that passes by itself."""
+    """The region cannot accept the version now, for a temporary reason."""
     REFUSED = 3
-    """It will not take it until somebody acts."""
+    """The region rejects the version until someone intervenes."""
 
 
 @frozen
@@ -137,7 +143,7 @@ class SendBlock:
 
 
 def failed(error: DwError) -> Acknowledgement:
-    """Returns what an error means for the version that met it."""
+    """Converts an error to an acknowledgment: DEFERRED if it is retryable, and REFUSED otherwise."""
     reason = f"{error}; {error.hint}" if error.hint else str(error)
     reception = Reception.DEFERRED if error.retryable else Reception.REFUSED
     return Acknowledgement(reception=reception, reason=reason[:REASON_CHARACTERS_MAX])

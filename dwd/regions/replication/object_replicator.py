@@ -58,7 +58,7 @@ DELEGATED_BYTES_MIN = 256 * KIB
 """A smaller block is not worth a call to another node."""
 HALTED = frozenset({RegionState.PAUSED, RegionState.REMOVED})
 SENT_UNCOUNTED = "geo.sent_uncounted"
-"""The control group stores under this key the failover whose RPO count a sender has stopped waiting for."""
+"""The control group setting that names the failover whose RPO measurement senders no longer wait for."""
 
 _SENT = counter("dwd.geo.sent", "Object bytes sent, by region", "By", labels=("region",), needed_by=Audience.PLANNERS)
 _SECONDS = histogram(
@@ -79,7 +79,9 @@ _ERRORS = counter(
 
 @frozen
 class ObjectReplicator:
-    """`window` limits the blocks in flight to the region, `room` the other bytes, and `throttle` the rate of both.
+    """Sends versions of one bucket to one region.
+
+    `window` limits the blocks in flight, `room` limits the other bytes in flight, and `throttle` limits the rate.
 
     The failure of one version is reported in its acknowledgement. A failure of the link or of the whole bucket is
     raised as a DwError.
@@ -95,10 +97,10 @@ class ObjectReplicator:
     window: SendWindow = field(default_factory=SendWindow)
     delegates: Delegates | None = None
     has_time: Callable[[], bool] | None = None
-    """Tells a turn of the background worker whether it may begin more work. It is None where a client waits."""
+    """Returns whether the background worker's time slice allows more work. It is None if a client is waiting."""
 
     def may_continue(self) -> bool:
-        """Returns whether a turn may go beyond its first page of changes or blocks."""
+        """Returns whether to continue after the first page of changes or blocks."""
         return self.has_time is not None and self.has_time() and not self.is_halted()
 
     def is_halted(self) -> bool:
@@ -116,51 +118,53 @@ class ObjectReplicator:
 
         async def send(first: int) -> None:
             batch = parcels[first : first + OFFERED_MAX]
-            async with self.reserve(sum(one.weight for one in batch), Offer):
-                answers[first : first + len(batch)] = await self._ask([self._with_what_opens(one) for one in batch])
+            async with self.reserve(sum(item.weight for item in batch), Offer):
+                answers[first : first + len(batch)] = await self._ask(
+                    [self._encode_or_omit_content(item) for item in batch]
+                )
 
         await for_each_concurrent(range(0, len(parcels), OFFERED_MAX), send, at_once=OFFERS_AT_ONCE)
         return answers
 
     async def carry(self, slot: Slot, *, forced: bool = False) -> Acknowledgement:
-        """Sends what the slot holds now, with its bytes. A large version takes turns: WANTED means call again.
+        """Sends the slot's current version with its bytes. WANTED means that more remains, so call again.
 
-        `forced` has the region take it although it may have deleted it long ago.
+        `forced` makes the region accept the version even if it may have deleted it long ago.
         """
-        parcel = await self._parcel(slot, 0)
+        parcel = await self._read_version(slot, 0)
         if parcel is None:
             return TAKEN  # a tombstone that every region had
         vouched = stamp_of(self.context.clock.unix_ms()) if forced else parcel.entry.changed
-        one = self._offered(parcel, vouched)
-        if isinstance(one, Acknowledgement):
-            return one
-        if one.register.replacement is not None:
-            return await self._close_record(one, forced=forced)
-        if one.content is not None and len(parcel.blocks) == 1 and not one.content.parts:
-            return await self._carry_whole(one, parcel.blocks[0])
-        (answer,) = await self._ask([one])
-        if one.content is None or answer.reception is not Reception.WANTED:
+        version = self._encode_version(parcel, vouched)
+        if isinstance(version, Acknowledgement):
+            return version
+        if version.register.replacement is not None:
+            return await self._send_conflict_resolution(version, forced=forced)
+        if version.content is not None and len(parcel.blocks) == 1 and not version.content.parts:
+            return await self._send_single_block(version, parcel.blocks[0])
+        (answer,) = await self._ask([version])
+        if version.content is None or answer.reception is not Reception.WANTED:
             return answer
-        answer = await self._carry_pieces(one, one.content, answer)
-        return (await self._ask([one]))[0] if answer == TAKEN else answer
+        answer = await self._send_in_pieces(version, version.content, answer)
+        return (await self._ask([version]))[0] if answer == TAKEN else answer
 
     def reserve(self, size: int, line: type) -> AbstractAsyncContextManager[None, None]:
-        """Waits for the transfers ahead. Giving up would cancel those of the same batch, and waste their bytes."""
+        """Reserves transfer memory, with a long timeout. A timeout would cancel the batch and waste its sent bytes."""
         return self.room.holding(size, deadline=self.room.soon(SLOW_LINK_SECONDS), line=line)
 
     async def send_for_leader(self, order: SendBlock) -> Acknowledgement:
-        """Sends a block that has room in another node's window. Raises DwError also if it cannot be read here."""
+        """Sends a block that the shard's leader delegated. Raises DwError if it cannot be read or sent."""
         piece = await payload_codec.read_piece(self.context, order.placed, deadline=self._soon())
         return await self._send_piece(order, piece)
 
-    async def _close_record(self, one: Offered, *, forced: bool) -> Acknowledgement:
-        one, withheld = await replacements.withhold(
-            self.context.meta, self.row.name, one, self.region.number, forced=forced, deadline=self._soon()
+    async def _send_conflict_resolution(self, tombstone: Offered, *, forced: bool) -> Acknowledgement:
+        tombstone, withheld = await replacements.withhold(
+            self.context.meta, self.row.name, tombstone, self.region.number, forced=forced, deadline=self._soon()
         )
-        (answer,) = await self._ask([one])
+        (answer,) = await self._ask([tombstone])
         return withheld if answer.reception is Reception.WANTED else answer
 
-    async def _carry_whole(self, version: Offered, placed: PlacedBlock) -> Acknowledgement:
+    async def _send_single_block(self, version: Offered, placed: PlacedBlock) -> Acknowledgement:
         reservation = await self.window.reserve(placed.content.length, (Offered, self.has_time is None))
         try:
             order = replace(self._make_order(placed), whole=version)
@@ -171,13 +175,13 @@ class ObjectReplicator:
         finally:
             self.window.release(reservation)
 
-    async def _carry_pieces(self, version: Offered, content: Content, wanted: Acknowledgement) -> Acknowledgement:
+    async def _send_in_pieces(self, version: Offered, content: Content, wanted: Acknowledgement) -> Acknowledgement:
         ends, storage_class = list(accumulate(content.list_sizes)), decode_more(content.headers).storage_class
         is_replaced = False
 
         async def list_blocks(offset: int) -> AsyncGenerator[PlacedBlock, None]:
             nonlocal is_replaced
-            while (parcel := await self._parcel(version.slot, offset)) and (
+            while (parcel := await self._read_version(version.slot, offset)) and (
                 parcel.entry.register.dot == version.register.dot
             ):
                 for placed in parcel.blocks:
@@ -214,7 +218,7 @@ class ObjectReplicator:
         if self.is_halted():
             return WANTED
         if self.delegates is not None and self._should_delegate(order.placed):
-            self._require_counted()
+            self._require_rpo_measured()
             own.sent.set()
             if (answer := await self.delegates.try_send(order)) is not None:
                 return answer
@@ -227,7 +231,10 @@ class ObjectReplicator:
         return WANTED if self.is_halted() else await self._send_piece(order, piece)
 
     def _should_delegate(self, placed: PlacedBlock) -> bool:
-        """Only a backlog on a fast link is spread. A limit counts compressed bytes, which only their reader knows."""
+        """Returns whether the link is fast, busy and unthrottled, and the block is large enough to delegate.
+
+        A throttle counts compressed bytes, which only the node that reads the block knows.
+        """
         is_busy = min(self.window.used, self.window.limit // 2) > BYTES_MIN
         return is_busy and placed.content.length >= DELEGATED_BYTES_MIN and not self.throttle.limit(self.region.number)
 
@@ -236,7 +243,7 @@ class ObjectReplicator:
             return (await self._send_offer([replace(order.whole, block=piece)], len(piece.data)))[0]
         if order.staged is None:
             raise InvalidArgument("geo.malformed", "the order to send a block does not name its version")
-        with self._asking():
+        with self._track_request():
             request = replace(order.staged, piece=piece)
             answer = await self.links.ask(self.region, request, deadline=self._transfer_deadline())
         _SENT.add(len(piece.data), region=self.region.name)
@@ -253,22 +260,22 @@ class ObjectReplicator:
 
     async def _send_offer(self, versions: Sequence[Offered], sent: int) -> tuple[Acknowledgement, ...]:
         offer = Offer(bucket=self.row.name, identity=self.identity, versions=tuple(versions))
-        with self._asking():
+        with self._track_request():
             answers = (await self.links.ask(self.region, offer, deadline=self._transfer_deadline())).acknowledgements
         if len(answers) != len(versions):
             raise Corrupt("geo.malformed", f"region {self.region.name} did not return a result for every version")
         _SENT.add(sent, region=self.region.name)
         return answers
 
-    def _require_counted(self) -> None:
-        """A turn that began before the region knew of its fence must not deliver after it."""
+    def _require_rpo_measured(self) -> None:
+        """Raises Unavailable while this fenced region measures its RPO, even for transfers already begun."""
         if awaited_count(self.context.meta.view) is not None:
             raise Unavailable("geo.counting", "this region was fenced and is still counting its unreplicated changes")
 
     @contextmanager
-    def _asking(self) -> Iterator[None]:
-        """Wraps each request."""
-        self._require_counted()
+    def _track_request(self) -> Iterator[None]:
+        """Records the duration or error of a request, and resets the window if the region is unreachable."""
+        self._require_rpo_measured()
         began = self.context.clock.monotonic()
         try:
             yield
@@ -281,15 +288,15 @@ class ObjectReplicator:
             raise
         _SECONDS.record(self.context.clock.monotonic() - began, region=self.region.name)
 
-    def _with_what_opens(self, parcel: Parcel) -> Offered:
-        """A version whose key is disabled goes without its content, and `carry` tells why."""
+    def _encode_or_omit_content(self, parcel: Parcel) -> Offered:
+        """Encodes a version, omitting its content if its key is disabled. `carry` reports that error later."""
         entry = parcel.entry
-        one = self._offered(parcel, entry.changed)
-        if isinstance(one, Offered):
-            return one
+        version = self._encode_version(parcel, entry.changed)
+        if isinstance(version, Offered):
+            return version
         return Offered(slot=entry.slot, register=entry.register, vouched=entry.changed)
 
-    def _offered(self, parcel: Parcel, vouched: Stamp) -> Offered | Acknowledgement:
+    def _encode_version(self, parcel: Parcel, vouched: Stamp) -> Offered | Acknowledgement:
         try:
             return payload_codec.offered(self.context.keys, self.row, parcel, vouched)
         except DwError as error:
@@ -303,7 +310,7 @@ class ObjectReplicator:
         except DwError as error:  # repair may have moved the block, or will repair it
             return replace(failed(error), reception=Reception.DEFERRED)
 
-    async def _parcel(self, slot: Slot, offset: int) -> Parcel | None:
+    async def _read_version(self, slot: Slot, offset: int) -> Parcel | None:
         meta, query = self.context.meta, GetParcel(bucket=self.row.name, slot=slot, offset=offset)
         return (await meta.read_key(self.row.name, slot.key, query, deadline=self._soon())).parcel
 

@@ -3,7 +3,7 @@
 Blocks are sent as stored, compressed and encrypted, and are erasure-coded again with the receiver's profile. Only the
 object's data key is rewrapped. So no region needs another's keys, and objects with customer keys replicate too.
 
-Invariant: a piece is stored only with the checksum that its first region computed.
+Invariant: a piece is stored only with the checksum that its region of origin computed.
 """
 
 from __future__ import annotations
@@ -35,17 +35,17 @@ from dwd.runtime.files import Buffer
 
 A = TypeVar("A")
 
-_FOR_THE_WIRE = Packer(level=1, cipher=None)
+_WIRE_PACKER = Packer(level=1, cipher=None)
 
 
 def offered(keys: ObjectKeys, row: BucketRow, parcel: Parcel, vouched: Stamp) -> Offered:
-    """Returns a version as it is offered, without its blocks. Raises as `ObjectKeys` does."""
+    """Encodes a version for an offer, without its blocks. Raises whatever `ObjectKeys` raises."""
     slot, content, inline = parcel.entry.slot, parcel.content, None
     if content is not None:
         content = bare_content(keys, row, slot.key, content)
     if parcel.inline is not None:
         data = keys.bucket(row).inline.open(parcel.inline, context=owner_of(row.name, slot.key))
-        inline = _compressed(Piece(data=data, wire_packing=0, length=len(data), crc32c=crc32c(data)))
+        inline = _compress_piece(Piece(data=data, wire_packing=0, length=len(data), crc32c=crc32c(data)))
     return Offered(
         slot=slot,
         register=parcel.entry.register,
@@ -57,20 +57,20 @@ def offered(keys: ObjectKeys, row: BucketRow, parcel: Parcel, vouched: Stamp) ->
 
 
 def bare_content(keys: ObjectKeys, row: BucketRow, key: str, content: Content) -> Content:
-    """Returns the content without this region's wrapping of its data key. Raises as `ObjectKeys` does, and Corrupt."""
+    """Returns the content with its data key unwrapped. Raises Corrupt, or whatever `ObjectKeys` raises."""
     if not content.sealing:
         return content
-    return replace(content, sealing=_rewrapped(keys, row, key, content.sealing, WrappingKey.unwrap))
+    return replace(content, sealing=_rewrap_data_key(keys, row, key, content.sealing, WrappingKey.unwrap))
 
 
 async def read_piece(context: Context, placed: PlacedBlock, *, deadline: float) -> Piece:
     """Returns an extent in the form that is sent. Raises as `BlockStore.read` does."""
     piece = await read_extent(context, placed, deadline=deadline)
-    return piece if placed.content.packing else await _beside(context, _compressed, piece)
+    return piece if placed.content.packing else await _offload_if_large(context, _compress_piece, piece)
 
 
 async def read_extent(context: Context, placed: PlacedBlock, *, deadline: float) -> Piece:
-    """Returns an extent as a block of its own. Raises as `BlockStore.read` does."""
+    """Reads an extent as a standalone block. Raises whatever `BlockStore.read` raises."""
     owned = placed.owned
     stored, owner = placed.content, Owner(bucket=owned.bucket, key=owned.key)
     data = await read_member(
@@ -85,23 +85,26 @@ async def read_extent(context: Context, placed: PlacedBlock, *, deadline: float)
         packing=stored.packing,
     )
     if placed.length:
-        piece = await asyncio.get_running_loop().run_in_executor(context.hashing, _cut, piece, placed)
+        piece = await asyncio.get_running_loop().run_in_executor(context.hashing, _extract_extent, piece, placed)
     return piece
 
 
 def own_content(keys: ObjectKeys, row: BucketRow, key: str, content: Content) -> Content:
-    """Returns the content as this region keeps it. Raises as `ObjectKeys` does, and Corrupt."""
+    """Prepares received content for local storage by wrapping its data key and clearing its restore status.
+
+    Raises Corrupt, or whatever `ObjectKeys` raises.
+    """
     headers = decode_more(content.headers)
     if headers.restored_until_ms:  # the restored copy is the other region's
         content = replace(content, headers=encode_headers(replace(headers, restored_until_ms=0)))
     if content.sealing:
-        content = replace(content, sealing=_rewrapped(keys, row, key, content.sealing, WrappingKey.wrap))
+        content = replace(content, sealing=_rewrap_data_key(keys, row, key, content.sealing, WrappingKey.wrap))
     return content
 
 
 def own_inline(keys: ObjectKeys, row: BucketRow, key: str, piece: Piece) -> bytes:
     """Returns inline bytes, encrypted with this region's bucket key. Raises Corrupt, InvalidArgument."""
-    data = _verified(piece, INLINE_BYTES_MAX + INLINE_SEALING_BYTES_MAX)
+    data = _unpack_and_verify(piece, INLINE_BYTES_MAX + INLINE_SEALING_BYTES_MAX)
     return keys.bucket(row).inline.seal(data, context=owner_of(row.name, key))
 
 
@@ -112,21 +115,21 @@ async def store_piece(context: Context, target: Target, piece: Piece, *, deadlin
     if not 0 < piece.length <= PACKED_BLOCK_BYTES_MAX:
         raise InvalidArgument("geo.malformed", f"a block must be 1 to {PACKED_BLOCK_BYTES_MAX} bytes")
     async with context.budgets.writing.holding(piece.length, deadline=deadline, line=__name__):
-        data = await _beside(context, partial(_verified, bytes_max=PACKED_BLOCK_BYTES_MAX), piece)
+        data = await _offload_if_large(context, partial(_unpack_and_verify, bytes_max=PACKED_BLOCK_BYTES_MAX), piece)
         stored = await context.blocks.write(data, policy=policy, owner=owner, deadline=deadline)
     return replace(stored, plain=piece.plain, packing=piece.packing)
 
 
 def opened(piece: Piece, unsealer: Unsealer, *, within: int, salt: bytes) -> Buffer:
-    """Returns the bytes of the object that a block holds. Raises Corrupt, InvalidArgument."""
-    data, plain = _verified(piece, PACKED_BLOCK_BYTES_MAX), piece.plain or piece.length
+    """Verifies, decrypts and decompresses a block. Raises Corrupt or InvalidArgument."""
+    data, plain = _unpack_and_verify(piece, PACKED_BLOCK_BYTES_MAX), piece.plain or piece.length
     if not 0 < plain <= PACKED_BLOCK_BYTES_MAX:
         raise InvalidArgument("geo.malformed", f"a block must be 1 to {PACKED_BLOCK_BYTES_MAX} bytes")
     packed = unsealer.block(packing=piece.packing, length=piece.length, plain_length=plain, position=within, salt=salt)
     return data if packed is None else packed.unpack(data, 0, plain, None)
 
 
-def _rewrapped(
+def _rewrap_data_key(
     keys: ObjectKeys, row: BucketRow, key: str, encoded: bytes, change: Callable[[WrappingKey, bytes, bytes], bytes]
 ) -> bytes:
     sealing = decode_key_envelope(encoded)
@@ -136,27 +139,27 @@ def _rewrapped(
     return encode_key_envelope(replace(sealing, box=change(wrapping, sealing.box, owner_of(row.name, key))))
 
 
-def _cut(block: Piece, placed: PlacedBlock) -> Piece:
-    """Makes a block of the extent alone: the bytes around it are those of other objects, which may have to stay."""
-    stored, start, end = _verified(block, PACKED_BLOCK_BYTES_MAX), placed.start, placed.start + placed.length
+def _extract_extent(block: Piece, placed: PlacedBlock) -> Piece:
+    """Returns a block with only this extent. The other bytes belong to objects that may have to stay in this region."""
+    stored, start, end = _unpack_and_verify(block, PACKED_BLOCK_BYTES_MAX), placed.start, placed.start + placed.length
     if block.packing:
         packed = PackedBlock(
             packing=block.packing, length=block.length, plain_length=block.plain, position=0, cipher=None
         )
-        own = _FOR_THE_WIRE.pack(packed.unpack(stored, 0, block.plain, None)[start:end], 0)
-        data, packing = bytes(own.data), own.packing
+        repacked = _WIRE_PACKER.pack(packed.unpack(stored, 0, block.plain, None)[start:end], 0)
+        data, packing = bytes(repacked.data), repacked.packing
     else:
         data, packing = bytes(stored[start:end]), 0
     plain = placed.length if packing else 0
     return Piece(data=data, wire_packing=0, length=len(data), crc32c=crc32c(data), plain=plain, packing=packing)
 
 
-def _compressed(piece: Piece) -> Piece:
-    packed = _FOR_THE_WIRE.pack(piece.data, 0)
+def _compress_piece(piece: Piece) -> Piece:
+    packed = _WIRE_PACKER.pack(piece.data, 0)
     return replace(piece, data=bytes(packed.data), wire_packing=packed.packing) if packed.packing else piece
 
 
-def _verified(piece: Piece, bytes_max: int) -> Buffer:
+def _unpack_and_verify(piece: Piece, bytes_max: int) -> Buffer:
     if not 0 <= piece.length <= bytes_max:
         raise InvalidArgument("geo.malformed", f"a chunk exceeds {bytes_max} bytes")
     data: Buffer = piece.data
@@ -170,7 +173,7 @@ def _verified(piece: Piece, bytes_max: int) -> Buffer:
     return data
 
 
-async def _beside(context: Context, work: Callable[[Piece], A], piece: Piece) -> A:
+async def _offload_if_large(context: Context, work: Callable[[Piece], A], piece: Piece) -> A:
     if piece.length <= HASH_INLINE_BYTES_MAX:
         return work(piece)
     return await asyncio.get_running_loop().run_in_executor(context.hashing, work, piece)

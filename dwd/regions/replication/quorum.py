@@ -1,11 +1,13 @@
-"""One request at the level `quorum`: it learns what a majority has of its key, and has a majority hold the result.
+"""Runs one request at the `quorum` level: reads its key from a majority, and writes the result to a majority.
 
-What clients see of a key depends on its null version, its newest living version and the tombstones above that. Only
-those are compared, and the version that the request names.
+A key's visible state depends on its null version, its newest live version and any newer tombstones. Only those and the
+requested version are compared.
 
-Invariant: any two majorities share a region, so a request learns all that an earlier one spread. A write after that has
-a higher dot, whatever the clocks say.
-Hazard: majorities from before and after a change of the bucket's regions may share none, until the lag is zero.
+Invariant: any two majorities share a region, so a request sees everything that an earlier one replicated. A later write
+therefore gets a higher timestamp, regardless of clock skew.
+
+Hazard: majorities from before and after a change of the bucket's regions may not overlap, until the lag is zero.
+
 Source: Attiya, Bar-Noy and Dolev 1995, "Sharing memory robustly in message-passing systems".
 """
 
@@ -38,24 +40,24 @@ from dwd.runtime.concurrency import first_error, for_each_concurrent
 A = TypeVar("A")
 ASK_SECONDS = 10.0
 PATIENCE_SECONDS = 10.0
-"""How long a step is tried again after failures that may pass."""
+"""How long a step is retried after transient errors."""
 AGAIN_SECONDS_MIN, AGAIN_SECONDS_MAX = 0.05, 1.0
 HEAD_START_SECONDS = 2.0
-"""The regions that answered first are sent to alone for so long: the others get the bytes by the feed."""
+"""How long only the regions that answered first are contacted. The others get the bytes by normal replication."""
 VERSIONS_AT_ONCE = 8
-_SILENT = "timed out"
+_TIMED_OUT = "timed out"
 
 
 @frozen
 class AskKeyState(Ask[KeyStateAnswer]):
-    """Asks a region what it has of a key."""
+    """Asks a region for its versions of a key."""
 
     query: GetKeyState
 
 
 @frozen
 class AskToCarry(Ask[Acknowledgement]):
-    """Asks a region for one turn of `ObjectReplicator.carry` towards the region that asks."""
+    """Asks a region to send a version to the caller, with one call of `ObjectReplicator.carry`."""
 
     bucket: str
     identity: int
@@ -83,37 +85,37 @@ class Quorum:
         self._row, self._key, self._deadline = row, key, deadline
         self._peers_needed = (len(peers) + 1) // 2
         self._floor = 0
-        """From this version on, all that a majority has is here."""
-        self._heard: dict[str, dict[Slot, SharedEntry]] = {}
+        """The version from which on this region has everything that a majority has."""
+        self._last_pages: dict[str, dict[Slot, SharedEntry]] = {}
         """The last page of each region that has answered."""
 
     async def learn(self, version: int) -> None:
         if not self._peers_needed:
             return
-        floor = (await self._here(version)).floor
+        floor = (await self._read_local_state(version)).floor
         while True:
-            missing = await self._with_majority(partial(self._learn_from, version, floor))
+            missing = await self._run_on_majority(partial(self._learn_from, version, floor))
             if missing:
-                raise self._no_quorum(missing)
-            self._floor, floor = floor, (await self._here(version)).floor
+                raise self._no_quorum_error(missing)
+            self._floor, floor = floor, (await self._read_local_state(version)).floor
             if floor >= self._floor:  # else the newest version was deleted, and older ones matter
                 return
 
     async def spread(self, version: int, *, written: bool) -> None:
         if not self._peers_needed:
             return
-        if not written and (await self._here(version)).floor < self._floor:
+        if not written and (await self._read_local_state(version)).floor < self._floor:
             raise Unavailable("objects.changed_meanwhile", "the newest version was deleted during the lookup")
-        missing = await self._with_majority(partial(self._spread_to, version))
+        missing = await self._run_on_majority(partial(self._replicate_to, version))
         if missing and written:
             raise OutcomeUnknown(
                 "geo.quorum_incomplete",
-                f"the write reached {self._told(missing)}; it is kept and will be replicated when possible",
+                f"the write reached {self._describe_reach(missing)}; it is kept and will be replicated when possible",
                 hint="retry the write to make sure that it reaches a majority",
-                regions=self._reached(missing),
+                regions=self._format_reached(missing),
             )
         if missing:
-            raise self._no_quorum(missing)
+            raise self._no_quorum_error(missing)
 
     async def _learn_from(self, version: int, floor: int, region: Region) -> None:
         async def fetch(entry: SharedEntry) -> None:
@@ -122,35 +124,39 @@ class Quorum:
 
         query = self._query(version, floor)
         while True:
-            soon = min(self._deadline, self._clock.monotonic() + ASK_SECONDS)
-            page = await self._links.ask(region, AskKeyState(query=query), deadline=soon)
-            there = {entry.slot: entry for entry in page.entries}
-            news = _lacking(await find_entries(self._meta, query.bucket, there, deadline=self._deadline), page)
-            await for_each_concurrent(news, fetch, at_once=min(len(news), VERSIONS_AT_ONCE))
+            deadline = min(self._deadline, self._clock.monotonic() + ASK_SECONDS)
+            page = await self._links.ask(region, AskKeyState(query=query), deadline=deadline)
+            remote = {entry.slot: entry for entry in page.entries}
+            new_entries = _find_new_entries(
+                await find_entries(self._meta, query.bucket, remote, deadline=self._deadline), page
+            )
+            await for_each_concurrent(new_entries, fetch, at_once=min(len(new_entries), VERSIONS_AT_ONCE))
             if not page.next_floor:
-                self._heard[region.name] = there
+                self._last_pages[region.name] = remote
                 return
             query = replace(query, floor=page.next_floor)
 
-    async def _spread_to(self, version: int, region: Region) -> None:
-        async def carry(entry: SharedEntry) -> None:
+    async def _replicate_to(self, version: int, region: Region) -> None:
+        async def send(entry: SharedEntry) -> None:
             await until_taken(partial(replicator.carry, entry.slot))
 
         replicator, floor = self._replicator(region, self._row), 0
         while True:
-            page = await self._here(version, floor)
-            news = _lacking(self._heard.get(region.name, {}), page)
-            if len(news) > 1:  # most are tombstones, which need no message each
-                answers = await replicator.offer([Parcel(entry=entry) for entry in news])
-                news = [one for one, said in zip(news, answers, strict=True) if said.reception is not Reception.TAKEN]
-            await for_each_concurrent(news, carry, at_once=min(len(news), VERSIONS_AT_ONCE))
+            page = await self._read_local_state(version, floor)
+            unsent = _find_new_entries(self._last_pages.get(region.name, {}), page)
+            if len(unsent) > 1:  # most are tombstones, which need no message each
+                answers = await replicator.offer([Parcel(entry=entry) for entry in unsent])
+                unsent = [
+                    sent for sent, ack in zip(unsent, answers, strict=True) if ack.reception is not Reception.TAKEN
+                ]
+            await for_each_concurrent(unsent, send, at_once=min(len(unsent), VERSIONS_AT_ONCE))
             if not (floor := page.next_floor):
                 return
 
-    async def _with_majority(self, act: Callable[[Region], Awaitable[None]]) -> dict[str, str]:
-        """Returns nothing once `act` has succeeded for enough regions; else why it has not, by region."""
-        missing = {region.name: _SILENT for region in self._peers}
-        spare, first = len(self._peers) - self._peers_needed, set(self._heard)
+    async def _run_on_majority(self, act: Callable[[Region], Awaitable[None]]) -> dict[str, str]:
+        """Runs `act` until it succeeds for a majority. Returns an empty dict, or else the failures by region."""
+        missing = {region.name: _TIMED_OUT for region in self._peers}
+        failures_max, preferred = len(self._peers) - self._peers_needed, set(self._last_pages)
 
         async def attempt(region: Region) -> None:
             try:
@@ -161,16 +167,16 @@ class Quorum:
                 raise
 
         async def reach(region: Region) -> None:
-            if first and region.name not in first:
+            if preferred and region.name not in preferred:
                 await asyncio.sleep(HEAD_START_SECONDS)
             try:
-                await self._patiently(partial(attempt, region))
+                await self._retry_with_backoff(partial(attempt, region))
             except InvariantViolation:
                 raise
             except DwError:
                 return
             del missing[region.name]
-            if len(missing) <= spare:
+            if len(missing) <= failures_max:
                 for task in tasks:
                     task.cancel()
 
@@ -180,22 +186,22 @@ class Quorum:
                     tasks = [group.create_task(reach(region)) for region in self._peers]
         except BaseExceptionGroup as failures:
             raise first_error(failures) from failures
-        return missing if len(missing) > spare else {}
+        return missing if len(missing) > failures_max else {}
 
-    async def _patiently(self, step: Callable[[], Awaitable[A]]) -> A:
-        limit, pause = min(self._deadline, self._clock.monotonic() + PATIENCE_SECONDS), AGAIN_SECONDS_MIN
+    async def _retry_with_backoff(self, step: Callable[[], Awaitable[A]]) -> A:
+        deadline, pause = min(self._deadline, self._clock.monotonic() + PATIENCE_SECONDS), AGAIN_SECONDS_MIN
         while True:
             try:
                 return await step()
             except DwError as error:
-                if not error.retryable or self._clock.monotonic() + pause >= limit:
+                if not error.retryable or self._clock.monotonic() + pause >= deadline:
                     raise
             await asyncio.sleep(pause)
             pause = backoff.doubled(pause, AGAIN_SECONDS_MIN, AGAIN_SECONDS_MAX)
 
-    async def _here(self, version: int, floor: int = 0) -> KeyStateAnswer:
-        """A new bucket is waited for, until its shard shares it."""
-        return await self._patiently(
+    async def _read_local_state(self, version: int, floor: int = 0) -> KeyStateAnswer:
+        """Reads the key's local state. For a new bucket, retries until its shard is ready to replicate it."""
+        return await self._retry_with_backoff(
             lambda: key_state(self._meta, self._query(version, floor), deadline=self._deadline)
         )
 
@@ -203,25 +209,25 @@ class Quorum:
         identity = self._meta.view.shared_bucket(self._row.name)
         return GetKeyState(bucket=self._row.name, identity=identity, key=self._key, version=version, floor=floor)
 
-    def _no_quorum(self, missing: dict[str, str]) -> Unavailable:
+    def _no_quorum_error(self, missing: dict[str, str]) -> Unavailable:
         return Unavailable(
             "geo.no_quorum",
-            f"nothing was changed: the request reached {self._told(missing)}",
+            f"nothing was changed: the request reached {self._describe_reach(missing)}",
             hint="try again, or set the header `x-dwd-consistency: local` to use only this region",
-            regions=self._reached(missing),
+            regions=self._format_reached(missing),
         )
 
-    def _reached(self, missing: dict[str, str]) -> str:
+    def _format_reached(self, missing: dict[str, str]) -> str:
         return ", ".join(region.name for region in (self._own, *self._peers) if region.name not in missing)
 
-    def _told(self, missing: dict[str, str]) -> str:
+    def _describe_reach(self, missing: dict[str, str]) -> str:
         reasons = "; ".join(f"{name}: {why}" for name, why in missing.items())
         needed = f"{self._peers_needed + 1} of {len(self._peers) + 1} regions"
-        return f"only {self._reached(missing)}, but a quorum is {needed} ({reasons})"
+        return f"only {self._format_reached(missing)}, but a quorum is {needed} ({reasons})"
 
 
 async def key_state(meta: MetaClient, query: GetKeyState, *, deadline: float) -> KeyStateAnswer:
-    """Returns what this region has of a key. Raises Unavailable while versions of it may lack their entries."""
+    """Returns this region's versions of a key. Raises Unavailable while some may lack replication entries."""
     answer = await meta.read_key(query.bucket, query.key, query, deadline=deadline)
     if not answer.ready:
         raise not_shared(query.bucket)
@@ -229,14 +235,14 @@ async def key_state(meta: MetaClient, query: GetKeyState, *, deadline: float) ->
 
 
 def require_exchange(*regions: Region) -> None:
-    """Raises Conflict geo.halted unless objects travel between these regions."""
+    """Raises Conflict geo.halted if any of the regions is paused or removed."""
     for region in regions:
         if region.state in {RegionState.PAUSED, RegionState.REMOVED}:
             raise Conflict("geo.halted", f"region {region.name} is {region.state.name.lower()}")
 
 
-def _lacking(held: dict[Slot, SharedEntry], page: KeyStateAnswer) -> list[SharedEntry]:
-    """Returns the entries of the page that are news to whoever has `held`."""
+def _find_new_entries(held: dict[Slot, SharedEntry], page: KeyStateAnswer) -> list[SharedEntry]:
+    """Returns the entries of the page that would change `held` if merged into it."""
     return [
         entry
         for entry in page.entries
@@ -245,15 +251,15 @@ def _lacking(held: dict[Slot, SharedEntry], page: KeyStateAnswer) -> list[Shared
 
 
 async def until_taken(turn: Callable[[], Awaitable[Acknowledgement]], pauses: tuple[float, ...] = ()) -> None:
-    """Has a version carried, turn by turn. Each deferred turn uses up one of the `pauses`, in seconds.
+    """Calls `turn` until the version is accepted. After each deferral, sleeps for the next of `pauses`, in seconds.
 
-    Raises Unavailable geo.deferred when none is left, and Conflict geo.refused.
+    Raises Unavailable geo.deferred when the pauses run out, or Conflict geo.refused.
     """
-    left = list(pauses)
+    pauses_left = list(pauses)
     while (answer := await turn()).reception is not Reception.TAKEN:
         if answer.reception is Reception.DEFERRED:
-            if not left:
+            if not pauses_left:
                 raise Unavailable("geo.deferred", answer.reason)
-            await asyncio.sleep(left.pop(0))
+            await asyncio.sleep(pauses_left.pop(0))
         if answer.reception is Reception.REFUSED:
             raise Conflict("geo.refused", answer.reason)

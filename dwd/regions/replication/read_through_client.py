@@ -2,8 +2,8 @@
 
 Invariants:
 * the registers of all regions that answer are merged first, so a tombstone in any of them hides the version;
-* every block comes from the same write, and has the checksum that its first region computed;
-* blocks are opened here, so a customer's key does not leave the region that it was sent to.
+* every block comes from the same write, and has the checksum that its region of origin computed;
+* blocks are decrypted here, so a customer's key does not leave the region that it was sent to.
 """
 
 from __future__ import annotations
@@ -54,14 +54,14 @@ SHUNNED_SECONDS = 10.0
 """A region that has timed out is skipped for this long."""
 RETRY_SECONDS = 1.0
 PAGES_MAX = 64
-"""Pages of the entries of one key that are read from one region."""
+"""The maximum number of pages read from one region for one key."""
 ROOM_BYTES = 16 * BLOCK_BYTES
 """The memory budget for read-through bytes that wait for their clients."""
 CHARGE_BYTES_MIN = ROOM_BYTES // 256
-"""A small version takes this much of it, which bounds their number."""
+"""The minimum budget charged per read, which limits the number of concurrent small reads."""
 BLOCK_ENDS_MAX = 256
 
-_BORROWED = counter(
+_REMOTE_READS = counter(
     "dwd.geo.borrowed",
     "Reads served by another region (read-through), by region",
     "{request}",
@@ -72,7 +72,7 @@ _BORROWED = counter(
 
 @dataclass(slots=True)
 class _KnownBlocks:
-    """What the other region has told about the blocks of a version. `ends` maps a block's start to its end."""
+    """The block boundaries that the other region has reported. `ends` maps a block's start to its end."""
 
     bytes_max: int = BLOCK_BYTES
     ends: dict[int, int] = field(default_factory=dict)
@@ -104,16 +104,16 @@ class RemoteVersion:
 
     async def describe(self) -> tuple[Content, bytes | None]:
         keys, key = self.context.keys, self.version.slot.key
-        lent = await self.links.ask(self.lender, self.version, deadline=self.deadline)
-        if lent.content is None:
+        reply = await self.links.ask(self.lender, self.version, deadline=self.deadline)
+        if reply.content is None:
             raise Corrupt("geo.malformed", f"region {self.lender.name} returned a version without content")
-        _BORROWED.add(region=self.lender.name)
-        self.blocks.bytes_max = min(BLOCK_BYTES, max(CHARGE_BYTES_MIN, lent.content.size))
-        inline = None if lent.inline is None else payload_codec.own_inline(keys, self.row, key, lent.inline)
-        return payload_codec.own_content(keys, self.row, key, lent.content), inline
+        _REMOTE_READS.add(region=self.lender.name)
+        self.blocks.bytes_max = min(BLOCK_BYTES, max(CHARGE_BYTES_MIN, reply.content.size))
+        inline = None if reply.inline is None else payload_codec.own_inline(keys, self.row, key, reply.inline)
+        return payload_codec.own_content(keys, self.row, key, reply.content), inline
 
     async def chunks(self, wanted: ByteRange, unsealer: Unsealer) -> AsyncGenerator[Buffer, None]:
-        """A download that began outlasts a restart of the source. Its next request pins the version there again."""
+        """Yields the bytes of a range. A started download survives a restart of the source, which pins it again."""
         position, clock, first_failed = wanted.start, self.context.clock, math.inf
         while position < wanted.end:
             deadline = self.room.soon(SLOW_LINK_SECONDS)
@@ -135,19 +135,19 @@ class RemoteVersion:
         return self.blocks.ends.get(position)
 
     async def bring(self) -> None:
-        ask = AskToCarry(bucket=self.version.bucket, identity=self.version.identity, slot=self.version.slot)
-        await until_taken(partial(self.links.ask, self.lender, ask, deadline=self.deadline))
+        request = AskToCarry(bucket=self.version.bucket, identity=self.version.identity, slot=self.version.slot)
+        await until_taken(partial(self.links.ask, self.lender, request, deadline=self.deadline))
 
     async def _from(self, position: int, unsealer: Unsealer) -> memoryview:
-        """Returns the bytes from there to the end of their block."""
+        """Returns the bytes from `position` to the end of their block."""
         deadline = self.context.clock.monotonic() + REACH_SECONDS
-        lent = await self.links.ask(self.lender, LendBlock(version=self.version, offset=position), deadline=deadline)
-        opening = partial(payload_codec.opened, lent.piece, unsealer, within=lent.within, salt=lent.salt)
-        data = await asyncio.get_running_loop().run_in_executor(self.context.hashing, opening)
-        if not 0 <= position - lent.offset < len(data):
+        reply = await self.links.ask(self.lender, LendBlock(version=self.version, offset=position), deadline=deadline)
+        decode = partial(payload_codec.opened, reply.piece, unsealer, within=reply.within, salt=reply.salt)
+        data = await asyncio.get_running_loop().run_in_executor(self.context.hashing, decode)
+        if not 0 <= position - reply.offset < len(data):
             raise Corrupt("geo.malformed", f"region {self.lender.name} returned the wrong block")
-        self.blocks.learn(lent.block_ends)
-        return memoryview(data)[position - lent.offset :]
+        self.blocks.learn(reply.block_ends)
+        return memoryview(data)[position - reply.offset :]
 
 
 class ReadThroughClient:
@@ -157,30 +157,30 @@ class ReadThroughClient:
         self._context, self._links = context, links
         self._meta, self._clock = context.meta, context.clock
         self._room = ByteBudget(context.clock, ROOM_BYTES, name="bytes from other regions")
-        self._shunned: dict[RegionId, float] = {}
+        self._avoided_until: dict[RegionId, float] = {}
 
     async def find(
         self, federation: Federation, row: BucketRow, key: str, version: int, *, surely: bool, deadline: float
     ) -> RemoteVersion | None:
         view, own, settings = self._meta.view, federation.own, self._meta.view.replication(row.name)
         seeding, identity = open_seeding(view, own, settings, row.name), view.shared_bucket(row.name)
-        lenders, named = settings.lenders(federation, seeding=bool(seeding)), version not in {CURRENT, LATEST}
+        sources, named = settings.lenders(federation, seeding=bool(seeding)), version not in {CURRENT, LATEST}
         best: tuple[Region, SharedEntry] | None = None
         states: dict[Region, KeyStateAnswer] = {}
         query = GetKeyState(bucket=row.name, identity=identity, key=key, version=version, floor=0)
         for floor in (0, NULL_VERSION):  # the second is for a key whose newest version is deleted in some region
-            states = await self._states(own, lenders, replace(query, floor=floor), deadline)
+            states = await self._read_key_states(own, sources, replace(query, floor=floor), deadline)
             horizon = 0 if seeding or settings.is_filtered(own) else states[own].horizon
-            best = _best(own, states, version if named else 0, horizon)
+            best = _select_version(own, states, version if named else 0, horizon)
             rank = NULL_VERSION if best is None else rank_of(best[1].slot, best[1].register.dated)
             if named or rank >= max(state.floor for state in states.values()):
                 break
         unsure = best is None
-        if best is not None and seeding and not any(settings.holds_all(one) for one in states if one != own):
+        if best is not None and seeding and not any(settings.holds_all(peer) for peer in states if peer != own):
             # No holder has answered. A marker may hide what is older than the seeding, or it is a stale copy.
             doubtful = row.versioning is not Versioning.OFF or bool(settings.added)
             unsure = doubtful and stamp_ms(best[1].register.dated) < int(seeding)
-        if unsure and surely and (silent := [one.name for one in lenders if one not in states]):
+        if unsure and surely and (silent := [peer.name for peer in sources if peer not in states]):
             raise Unavailable(
                 "geo.not_here_yet",
                 (
@@ -189,67 +189,69 @@ class ReadThroughClient:
                 ),
                 hint="try again, or send the request to that region",
             )
-        await self._take_deletions(own, states, query, deadline)
+        await self._fetch_tombstones(own, states, query, deadline)
         if best is None or best[0] == own:
             return None
-        lender, entry = best
+        source, entry = best
         _require_undisputed(own, states, settings, entry.slot)
-        ask = LendVersion(
+        request = LendVersion(
             bucket=row.name, identity=identity, slot=Slot(key=key, name=entry.slot.name), dot=entry.register.dot
         )
         return RemoteVersion(
             context=self._context,
             links=self._links,
             room=self._room,
-            lender=lender,
+            lender=source,
             row=row,
-            version=ask,
+            version=request,
             deadline=deadline,
         )
 
-    async def _take_deletions(
+    async def _fetch_tombstones(
         self, own: Region, states: dict[Region, KeyStateAnswer], query: GetKeyState, deadline: float
     ) -> None:
         """Fetches the tombstones of versions that are still here, since this region may answer from its own rows."""
-        living = {entry.slot: entry.register for entry in states[own].entries if not entry.register.deleted}
+        live = {entry.slot: entry.register for entry in states[own].entries if not entry.register.deleted}
         deleted = {
             entry.slot: region
             for region, state in states.items()
             for entry in state.entries
-            if entry.register.deleted and entry.slot in living and living[entry.slot].rank < entry.register.rank
+            if entry.register.deleted and entry.slot in live and live[entry.slot].rank < entry.register.rank
         }
 
-        async def take(slot: Slot) -> None:
-            ask = AskToCarry(bucket=query.bucket, identity=query.identity, slot=slot)
+        async def fetch(slot: Slot) -> None:
+            request = AskToCarry(bucket=query.bucket, identity=query.identity, slot=slot)
             with suppress(Conflict):  # a lock keeps the version here
-                await until_taken(partial(self._links.ask, deleted[slot], ask, deadline=deadline))
+                await until_taken(partial(self._links.ask, deleted[slot], request, deadline=deadline))
 
-        await for_each_concurrent(deleted, take, at_once=min(len(deleted), VERSIONS_AT_ONCE))
+        await for_each_concurrent(deleted, fetch, at_once=min(len(deleted), VERSIONS_AT_ONCE))
 
-    async def _states(
-        self, own: Region, lenders: tuple[Region, ...], query: GetKeyState, deadline: float
+    async def _read_key_states(
+        self, own: Region, sources: tuple[Region, ...], query: GetKeyState, deadline: float
     ) -> dict[Region, KeyStateAnswer]:
-        """Returns what the regions that answer have of a key: this one first, then the quickest."""
-        found: dict[Region, KeyStateAnswer] = {}
+        """Returns the key's state in each region that answers: the local one first, then in order of response."""
+        states: dict[Region, KeyStateAnswer] = {}
         began = self._clock.monotonic()
 
         async def ask(region: Region) -> None:
             try:
                 require_exchange(own, region)
-                found[region] = await self._state(region, query, min(deadline, began + FIND_SECONDS))
+                states[region] = await self._state(region, query, min(deadline, began + FIND_SECONDS))
             except InvariantViolation:
                 raise
             except DwError:
                 if self._clock.monotonic() > began + FIND_SECONDS / 2:
-                    self._shunned[region.number] = self._clock.monotonic() + SHUNNED_SECONDS
+                    self._avoided_until[region.number] = self._clock.monotonic() + SHUNNED_SECONDS
 
         await for_each_concurrent(
-            [one for one in lenders if self._shunned.get(one.number, began) <= began], ask, at_once=len(lenders)
+            [peer for peer in sources if self._avoided_until.get(peer.number, began) <= began],
+            ask,
+            at_once=len(sources),
         )
-        return {own: await self._state(None, query, deadline), **found}
+        return {own: await self._state(None, query, deadline), **states}
 
     async def _state(self, region: Region | None, query: GetKeyState, deadline: float) -> KeyStateAnswer:
-        """Returns all pages as one. None stands for this region."""
+        """Reads and joins all pages of the key's state in a region, or in the local one if `region` is None."""
         pages: list[KeyStateAnswer] = []
         while len(pages) < PAGES_MAX:
             if region is None:
@@ -266,10 +268,13 @@ class ReadThroughClient:
         )
 
 
-def _best(
+def _select_version(
     own: Region, states: dict[Region, KeyStateAnswer], name: int, horizon: int
 ) -> tuple[Region, SharedEntry] | None:
-    """Returns the version of that name, or with 0 the latest. What is older than `horizon` may be deleted here."""
+    """Returns the live version `name`, or the latest if that is 0, and a region that has it.
+
+    Remote-only versions older than `horizon` are skipped, because this region may have deleted them.
+    """
     merged: dict[int, tuple[Region, SharedEntry]] = {}
     for region, state in states.items():
         for entry in state.entries:
@@ -278,28 +283,30 @@ def _best(
                 continue
             if known is None or _is_ahead(entry.register, known[1].register):
                 merged[entry.slot.name] = region, entry
-    living = [one for slot, one in merged.items() if name in {0, slot} and not one[1].register.deleted]
-    return max(living, key=lambda one: rank_of(one[1].slot, one[1].register.dated), default=None)
+    live = [pair for slot, pair in merged.items() if name in {0, slot} and not pair[1].register.deleted]
+    return max(live, key=lambda pair: rank_of(pair[1].slot, pair[1].register.dated), default=None)
 
 
 def _require_undisputed(own: Region, states: dict[Region, KeyStateAnswer], settings: Replication, slot: Slot) -> None:
-    """Raises Conflict where a holder lacks the version, and has collected younger tombstones.
+    """Raises Conflict if a full replica lacks the version and has collected newer tombstones.
 
-    The version is not denied, since that holder may only have refused it.
+    The version is not reported as missing, since that region may only have rejected it.
     """
-    held = {region: one.changed for region, state in states.items() for one in state.entries if one.slot == slot}
+    stamps = {
+        region: entry.changed for region, state in states.items() for entry in state.entries if entry.slot == slot
+    }
     for region, state in states.items():
-        if region not in {own, *held} and max(held.values()) < state.horizon and settings.knows_all(region):
+        if region not in {own, *stamps} and max(stamps.values()) < state.horizon and settings.knows_all(region):
             raise Conflict(
                 "geo.maybe_deleted",
                 (
                     f"region {region.name} may have deleted the object, but it still exists in "
-                    f"{min(one.name for one in held)}"
+                    f"{min(holder.name for holder in stamps)}"
                 ),
                 hint="run `dwctl geo sync` and `dwctl geo dead-letters list` in the region that still has it",
             )
 
 
-def _is_ahead(one: Register, other: Register) -> bool:
-    """Returns whether it is a later write, or the same with more edits: tags and grants decide who may read."""
-    return one.rank > other.rank or (one != other and merge(other, one) == one)
+def _is_ahead(candidate: Register, current: Register) -> bool:
+    """Returns whether `candidate` is a later write, or the same with more edits. Tags and grants control access."""
+    return candidate.rank > current.rank or (candidate != current and merge(current, candidate) == candidate)

@@ -1,6 +1,6 @@
 """Pins the versions that other regions are reading, so that their downloads outlast an overwrite or a delete.
 
-Those regions ask block by block, and do not say when a download ends. So a pin ends when it has not been used for long.
+Those regions ask block by block, and do not say when a download ends. So a pin expires after an idle period.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from dwd.objects.context import Context
 from dwd.objects.moved_blocks import find_moved
 
 IDLE_SECONDS = 1_800.0
-"""Enough for a client that reads a block at 20 kbit/s."""
+"""How long an unused pin lasts. It is enough for a client to read a block at 20 kbit/s."""
 VERSIONS_MAX = 1_024
 BLOCKS_MAX = 50_000
 
@@ -52,16 +52,16 @@ class _PinnedVersion:
 
 
 class ReadThroughPins:
-    """The pins of one node. At its limits, the least recently used ones end."""
+    """The read-through pins of one node. Above the limits, the least recently used ones are released."""
 
     def __init__(self, context: Context) -> None:
         self._context = context
         self._versions: dict[Hashable, _PinnedVersion] = {}
         self._timers: dict[Hashable, asyncio.TimerHandle] = {}
-        """In the order of their last use."""
+        """The expiry timers, least recently used first."""
 
     def renew(self, name: Hashable) -> bool:
-        """Extends the version's pin. Returns whether it has one, and that is recent enough to name current blocks."""
+        """Extends the version's pin. Returns whether the pin exists and its block list is still fresh."""
         if (version := self._versions.get(name)) is None:
             return False
         if timer := self._timers.pop(name, None):
@@ -79,7 +79,7 @@ class ReadThroughPins:
         return version.readers.get(region) if version else None
 
     async def add(self, name: Hashable, row: ObjectRow, answer: ObjectAnswer) -> None:
-        """`answer` has the version's first blocks. Raises Busy, unless an earlier pin of it can stay."""
+        """Pins a version, given its first blocks in `answer`. Raises Busy unless an earlier pin can be kept."""
         try:
             with ExitStack() as stack:
                 version = _PinnedVersion(self._context, row, answer)

@@ -41,14 +41,14 @@ class LendVersion(Ask[Offered]):
 
 @frozen
 class LentBlock:
-    """A block, and where it lies, as in `PlacedBlock`."""
+    """A block and its position in the object, with fields as in `PlacedBlock`."""
 
     piece: Piece
     offset: int
     within: int
     salt: bytes
     block_ends: tuple[int, ...] = ()
-    """Where this block and some of the next ones end. Release 1.2 does not say."""
+    """The end offsets of this block and some following ones. Release 1.2 does not send them."""
 
 
 @frozen
@@ -70,20 +70,20 @@ class ReadThroughServer:
         self._replicator, self._pins = replicator, ReadThroughPins(context)
 
     def serve(self, links: Links) -> None:
-        """Begins to answer other regions."""
-        links.serve(LendVersion, self._version)
-        links.serve(LendBlock, self._block)
+        """Registers the handlers for requests from other regions."""
+        links.serve(LendVersion, self._serve_version)
+        links.serve(LendBlock, self._serve_block)
 
-    async def _version(self, asking: Region, ask: LendVersion) -> Offered:
+    async def _serve_version(self, asking: Region, ask: LendVersion) -> Offered:
         meta, row = self._meta, bucket_asked_for(self._meta.view, asking, ask.bucket, ask.identity)
-        parcel, query = await self._parcel(ask, 0), GetDelivery(bucket=ask.bucket, slot=ask.slot)
-        books = await meta.read_key(ask.bucket, ask.slot.key, query, deadline=self._soon())
-        if asking.number not in {*books.reached, *books.refused, *books.left_out}:
-            debt = Debt(slot=ask.slot, changed=parcel.entry.changed, due_unix_ms=0)
-            await owe(meta, ask.bucket, asking.number, [debt], deadline=self._soon())
+        parcel, query = await self._read_version(ask, 0), GetDelivery(bucket=ask.bucket, slot=ask.slot)
+        delivery = await meta.read_key(ask.bucket, ask.slot.key, query, deadline=self._soon())
+        if asking.number not in {*delivery.reached, *delivery.refused, *delivery.left_out}:
+            queue_entry = Debt(slot=ask.slot, changed=parcel.entry.changed, due_unix_ms=0)
+            await owe(meta, ask.bucket, asking.number, [queue_entry], deadline=self._soon())
         return payload_codec.offered(self._context.keys, row, parcel, parcel.entry.changed)
 
-    async def _block(self, asking: Region, ask: LendBlock) -> LentBlock:
+    async def _serve_block(self, asking: Region, ask: LendBlock) -> LentBlock:
         row, blocks = await self._find_permitted(asking, ask.version, max(ask.offset, 0))
         replicator, placed = self._replicator(asking, row), blocks[0]
         async with replicator.reserve(placed.content.length, LendBlock):
@@ -93,24 +93,27 @@ class ReadThroughServer:
         return LentBlock(piece=piece, offset=placed.offset, within=placed.within, salt=placed.salt, block_ends=ends)
 
     async def _find_permitted(
-        self, asking: Region, version: LendVersion, offset: int
+        self, caller: Region, version: LendVersion, offset: int
     ) -> tuple[BucketRow, Sequence[PlacedBlock]]:
-        """After the bucket's deletion, only a region that has begun to read the version may go on."""
+        """Checks access, and returns the bucket and the blocks from `offset` on.
+
+        After the bucket is deleted, only a region that has begun to read the version may continue.
+        """
         view, federation = self._meta.view, self._meta.view.federation()
         is_deleted = view.bucket(version.bucket) is None or view.shared_bucket(version.bucket) != version.identity
-        if is_deleted and federation and (row := self._pins.find_bucket(version, asking.number)):
-            require_exchange(federation.own, asking)
+        if is_deleted and federation and (row := self._pins.find_bucket(version, caller.number)):
+            require_exchange(federation.own, caller)
             if placed := await self._pins.find_block(version, offset, self._soon()):
                 return row, (placed,)
-        row = bucket_asked_for(view, asking, version.bucket, version.identity)
+        row = bucket_asked_for(view, caller, version.bucket, version.identity)
         blocks = await self._find_blocks(version, offset)
-        self._pins.add_reader(version, asking.number, row)
+        self._pins.add_reader(version, caller.number, row)
         return row, blocks
 
     async def _find_blocks(self, version: LendVersion, offset: int) -> Sequence[PlacedBlock]:
         """Returns blocks from `offset` on. Also pins the version, unless the download needs no further call."""
         try:
-            blocks = (await self._parcel(version, offset)).blocks
+            blocks = (await self._read_version(version, offset)).blocks
             if not blocks:
                 raise InvalidArgument("geo.malformed", f"the version has no block at byte {offset}")
             if not self._pins.renew(version) and (len(blocks) > 1 or blocks[0].end - offset > REMOTE_KEPT_BYTES):
@@ -124,25 +127,25 @@ class ReadThroughServer:
     async def _pin(self, version: LendVersion) -> None:
         query = GetObject(bucket=version.bucket, key=version.slot.key, version=version.slot.name, limit=BLOCKS_PER_LOOK)
         answer = await self._meta.read(query, deadline=self._soon())
-        _ = await self._parcel(version, 0)  # shows that the answer is of the same write
+        _ = await self._read_version(version, 0)  # shows that the answer is of the same write
         if answer.object is not None:
             await self._pins.add(version, answer.object, answer)
 
-    async def _parcel(self, ask: LendVersion, offset: int) -> Parcel:
+    async def _read_version(self, ask: LendVersion, offset: int) -> Parcel:
         meta, query = self._meta, GetParcel(bucket=ask.bucket, slot=ask.slot, offset=offset)
-        found = await meta.read_key(ask.bucket, ask.slot.key, query, deadline=self._soon())
-        if found.parcel is None or found.parcel.entry.register.dot != ask.dot:
+        answer = await meta.read_key(ask.bucket, ask.slot.key, query, deadline=self._soon())
+        if answer.parcel is None or answer.parcel.entry.register.dot != ask.dot:
             raise Unavailable(
                 "objects.changed_meanwhile", "the object was replaced while it was being read", hint="retry the read"
             )
-        return found.parcel
+        return answer.parcel
 
     def _soon(self) -> float:
         return self._context.clock.monotonic() + LOCAL_SECONDS
 
 
 def bucket_asked_for(view: ControlView, asking: Region, name: str, identity: int) -> BucketRow:
-    """Returns the bucket if both regions hold it, or this one seeds the other. A witness gets no object by asking."""
+    """Returns the bucket if both regions store it, or this one seeds the caller. Raises otherwise, as for a witness."""
     row, federation = view.bucket(name), view.federation()
     if row is None or federation is None or not identity or view.shared_bucket(name) != identity:
         raise not_shared(name)

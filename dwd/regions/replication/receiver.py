@@ -1,6 +1,6 @@
-"""Takes what other regions offer. Any node does; all progress is in the shards.
+"""Receives the versions that other regions offer. Any node can do so, because the shards record all progress.
 
-Invariants: bytes are on devices before a row names them; TAKEN is answered only for what a shard has committed.
+Invariants: bytes are on devices before a row references them; TAKEN is sent only after the shard has committed.
 """
 
 from __future__ import annotations
@@ -47,8 +47,8 @@ from dwd.runtime.observability.metrics import Audience, counter
 SERVE_SECONDS = 20.0
 MERGES_AT_ONCE = 50
 """Concurrent merges for one offer. They share a commit, and preparing them blocks the loop for a few milliseconds."""
-_PASSING = frozenset({"meta.bucket_stale", "meta.layout_fenced", "meta.version_needed"})
-"""Conflicts that are over once this node has heard the news."""
+_TRANSIENT_CONFLICTS = frozenset({"meta.bucket_stale", "meta.layout_fenced", "meta.version_needed"})
+"""The conflicts that end once this node's view is up to date."""
 
 _MERGED = counter(
     "dwd.geo.merged",
@@ -66,45 +66,50 @@ class Receiver:
     """Answers `Offer` and `OfferPiece`."""
 
     def __init__(self, context: Context, doubts: HorizonCheck) -> None:
-        self._doubts = doubts
+        self._horizon_check = doubts
         self._context = context
         self._meta = context.meta
         self._order = StagingOrder(context.meta, context.clock)
 
     def serve(self, links: Links) -> None:
-        """Begins to answer other regions."""
+        """Registers the handlers for requests from other regions."""
         links.serve(Offer, self.offer)
         links.serve(OfferPiece, self.piece)
 
     async def offer(self, sender: Region, offer: Offer) -> OfferAnswer:
-        """Raises Unavailable where the bucket is not here, or its shards do not answer; InvalidArgument."""
+        """Merges the offered versions, and returns an acknowledgment for each.
+
+        Raises InvalidArgument, or Unavailable if the bucket is missing or its shards do not answer.
+        """
         if len(offer.versions) > OFFERED_MAX:
             raise InvalidArgument("geo.malformed", f"an offer can contain at most {OFFERED_MAX} versions")
         row = self._bucket(sender, offer.bucket, offer.identity)
         deadline = self._context.clock.monotonic() + SERVE_SECONDS
         if row is None:
             await self._require_absent(offer, deadline)
-            return _without_bucket(offer)
-        held = await find_entries(self._meta, row.name, (one.slot for one in offer.versions), deadline=deadline)
-        doubted = await self._doubts.objections(sender, offer, (one for one in offer.versions if one.slot not in held))
+            return _answer_without_bucket(offer)
+        local = await find_entries(self._meta, row.name, (item.slot for item in offer.versions), deadline=deadline)
+        rejections = await self._horizon_check.objections(
+            sender, offer, (item for item in offer.versions if item.slot not in local)
+        )
         answers = [WANTED] * len(offer.versions)
 
-        async def take(place: int) -> None:
-            one = offer.versions[place]
-            here = held[one.slot].register if one.slot in held else None
+        async def receive(index: int) -> None:
+            item = offer.versions[index]
+            current = local[item.slot].register if item.slot in local else None
             try:
-                await self._repeat_closing(sender, row, one, held.get(one.slot), deadline)
-                answers[place] = doubted.get(one.slot) or await self._take(sender, row, one, here, deadline)
+                await self._resend_resolution(sender, row, item, local.get(item.slot), deadline)
+                answers[index] = rejections.get(item.slot) or await self._take(sender, row, item, current, deadline)
             except InvariantViolation:
                 raise
             except DwError as error:
-                answers[place] = failed(error)
+                answers[index] = failed(error)
 
-        await for_each_concurrent(range(len(answers)), take, at_once=min(len(answers), MERGES_AT_ONCE))
+        await for_each_concurrent(range(len(answers)), receive, at_once=min(len(answers), MERGES_AT_ONCE))
         return OfferAnswer(acknowledgements=tuple(answers))
 
     async def piece(self, sender: Region, offer: OfferPiece) -> Acknowledgement:
-        """Raises Unavailable where the bucket is not here."""
+        """Stores and stages one block of a large version. Raises Unavailable if the bucket is missing."""
         row = self._bucket(sender, offer.bucket, offer.identity)
         if row is None:
             raise unknown_bucket(offer.bucket)
@@ -135,7 +140,10 @@ class Receiver:
         return TAKEN
 
     async def _stage_in_order(self, offer: OfferPiece, command: StageRemote) -> None:
-        """A block that is staged already counts as taken. Otherwise two senders of one version could both give up."""
+        """Stages a block after its predecessor.
+
+        A block that is already staged counts as accepted. Otherwise two senders of one version could both give up.
+        """
         is_next = False
         try:
             is_next = await self._order.await_turn(offer)
@@ -150,14 +158,14 @@ class Receiver:
                     raise
 
     async def _require_absent(self, offer: Offer, deadline: float) -> None:
-        """Raises Unavailable unless the bucket was deleted here, or its name is taken.
+        """Raises Unavailable unless the bucket was deleted here, or another bucket has its name.
 
-        One that is only late needs its tombstones: another node may have merged what they delete, or will.
+        A bucket that is only late needs its tombstones, since another node may merge the versions that they delete.
         """
         view = self._meta.view
-        heard = view.has_heard_of_bucket(offer.bucket, offer.identity)
+        is_known = view.has_heard_of_bucket(offer.bucket, offer.identity)
         row = (await self._meta.read(GetBucket(name=offer.bucket), deadline=deadline)).bucket
-        if not heard or row != view.bucket(offer.bucket) or view.shared_bucket(offer.bucket) == offer.identity:
+        if not is_known or row != view.bucket(offer.bucket) or view.shared_bucket(offer.bucket) == offer.identity:
             raise unknown_bucket(offer.bucket)
 
     def _bucket(self, sender: Region, name: str, identity: int) -> BucketRow | None:
@@ -217,26 +225,32 @@ class Receiver:
             _CONFLICTS.add()
         return TAKEN
 
-    async def _repeat_closing(
-        self, sender: Region, row: BucketRow, one: Offered, held: SharedEntry | None, deadline: float
+    async def _resend_resolution(
+        self, sender: Region, row: BucketRow, version: Offered, local: SharedEntry | None, deadline: float
     ) -> None:
-        """Queues for the sender the tombstone of a conflict record that it has open. It may have collected that
-        tombstone while the winner was still on its way, and then made the record again.
+        """Queues the tombstone of a conflict record that the sender still has open.
+
+        The sender may have collected that tombstone before the winner arrived, and then recreated the record.
         """
-        if held is not None and held.register.deleted and is_displaced(one.slot.name) and not one.register.deleted:
+        if (
+            local is not None
+            and local.register.deleted
+            and is_displaced(version.slot.name)
+            and not version.register.deleted
+        ):
             command = SettleDebts(
-                bucket=row.name, region=sender.number, owed=(Debt(slot=one.slot, changed=held.changed),)
+                bucket=row.name, region=sender.number, owed=(Debt(slot=version.slot, changed=local.changed),)
             )
-            await self._meta.shard(self._meta.view.group_of(row.name, one.slot.key), command, deadline=deadline)
+            await self._meta.shard(self._meta.view.group_of(row.name, version.slot.key), command, deadline=deadline)
 
     async def _propose(self, command: MergeRemote | StageRemote, deadline: float) -> Receipt:
-        """Gives the command's block up where it is sure that nothing names it."""
+        """Commits the command, and discards its block if it is certain that no row references it."""
         try:
             receipt = await self._meta.keyed(command, deadline=deadline)
         except DwError as error:
             if command.block is not None and not may_have_happened(error):
                 self._context.blocks.discard([command.block])
-            if isinstance(error, Conflict) and error.code in _PASSING:
+            if isinstance(error, Conflict) and error.code in _TRANSIENT_CONFLICTS:
                 raise Unavailable(error.code, error.message) from error
             raise
         if command.block is not None and receipt.existed:
@@ -251,19 +265,19 @@ async def find_entries(
     by_group: defaultdict[GroupId, list[Slot]] = defaultdict(list)
     for slot in slots:
         by_group[meta.view.group_of(bucket, slot.key)].append(slot)
-    found: dict[Slot, SharedEntry] = {}
-    for group, asked in by_group.items():
-        answer = await meta.read_group(group, FindEntries(bucket=bucket, slots=tuple(asked)), deadline=deadline)
-        found.update((entry.slot, entry) for entry in answer.entries)
-    return found
+    entries: dict[Slot, SharedEntry] = {}
+    for group, batch in by_group.items():
+        answer = await meta.read_group(group, FindEntries(bucket=bucket, slots=tuple(batch)), deadline=deadline)
+        entries.update((entry.slot, entry) for entry in answer.entries)
+    return entries
 
 
-def _without_bucket(offer: Offer) -> OfferAnswer:
-    """Deletions are done with: the sender may be waiting for that to delete the bucket too. Objects wait for it."""
-    if any(not one.register.deleted and not is_displaced(one.slot.name) for one in offer.versions):
+def _answer_without_bucket(offer: Offer) -> OfferAnswer:
+    """Acknowledges deletions and defers everything else. The sender may need that before it can delete the bucket."""
+    if any(not item.register.deleted and not is_displaced(item.slot.name) for item in offer.versions):
         raise unknown_bucket(offer.bucket)
-    later = failed(unknown_bucket(offer.bucket))
-    return OfferAnswer(acknowledgements=tuple(TAKEN if one.register.deleted else later for one in offer.versions))
+    retry = failed(unknown_bucket(offer.bucket))
+    return OfferAnswer(acknowledgements=tuple(TAKEN if item.register.deleted else retry for item in offer.versions))
 
 
 def unknown_bucket(bucket: str) -> Unavailable:
