@@ -1,7 +1,7 @@
-"""Counts what buckets hold in other regions, for quotas over all of them.
+"""Reads bucket usage from other regions, for quotas that span all regions.
 
-Nothing is added up over time: a bucket is as large as a region that holds all of it says now. So a change that is sent
-twice, or an object that two regions delete, cannot be counted twice.
+Nothing is accumulated over time: a bucket's size is what a region with a full copy reports now. So a resent change, or
+an object that two regions delete, cannot be counted twice.
 """
 
 from __future__ import annotations
@@ -31,55 +31,56 @@ COUNT_SECONDS = 2.0
 
 @frozen
 class CensusAnswer:
-    """Buckets that the region knows by another identity, or not at all, are left out."""
+    """The usage of each bucket. Buckets that the region lacks, or has under another identity, are omitted."""
 
     buckets: tuple[Usage, ...]
 
 
 @frozen
 class AskCensus(Ask[CensusAnswer]):
-    """Asks a region how much it holds of buckets, each with its identity at the same place."""
+    """Asks a region for the usage of some buckets. `identities` is parallel to `buckets`."""
 
     buckets: tuple[str, ...]
     identities: tuple[int, ...]
 
 
 class RemoteUsage:
-    """Implements `Copies`. It asks and answers `AskCensus`."""
+    """Implements `Copies` by sending and serving `AskCensus` requests."""
 
     def __init__(self, *, meta: MetaClient, links: Links, clock: Clock) -> None:
         self._meta, self._links, self._clock = meta, links, clock
         links.serve(AskCensus, self._answer)
 
     async def abroad(self, buckets: Sequence[str], deadline: float) -> dict[str, Usage | None]:
-        """Returns, for the buckets that are not all here, what has to be added to this region's count; None where no
-        region that holds one answers. Raises as `MetaClient` does.
+        """Returns the usage to add to the local count, for each bucket that is not fully stored here.
+
+        The value is None if no region that stores the bucket answers. Raises whatever `MetaClient` raises.
         """
         wanted = await self._buckets_by_region(buckets)
-        here = await self._count({name for names in wanted.values() for name in names}, deadline)
-        found: dict[str, list[Usage]] = {name: [] for name in here}
-        soon = min(deadline, self._clock.monotonic() + COUNT_SECONDS)
+        local = await self._count({name for names in wanted.values() for name in names}, deadline)
+        by_bucket: dict[str, list[Usage]] = {name: [] for name in local}
+        call_deadline = min(deadline, self._clock.monotonic() + COUNT_SECONDS)
 
         async def ask(region: Region) -> None:
             with suppress(DwError):
                 for first in range(0, len(wanted[region]), BUCKETS_MAX):
                     names = tuple(wanted[region][first : first + BUCKETS_MAX])
                     request = AskCensus(buckets=names, identities=tuple(map(self._meta.view.shared_bucket, names)))
-                    for one in (await self._links.ask(region, request, deadline=soon)).buckets:
-                        found.get(one.bucket, []).append(one)
+                    for report in (await self._links.ask(region, request, deadline=call_deadline)).buckets:
+                        by_bucket.get(report.bucket, []).append(report)
 
         await for_each_concurrent(wanted, ask, at_once=len(wanted))
-        for name, told in found.items():
-            if told and self._is_served(name):  # what was written here may not have gone there yet
-                told.append(here[name])
-        return {name: _beyond(here[name], told) for name, told in found.items()}
+        for name, reports in by_bucket.items():
+            if reports and self._is_served(name):  # what was written here may not have gone there yet
+                reports.append(local[name])
+        return {name: _subtract_local(local[name], reports) for name, reports in by_bucket.items()}
 
     async def lie_in(self, region: Region, bucket: str, *, deadline: float) -> bool:
         federation, soon = self._meta.view.federation(), min(deadline, self._clock.monotonic() + COUNT_SECONDS)
         ask = AskCensus(buckets=(bucket,), identities=(self._meta.view.shared_bucket(bucket),))
-        here = federation is not None and federation.own.number == region.number
-        answer = await (self._answer(region, ask) if here else self._links.ask(region, ask, deadline=soon))
-        return any(one.objects or one.bytes for one in answer.buckets)
+        is_local = federation is not None and federation.own.number == region.number
+        answer = await (self._answer(region, ask) if is_local else self._links.ask(region, ask, deadline=soon))
+        return any(report.objects or report.bytes for report in answer.buckets)
 
     def _is_served(self, bucket: str) -> bool:
         settings, federation = readable_replication(self._meta.view, bucket), self._meta.view.federation()
@@ -110,15 +111,15 @@ class RemoteUsage:
 
     async def _count(self, buckets: Collection[str], deadline: float) -> dict[str, Usage]:
         sums = {name: Usage(bucket=name, objects=0, bytes=0, uploads=0) for name in buckets}
-        async for one in usage(self._meta, buckets, deadline=deadline):
-            known = sums[one.bucket]
-            sums[one.bucket] = replace(known, objects=known.objects + one.objects, bytes=known.bytes + one.bytes)
+        async for row in usage(self._meta, buckets, deadline=deadline):
+            total = sums[row.bucket]
+            sums[row.bucket] = replace(total, objects=total.objects + row.objects, bytes=total.bytes + row.bytes)
         return sums
 
 
-def _beyond(here: Usage, told: Sequence[Usage]) -> Usage | None:
-    """Returns the largest count less this region's. That is negative where stale copies lie here."""
-    if not told:
+def _subtract_local(local: Usage, reports: Sequence[Usage]) -> Usage | None:
+    """Returns the largest reported usage minus the local one. It is negative if this region has stale copies."""
+    if not reports:
         return None
-    objects, size = max(one.objects for one in told), max(one.bytes for one in told)
-    return replace(here, objects=objects - here.objects, bytes=size - here.bytes)
+    objects, size = max(report.objects for report in reports), max(report.bytes for report in reports)
+    return replace(local, objects=objects - local.objects, bytes=size - local.bytes)

@@ -1,12 +1,13 @@
-"""Delivers the tombstone of a conflict record after the write that keeps the record's contents, its replacement.
+"""Ensures that a conflict record's tombstone arrives after its replacement, the write that keeps its content.
 
 A receiver that lacks the replacement answers WANTED, so the tombstone stays in the sender's retry queue. It does so
-even without the record: it may still make one, and it passes the tombstone on. Only the sender can end the wait.
+even without the record, because it may still create one, and it forwards the tombstone. Only the sender can end the
+wait.
 
-A vector may cover a replacement that no client has seen, because it lost or was put aside before. So an overwrite
-counts only once the sender says that no record of the replacement is still to come.
+A version vector may cover a replacement that no client has seen, because it lost a conflict or was set aside. So an
+overwrite counts only once the sender confirms that no conflict record of the replacement is pending.
 
-Record and replacement may lie in different shards, so neither check is part of a command.
+The record and its replacement may be in different shards, so neither check is part of a command.
 """
 
 from __future__ import annotations
@@ -29,59 +30,62 @@ from dwd.regions.replication.messages import TAKEN, WANTED, Acknowledgement, Off
 async def is_missing(meta: MetaClient, bucket: str, one: Offered, sender: RegionId, *, deadline: float) -> bool:
     """Returns whether this region has to wait for a replacement before it merges what is offered.
 
-    A replacement that lost here becomes a record once the sender has the winner. Raises Conflict if it refuses that.
+    A replacement that lost here becomes a record once the sender has the winner. Raises Conflict if it refuses it.
     """
     replacement = one.register.replacement
     if replacement is None or one.without_replacement:
         return False
-    found = await _find(meta, bucket, one, deadline)
-    if any(one.replacement_overwritten or entry.register.dot == replacement.dot for entry in found):
+    entries = await _find_replacement(meta, bucket, one, deadline)
+    if any(one.replacement_overwritten or entry.register.dot == replacement.dot for entry in entries):
         return False
     winner = Slot(key=one.slot.key + replacement.suffix, name=NULL_VERSION)
     delivery = await meta.read_key(bucket, winner.key, GetDelivery(bucket=bucket, slot=winner), deadline=deadline)
     if sender in delivery.refused:
-        raise _missing(Conflict)
+        raise _missing_error(Conflict)
     return True
 
 
 async def withhold(
     meta: MetaClient, bucket: str, one: Offered, region: RegionId, *, forced: bool, deadline: float
 ) -> tuple[Offered, Acknowledgement]:
-    """Returns how to offer a tombstone whose replacement the region lacks, and its result if the region still waits."""
+    """Decides how to send a tombstone whose replacement the region lacks.
+
+    Returns the version to offer, and the result to report if the region still waits for the replacement.
+    """
     federation, settings = meta.view.federation(), meta.view.replication(bucket)
     if federation is None or (replacement := one.register.replacement) is None:
         return one, TAKEN
     decider = region_of(one.register.dot)
     knows_all = decider == federation.own.number or settings.holds_all(federation.own)
-    found = await _find(meta, bucket, one, deadline)
-    found = [entry for entry in found if knows_all or entry.register.dot == replacement.dot]
-    awaited = found + await _unsent_successors(meta, bucket, one, region, deadline)
+    entries = await _find_replacement(meta, bucket, one, deadline)
+    entries = [entry for entry in entries if knows_all or entry.register.dot == replacement.dot]
+    awaited = entries + await _find_unsent_successors(meta, bucket, one, region, deadline)
     for entry in sorted(awaited, key=lambda entry: entry.slot.name == NULL_VERSION):  # records come first
         query = GetDelivery(bucket=bucket, slot=entry.slot)
         delivery = await meta.read_key(bucket, entry.slot.key, query, deadline=deadline)
-        reached = region in delivery.reached
-        if region in delivery.left_out or (entry.register.deleted and reached):
+        is_delivered = region in delivery.reached
+        if region in delivery.left_out or (entry.register.deleted and is_delivered):
             continue
         is_overwrite = entry.slot.name == NULL_VERSION and entry.register.dot != replacement.dot
         one = replace(one, replacement_overwritten=is_overwrite)
-        if reached and not settings.holds(federation.own):
+        if is_delivered and not settings.holds(federation.own):
             return one, TAKEN  # no winner comes to a former holder, so the record stays open there
-        return one, failed(_missing(Conflict if region in delivery.refused else Unavailable))
-    if found or knows_all:
+        return one, failed(_missing_error(Conflict if region in delivery.refused else Unavailable))
+    if entries or knows_all:
         return replace(one, without_replacement=True), WANTED
     # A partial region cannot tell a replacement that is gone from one that it never got, so it leaves the tombstone to
     # the decider. If that is lost the two regions go on differing, and a dead letter tells the operator.
     is_lost = all(peer.state is RegionState.FENCED for peer in federation.peers() if peer.number == decider)
-    return one, failed(_missing(Conflict)) if is_lost and settings.holds(federation.own) and not forced else TAKEN
+    return one, failed(_missing_error(Conflict)) if is_lost and settings.holds(federation.own) and not forced else TAKEN
 
 
-async def _unsent_successors(
-    meta: MetaClient, bucket: str, one: Offered, region: RegionId, deadline: float
+async def _find_unsent_successors(
+    meta: MetaClient, bucket: str, tombstone: Offered, region: RegionId, deadline: float
 ) -> list[SharedEntry]:
     """Returns the records of writes that took the replacement's place and then lost, if the region lacks them."""
-    if (replacement := one.register.replacement) is None:
+    if (replacement := tombstone.register.replacement) is None:
         return []
-    key, dot = one.slot.key + replacement.suffix, replacement.dot
+    key, dot = tombstone.slot.key + replacement.suffix, replacement.dot
     page = await meta.read_key(bucket, key, SurveyKey(bucket=bucket, region=region, key=key), deadline=deadline)
     unsent = (seen.slot for seen in page.sightings if seen.delivery is not Delivery.ACKNOWLEDGED)
     slots = tuple(slot for slot in unsent if slot.name > displaced_name(dot))  # only later ones, so no wait is circular
@@ -89,20 +93,23 @@ async def _unsent_successors(
     return [entry for entry in answer.entries if _includes(entry.register, dot)]
 
 
-async def _find(meta: MetaClient, bucket: str, one: Offered, deadline: float) -> list[SharedEntry]:
+async def _find_replacement(meta: MetaClient, bucket: str, tombstone: Offered, deadline: float) -> list[SharedEntry]:
     """Returns the replacement, as a version or as a conflict record, and what may have taken its place."""
-    if (replacement := one.register.replacement) is None:
+    if (replacement := tombstone.register.replacement) is None:
         return []
-    key, dot = one.slot.key + replacement.suffix, replacement.dot
+    key, dot = tombstone.slot.key + replacement.suffix, replacement.dot
     slots = tuple(Slot(key=key, name=name) for name in (NULL_VERSION, dot, displaced_name(dot)))
     answer = await meta.read_key(bucket, key, FindEntries(bucket=bucket, slots=slots), deadline=deadline)
     return [entry for entry in answer.entries if _includes(entry.register, dot)]
 
 
 def _includes(register: Register, dot: Stamp) -> bool:
-    """A resolution that restores another version only sets the write aside, so the write's own record must arrive."""
+    """Returns whether the register is, or supersedes, the write `dot`.
+
+    A resolution that restores another version only sets the write aside, so the write's own record must arrive.
+    """
     return register.dot == dot or (has_seen(register, dot) if restores(register) else covers(register.vector, dot))
 
 
-def _missing(kind: type[DwError]) -> DwError:
+def _missing_error(kind: type[DwError]) -> DwError:
     return kind("geo.replacement_missing", "the region keeps the conflict record until its replacement has arrived")

@@ -1,4 +1,4 @@
-"""Finds out when a region that was added has all older objects of a bucket. It reads through until then.
+"""Detects when a newly added region has all of a bucket's existing objects. Until then, it reads through.
 
 This goes bucket by bucket. The job in `dwd.regions.failover.seed_job` waits for all of them before a new region takes
 clients.
@@ -30,7 +30,11 @@ LOOK_SECONDS = 2.0
 
 @frozen
 class SeededAnswer:
-    """`sent`: the caller has all changes up to `mark` but dead letters. `whole`: the responder is a seeded holder."""
+    """The progress of seeding one bucket.
+
+    `sent` means that the caller has all changes up to `mark`, except dead letters. `whole` means that the responder has
+    a complete copy.
+    """
 
     mark: int
     sent: bool
@@ -39,7 +43,7 @@ class SeededAnswer:
 
 @frozen
 class AskSeeded(Ask[SeededAnswer]):
-    """Asks whether a region has sent a bucket up to the `mark` of its first answer; 0 stands for all that it has."""
+    """Asks whether a region has sent a bucket's changes up to `mark`, from its first answer. 0 means all changes."""
 
     bucket: str
     identity: int
@@ -60,7 +64,7 @@ class SeedWatch:
         links.serve(AskSeeded, self._answer)
 
     def control_changed(self) -> None:
-        """Has the buckets looked at again."""
+        """Makes the next run recheck all buckets."""
         self._control += 1
 
     async def work(self) -> Progress:
@@ -68,13 +72,13 @@ class SeedWatch:
         if federation is None or control == self._quiet_at or not self._meta.leads(CONTROL_GROUP):
             return Progress.IDLE
         marks: dict[AskSeeded, dict[RegionId, int]] = {}
-        away: set[RegionId] = set()
+        unreachable: set[RegionId] = set()
         for row in (row for page in view.bucket_pages() for row in page):
             settings = shard_config.readable_replication(view, row.name)
             if settings is not None and (seeding := open_seeding(view, federation.own, settings, row.name)):
                 ask = AskSeeded(bucket=row.name, identity=view.shared_bucket(row.name), seeding=seeding, mark=0)
                 marks[ask] = self._marks.get(ask, {})
-                if await self._has_ended(ask, settings.lenders(federation, seeding=True), marks[ask], away):
+                if await self._has_ended(ask, settings.lenders(federation, seeding=True), marks[ask], unreachable):
                     await self._meta.set_bucket_document(
                         row.name, SEEDED, seeding.encode(), fenced=False, deadline=self._soon()
                     )
@@ -83,11 +87,11 @@ class SeedWatch:
         return Progress.IDLE
 
     async def _has_ended(
-        self, ask: AskSeeded, lenders: tuple[Region, ...], marks: dict[RegionId, int], away: set[RegionId]
+        self, ask: AskSeeded, sources: tuple[Region, ...], marks: dict[RegionId, int], unreachable: set[RegionId]
     ) -> bool:
-        """Waits for a region that does not answer only where no other has the whole bucket."""
+        """Returns whether seeding is done. A silent region blocks that only if no other has the whole bucket."""
         answers: list[SeededAnswer] = []
-        for region in (one for one in lenders if one.number not in away):
+        for region in (source for source in sources if source.number not in unreachable):
             try:
                 marked = replace(ask, mark=marks.get(region.number, 0))
                 answers.append(await self._links.ask(region, marked, deadline=self._soon()))
@@ -96,9 +100,9 @@ class SeedWatch:
                 raise
             except DwError as error:
                 if error.code == "federation.unreachable":
-                    away.add(region.number)
-        whole = [one for one in answers if one.whole]
-        return all(one.sent for one in whole or answers) and bool(whole or len(answers) == len(lenders))
+                    unreachable.add(region.number)
+        complete = [reply for reply in answers if reply.whole]
+        return all(reply.sent for reply in complete or answers) and bool(complete or len(answers) == len(sources))
 
     async def _answer(self, asking: Region, ask: AskSeeded) -> SeededAnswer:
         meta, view, deadline = self._meta, self._meta.view, self._soon()
@@ -112,9 +116,9 @@ class SeedWatch:
             if share is None or share.adopting or share.identity != ask.identity:
                 raise not_shared(row.name)
             head = max(head, share.head)
-        owed = await backlogs(meta, bucket=row.name, without_parked=True, deadline=deadline)
+        pending = await backlogs(meta, bucket=row.name, without_parked=True, deadline=deadline)
         mark = ask.mark or head
-        sent = not any(one.region == asking.number and one.oldest <= mark for one in owed)
+        sent = not any(backlog.region == asking.number and backlog.oldest <= mark for backlog in pending)
         return SeededAnswer(mark=mark if seeded else 0, sent=sent, whole=seeded and settings.holds_all(federation.own))
 
     def _soon(self) -> float:

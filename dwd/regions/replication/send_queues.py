@@ -1,4 +1,4 @@
-"""Sends one turn of a bucket's changes to a region, from one of three independent queues.
+"""Sends a bucket's changes to a region for one turn (a time slice), from one of three independent queues.
 
     FEED    follows the shard's changes: deletions, edits and inline objects. The rest goes to the retry queue.
     SMALL   sends retry-queue entries of up to one block.
@@ -29,20 +29,20 @@ from dwd.regions.replication.object_replicator import LOCAL_SECONDS, ObjectRepli
 from dwd.runtime.concurrency import first_error, for_each_concurrent
 
 RELAY_MS = 3_000
-"""Bytes that came from another region are passed on only after this: their own region is sending them too."""
+"""The delay before forwarding data from another region, because its origin is sending it too."""
 DEFERRED_MS_MIN, DEFERRED_MS_MAX = 250, 60_000
 """A change that was deferred waits half its age, within these bounds."""
 PARKED_MS = 600_000
 """Dead letters are tried again this often: a lock may have ended, or a quota grown."""
 KEY_REFUSALS = ("objects.no_such_named_key", "objects.named_key_disabled")
-"""A young change with one of these is tried again sooner, because the key or its new state may be on its way."""
+"""The errors after which a recent change is retried sooner, because the encryption key may still be replicating."""
 SMALL_AT_ONCE = 32
 LARGE_AT_ONCE = 2
-"""These count the objects of one batch. A turn has a batch for each block that fits the window."""
+"""The concurrent objects per batch. A turn runs one batch for each block that fits in the window."""
 SMALL_BATCHES_MAX = 4
 PAGES_AT_ONCE = 3
 REFILL_SECONDS, REFILL_EMPTY_SECONDS = 0.1, 0.5
-"""How often a turn looks for more entries, and how often once it has taken all that were due."""
+"""How often a turn polls for more entries: normally, and after a poll that found none."""
 
 
 class SendQueue(Enum):
@@ -98,14 +98,14 @@ async def _send_page(
 
 async def _offer_page(replicator: ObjectReplicator, cursor: Stamp, page: FeedAnswer) -> AdvanceFeed:
     clock, bucket, region = replicator.context.clock, replicator.row.name, replicator.region.number
-    owed: list[Debt] = []
+    retries: list[Debt] = []
     for parcel, answer in zip(page.parcels, await replicator.offer(page.parcels), strict=True):
         if answer.reception is not Reception.TAKEN:
             earliest = clock.unix_ms() + (0 if parcel.entry.source == HERE else RELAY_MS)
-            owed.append(_again(Debt(slot=parcel.entry.slot, changed=parcel.entry.changed), answer, earliest))
+            retries.append(_again(Debt(slot=parcel.entry.slot, changed=parcel.entry.changed), answer, earliest))
     if cursor < page.sifted:
-        owed = await vouch_for(replicator, owed, page.sifted)
-    return AdvanceFeed(bucket=bucket, region=region, after=cursor, until=page.until, owed=tuple(owed))
+        retries = await vouch_for(replicator, retries, page.sifted)
+    return AdvanceFeed(bucket=bucket, region=region, after=cursor, until=page.until, owed=tuple(retries))
 
 
 async def send_queued(replicator: ObjectReplicator, group: GroupId, *, large: bool) -> None:
@@ -130,7 +130,7 @@ async def send_queued(replicator: ObjectReplicator, group: GroupId, *, large: bo
                     for first in range(0, len(unsent), batch_size):
                         batch = unsent[first : first + batch_size]
                         task = tasks.create_task(_send_batch(replicator, group, batch, large=large))
-                        sending[task] = [debt.slot for debt, _ in batch]
+                        sending[task] = [queued.slot for queued, _ in batch]
                     pause = REFILL_SECONDS if unsent else REFILL_EMPTY_SECONDS
                 if sending:
                     await asyncio.wait(sending, timeout=pause)
@@ -141,14 +141,14 @@ async def send_queued(replicator: ObjectReplicator, group: GroupId, *, large: bo
         raise first_error(failures) from failures
 
 
-async def _ask_first(
+async def _offer_without_content(
     replicator: ObjectReplicator, batch: Sequence[tuple[Debt, SharedEntry]], *, large: bool
 ) -> list[Acknowledgement]:
-    """Spends a round trip to save the bytes that the region got elsewhere.
+    """Offers only metadata first, to avoid sending bytes that the region already got elsewhere.
 
-    A large version asks anyway, to learn where to resume. That is enough unless it failed before or is a replacement.
+    Large versions skip this, since they ask where to resume anyway, unless they failed before or involve a replacement.
     """
-    if large and not any(debt.reason or entry.register.replacement is not None for debt, entry in batch):
+    if large and not any(queued.reason or entry.register.replacement is not None for queued, entry in batch):
         return [WANTED] * len(batch)
     return await replicator.offer([Parcel(entry=entry) for _, entry in batch])
 
@@ -157,22 +157,22 @@ async def _send_batch(
     replicator: ObjectReplicator, group: GroupId, batch: Sequence[tuple[Debt, SharedEntry]], *, large: bool
 ) -> None:
     meta, clock = replicator.context.meta, replicator.context.clock
-    bucket, region, debts = replicator.row.name, replicator.region.number, [debt for debt, _ in batch]
-    answers = dict(zip(debts, await _ask_first(replicator, batch, large=large), strict=True))
-    for debt in debts:
-        if has_outlived_bucket(debt.reason) and not debt.forced and answers[debt].reception is not Reception.TAKEN:
-            answers[debt] = OUTLIVED_BUCKET
+    bucket, region, queued = replicator.row.name, replicator.region.number, [item for item, _ in batch]
+    answers = dict(zip(queued, await _offer_without_content(replicator, batch, large=large), strict=True))
+    for item in queued:
+        if has_outlived_bucket(item.reason) and not item.forced and answers[item].reception is not Reception.TAKEN:
+            answers[item] = OUTLIVED_BUCKET
 
-    async def carry(debt: Debt) -> None:
-        answers[debt] = await replicator.carry(debt.slot, forced=debt.forced)
+    async def send(item: Debt) -> None:
+        answers[item] = await replicator.carry(item.slot, forced=item.forced)
 
-    wanted = [debt for debt, answer in answers.items() if answer.reception is Reception.WANTED]
-    await for_each_concurrent(wanted, carry, at_once=min(len(wanted), SMALL_AT_ONCE))
-    paid = tuple(debt for debt, answer in answers.items() if answer.reception is Reception.TAKEN)
-    owed = tuple(
-        _again(debt, one, clock.unix_ms()) for debt, one in answers.items() if one.reception is not Reception.TAKEN
+    wanted = [item for item, answer in answers.items() if answer.reception is Reception.WANTED]
+    await for_each_concurrent(wanted, send, at_once=min(len(wanted), SMALL_AT_ONCE))
+    delivered = tuple(item for item, answer in answers.items() if answer.reception is Reception.TAKEN)
+    retries = tuple(
+        _again(item, ack, clock.unix_ms()) for item, ack in answers.items() if ack.reception is not Reception.TAKEN
     )
-    settle = SettleDebts(bucket=bucket, region=region, paid=paid, owed=owed)
+    settle = SettleDebts(bucket=bucket, region=region, paid=delivered, owed=retries)
     await meta.shard(group, settle, deadline=clock.monotonic() + LOCAL_SECONDS)
 
 
@@ -185,5 +185,5 @@ def _again(debt: Debt, answer: Acknowledgement, earliest_unix_ms: int) -> Debt:
         Reception.DEFERRED: min(max(age_ms // 2, DEFERRED_MS_MIN), DEFERRED_MS_MAX),
         Reception.REFUSED: min(max(age_ms // 2, DEFERRED_MS_MIN), PARKED_MS) if awaits_key else PARKED_MS,
     }[answer.reception]
-    parked, reason = answer.reception is Reception.REFUSED, answer.reason[:REASON_CHARACTERS_MAX]
-    return replace(debt, due_unix_ms=earliest_unix_ms + pause_ms, reason=reason, parked=parked)
+    refused, reason = answer.reception is Reception.REFUSED, answer.reason[:REASON_CHARACTERS_MAX]
+    return replace(debt, due_unix_ms=earliest_unix_ms + pause_ms, reason=reason, parked=refused)

@@ -37,7 +37,7 @@ DELAY_SECONDS_MAX = 2.0
 
 @dataclass(slots=True, kw_only=True, eq=False)
 class Reservation:
-    """The place of one request in the window, with the window's counters at its admission."""
+    """One request's share of the window, with the window's counters at the time of its admission."""
 
     size: int
     flow: Hashable
@@ -48,7 +48,7 @@ class Reservation:
 
 
 class SendWindow:
-    """Is shared by all buckets and shards that a node sends to one region. Callers bound the number of waiters."""
+    """The window for all buckets and shards that a node sends to one region. Callers limit the number of waiters."""
 
     def __init__(self) -> None:
         self._waiting: dict[Hashable, deque[Reservation]] = {}

@@ -1,1 +1,1 @@
-"""Notices that this region runs on old disks, and catches it up. docs/design/regions.md gives the reasons."""
+"""Detects that this region was rolled back to stale disks, and catches it up. See docs/design/regions.md."""

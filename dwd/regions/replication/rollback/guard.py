@@ -1,4 +1,4 @@
-"""Links over which nothing passes while this region's disks may be old."""
+"""Blocks requests to and from other regions while this region's disks may be stale."""
 
 from __future__ import annotations
 
@@ -13,14 +13,14 @@ from dwd.regions.replication.object_replicator import LOCAL_SECONDS
 
 
 class Requirement(Protocol):
-    """Raises DwError where nothing may be exchanged with the peer."""
+    """A check that raises DwError if traffic with the peer is not allowed."""
 
     async def __call__(self, peer: Region, *, deadline: float) -> None: ...
 
 
 @frozen(kw_only=False)
 class GuardedLinks:
-    """Implements `Links`. `require` comes before each question and before each answer."""
+    """Implements `Links`, and calls `require` before sending or serving each request."""
 
     links: Links
     require: Requirement

@@ -1,4 +1,4 @@
-"""Deletes from old disks what a peer had got from them and has deleted since.
+"""Removes versions from stale disks that a peer had received and has since deleted.
 
 Invariants:
 * a version goes only if it had reached the peer, and the peer holds the whole bucket. What was never sent stays;
@@ -50,7 +50,7 @@ _PURGED = counter(
 
 @frozen
 class Purge:
-    """Purges one bucket. The federation config and the accounts of the peer have been merged before."""
+    """Purges one bucket. The peer's federation config and accounts must already be merged."""
 
     meta: MetaClient
     links: Links
@@ -62,7 +62,7 @@ class Purge:
     identity: int
 
     async def run(self) -> None:
-        """Raises DwError where the bucket has to be tried again."""
+        """Deletes the local versions that the peer has deleted. Raises DwError if the purge must be retried."""
         view, name = self.meta.view, self.row.name
         settings = view.replication(name)
         if (pact := view.pact(name)) and pact.state is not PactState.OPENING and settings.holds(self.peer):
@@ -75,18 +75,21 @@ class Purge:
         except Conflict as error:
             if error.code == BUCKET_GONE:  # only this peer's word counts: another may have deleted it while empty
                 async for page in Trees(self.meta, self.clock).pages(self.peer, name, self.identity):
-                    await self._delete([one for one in page if self._was_delivered(one)])
+                    await self._delete([entry for entry in page if self._was_delivered(entry)])
             elif error.code != NOT_WHOLE:
                 raise
 
     async def withdraw_unvoted(self, pact: Pact) -> None:
-        """Withdraws what disks older than the strong config wrote without a vote. Objects become conflict records."""
+        """Withdraws writes made without a vote, on disks from before the bucket became strongly consistent.
+
+        The withdrawn objects become conflict records.
+        """
         name, trees = self.row.name, Trees(self.meta, self.clock)
         if await self._is_founded(pact):
             return
         await trees.nodes(name, self.identity)  # raises until every version has its entry
         async for page in trees.pages(self.peer, name, self.identity):
-            if copies := await self._unvoted(page):
+            if copies := await self._find_unvoted(page):
                 if any(copy.lost_to for copy in copies):
                     text = (
                         f"Writes and deletions made on outdated disks in the strong bucket {name} were "
@@ -103,38 +106,48 @@ class Purge:
         return (await self.meta.read_key(pact.bucket, "", query, deadline=self._soon())).founded > 0
 
     def _with_voter(self, pact: Pact) -> Purge:
-        """A peer that joined after the strong config may lack the earlier objects, so a voter is asked instead.
+        """Returns a purge that consults a voter, since a peer that joined the strong bucket later may lack objects.
 
-        If all voters are failed over the peer is asked after all, and what it lacks becomes a conflict record.
+        If all voters are fenced, the peer is used anyway, and what it lacks becomes a conflict record.
         """
         federation = self.meta.view.federation()
-        voters = [one for one in (federation.peers() if federation else ()) if one.number in pact.holders]
+        voters = [peer for peer in (federation.peers() if federation else ()) if peer.number in pact.holders]
         if self.peer.number in pact.holders or not voters:
             return self
-        unfenced = (one for one in voters if one.state is not RegionState.FENCED)
-        return replace(self, peer=max(unfenced, key=lambda one: one.takes_writes, default=self.peer), heard=Watermark())
+        unfenced = (peer for peer in voters if peer.state is not RegionState.FENCED)
+        return replace(
+            self, peer=max(unfenced, key=lambda peer: peer.takes_writes, default=self.peer), heard=Watermark()
+        )
 
-    async def _unvoted(self, page: Sequence[Sighting]) -> list[Copy]:
-        """All writes before the strong config reached the peer, which has seen them or forgotten their deletion."""
+    async def _find_unvoted(self, page: Sequence[Sighting]) -> list[Copy]:
+        """Returns this region's unreplicated writes in the page that the peer has not seen.
+
+        All writes from before the bucket became strong reached the peer. It has either seen them or collected their
+        tombstones.
+        """
         lowest = lowest_dot(self.own.number)
-        own = (one for one in page if region_of(one.dot) == self.own.number and not is_displaced(one.slot.name))
-        unsent = [one for one in own if one.delivery is not Delivery.ACKNOWLEDGED and one.dot != lowest]
-        found = await find_entries(self.meta, self.row.name, (one.slot for one in unsent), deadline=self._soon())
-        if not (unsent := [one for one in unsent if one.slot in found and found[one.slot].source == HERE]):
+        own = (entry for entry in page if region_of(entry.dot) == self.own.number and not is_displaced(entry.slot.name))
+        unsent = [entry for entry in own if entry.delivery is not Delivery.ACKNOWLEDGED and entry.dot != lowest]
+        local = await find_entries(self.meta, self.row.name, (entry.slot for entry in unsent), deadline=self._soon())
+        if not (unsent := [entry for entry in unsent if entry.slot in local and local[entry.slot].source == HERE]):
             return []
         try:
-            unsent = [one for one, held in await self._ask(unsent) if not covers((held.dot, *held.vector), one.dot)]
+            unsent = [
+                entry
+                for entry, remote in await self._ask(unsent)
+                if not covers((remote.dot, *remote.vector), entry.dot)
+            ]
         except Conflict as error:
             if error.code != NOT_WHOLE:  # it may be waiting for this region, and sends again what it has
                 raise
         return [
             Copy(
-                slot=one.slot,
-                changed=one.changed,
+                slot=entry.slot,
+                changed=entry.changed,
                 withdrawn=True,
-                lost_to=NO_DOT if self.heard.covers(one.changed) else lowest,
+                lost_to=NO_DOT if self.heard.covers(entry.changed) else lowest,
             )
-            for one in unsent
+            for entry in unsent
         ]
 
     async def _withdraw(self, copies: Iterable[Copy]) -> None:
@@ -149,69 +162,77 @@ class Purge:
             identity=self.identity,
             mend=False,
             found=BucketDiff(bucket=self.row.name, region=self.peer),
-            on_unmatched=self._judge,
+            on_unmatched=self._purge_unmatched,
         )
         await comparison.run(0, pause_at=float("inf"))
 
-    async def _judge(self, unmatched: Sequence[Sighting]) -> None:
-        """A later write of the peer is merged as usual, unless a deletion before it may have been forgotten."""
-        if doubted := [one for one in unmatched if self._was_delivered(one)]:
-            pairs = list(await self._ask(doubted))
-            await self._delete([one for one, held in pairs if self._was_deleted(one, held)])
-            overruled = {one: held.dot for one, held in pairs if held.has_overruled(one) and not self._came_later(one)}
-            if overruled and not self.meta.view.pact(self.row.name):
-                await self._keep_closed(overruled)
+    async def _purge_unmatched(self, unmatched: Sequence[Sighting]) -> None:
+        """Deletes the entries that the peer has deleted.
 
-    async def _keep_closed(self, overruled: Mapping[Sighting, Stamp]) -> None:
-        """Fetching a resolution makes a record of the winner here. A tombstone prevents that if the peer has closed it.
-
-        Each winner comes with the dot of its resolution. No record of it was closed before that.
+        A later write by the peer is merged as usual, unless it may follow a deletion whose tombstone was collected.
         """
-        found = await find_entries(self.meta, self.row.name, (one.slot for one in overruled), deadline=self._soon())
-        same = [one for one in overruled if one.slot in found and found[one.slot].changed == one.changed]
-        records = [replace(one, slot=replace(one.slot, name=displaced_name(one.dot))) for one in same]
+        if delivered := [entry for entry in unmatched if self._was_delivered(entry)]:
+            pairs = list(await self._ask(delivered))
+            await self._delete([entry for entry, held in pairs if self._was_deleted(entry, held)])
+            overruled = {
+                entry: held.dot for entry, held in pairs if held.has_overruled(entry) and not self._predates_peer(entry)
+            }
+            if overruled and not self.meta.view.pact(self.row.name):
+                await self._keep_conflicts_resolved(overruled)
+
+    async def _keep_conflicts_resolved(self, overruled: Mapping[Sighting, Stamp]) -> None:
+        """Writes tombstones for conflict records that the peer has closed, so that catching up does not recreate them.
+
+        `overruled` maps each former winner to the write ID of its resolution. Its record cannot have been closed
+        earlier.
+        """
+        local = await find_entries(self.meta, self.row.name, (entry.slot for entry in overruled), deadline=self._soon())
+        unchanged = [entry for entry in overruled if entry.slot in local and local[entry.slot].changed == entry.changed]
+        records = [replace(entry, slot=replace(entry.slot, name=displaced_name(entry.dot))) for entry in unchanged]
         closed = [
-            replace(found[one.slot], slot=record.slot)
-            for one, (record, held) in zip(same, await self._ask(records), strict=True)
-            if self._was_deleted(record if held.dot else replace(record, dot=overruled[one]), held)
+            replace(local[entry.slot], slot=record.slot)
+            for entry, (record, held) in zip(unchanged, await self._ask(records), strict=True)
+            if self._was_deleted(record if held.dot else replace(record, dot=overruled[entry]), held)
         ]
-        await for_each_concurrent(closed, self._bury, at_once=min(len(closed), MERGES_AT_ONCE))
+        await for_each_concurrent(closed, self._write_tombstone, at_once=min(len(closed), MERGES_AT_ONCE))
 
     async def _ask(self, doubted: Sequence[Sighting]) -> Iterator[tuple[Sighting, Held]]:
-        ask = AskAboutCopies(bucket=self.row.name, identity=self.identity, slots=tuple(one.slot for one in doubted))
+        ask = AskAboutCopies(bucket=self.row.name, identity=self.identity, slots=tuple(entry.slot for entry in doubted))
         return (await self.links.ask(self.peer, ask, deadline=self.clock.monotonic() + ASK_SECONDS)).paired(doubted)
 
-    def _was_deleted(self, one: Sighting, held: Held) -> bool:
-        if held.has_replacement:
+    def _was_deleted(self, local: Sighting, remote: Held) -> bool:
+        if remote.has_replacement:
             return False  # the fetch brings this tombstone, after the replacement
-        forgotten = held.may_have_deleted(one) or held.may_follow_deletion_of(one)
-        return forgotten or held.has_deleted(one) or (self._came_later(one) and not held.dot)
+        forgotten = remote.may_have_deleted(local) or remote.may_follow_deletion_of(local)
+        return forgotten or remote.has_deleted(local) or (self._predates_peer(local) and not remote.dot)
 
-    def _came_later(self, one: Sighting) -> bool:
-        """A peer that came after the version was written may never have had its tombstone, or its conflict record."""
-        return stamp_ms(one.dot) < max(self._added_unix_ms(), self.peer.joined_unix_ms)
+    def _predates_peer(self, entry: Sighting) -> bool:
+        """Returns whether the peer joined after the write. It may then never have had its tombstone or record."""
+        return stamp_ms(entry.dot) < max(self._added_unix_ms(), self.peer.joined_unix_ms)
 
     def _added_unix_ms(self) -> int:
         return dict(self.meta.view.replication(self.row.name).added).get(self.peer.name, 0)
 
-    def _was_delivered(self, one: Sighting) -> bool:
-        if one.deleted or one.left_out:
+    def _was_delivered(self, entry: Sighting) -> bool:
+        if entry.deleted or entry.left_out:
             return False
-        sent_later = self.heard.covers(one.changed) and self._added_unix_ms() < self.heard.uptimes[-1].until_unix_ms
-        return one.delivery is Delivery.ACKNOWLEDGED or sent_later
+        sent_later = self.heard.covers(entry.changed) and self._added_unix_ms() < self.heard.uptimes[-1].until_unix_ms
+        return entry.delivery is Delivery.ACKNOWLEDGED or sent_later
 
     async def _delete(self, gone: Sequence[Sighting]) -> None:
         if pact := self.meta.view.pact(self.row.name):
             # Votes tell a founded holder of all deletions. Any other region fails here until it is finalized.
             if self.meta.version(CONTROL_GROUP) >= DROP_COPIES_VERSION or not await self._is_founded(pact):
-                await self._withdraw(Copy(slot=one.slot, changed=one.changed, withdrawn=True) for one in gone)
+                await self._withdraw(Copy(slot=entry.slot, changed=entry.changed, withdrawn=True) for entry in gone)
                 _PURGED.add(len(gone))
             return
-        found = await find_entries(self.meta, self.row.name, (one.slot for one in gone), deadline=self._soon())
-        same = [found[one.slot] for one in gone if one.slot in found and found[one.slot].changed == one.changed]
-        await for_each_concurrent(same, self._bury, at_once=min(len(same), MERGES_AT_ONCE))
+        local = await find_entries(self.meta, self.row.name, (entry.slot for entry in gone), deadline=self._soon())
+        unchanged = [
+            local[entry.slot] for entry in gone if entry.slot in local and local[entry.slot].changed == entry.changed
+        ]
+        await for_each_concurrent(unchanged, self._write_tombstone, at_once=min(len(unchanged), MERGES_AT_ONCE))
 
-    async def _bury(self, entry: SharedEntry) -> None:
+    async def _write_tombstone(self, entry: SharedEntry) -> None:
         old, row = entry.register, self.row
         dot = next_dot(old.newest, stamp_of(self.clock.unix_ms()), self.own.number)
         tombstone = overwrite(old, dot, deleted=True)
@@ -228,7 +249,7 @@ class Purge:
             source=self.peer.number,
             vouched=dot,
         )
-        with suppress(PermissionDenied):  # compliance binds it, so the peer has lost it and gets it again
+        with suppress(PermissionDenied):  # a compliance lock protects it, so the peer has lost it and gets it again
             await self.meta.keyed(command, deadline=self._soon())
             _PURGED.add()
 

@@ -1,11 +1,12 @@
-"""Watermarks: numbers that a region stores first and tells a peer afterwards.
+"""Detects stale disks with watermarks: counters that a region first stores, and then sends to a peer.
 
-A peer that remembers a higher one than the region has stored proves that the region's disks are old.
+If a peer remembers a higher watermark than the region has stored, the region's disks are stale.
 
-Invariants:
-* a region stores the next number only after the peer has shown none that is higher, so running on hides nothing;
-* only one copy of a region runs at a time. So what was written during a watermark's uptimes lay on the disks whose
-  backlogs it tells of.
+Invariant: a region increments its counter only after checking that the peer has no higher one. So continuing to run
+cannot hide a rollback.
+
+Invariant: only one copy of a region runs at a time. So all writes during a watermark's uptimes were on the disks whose
+backlogs it describes.
 """
 
 from __future__ import annotations
@@ -39,14 +40,14 @@ RETRY_SECONDS = 0.2
 CONFIRM_SECONDS = 1.0
 UPTIMES_MAX = 32
 UNNOTED_MS_MAX = 15_000
-"""A region notes its uptime within 10 s of a change. So what it had not noted at a stop is no older than this."""
+"""The longest uptime that can be unrecorded at a stop. A region records its uptime within 10 s of a change."""
 
 _log = structlog.get_logger("dwd.geo")
 
 
 @frozen
 class Uptime:
-    """A time in which the region ran on these disks, or on those that they stem from."""
+    """A period in which the region ran on these disks, or on the disks that they were copied from."""
 
     from_unix_ms: int
     until_unix_ms: int
@@ -54,7 +55,7 @@ class Uptime:
 
 @frozen
 class Watermark:
-    """How far a region had come. `uptimes` are the latest ones, oldest first."""
+    """A region's progress, as reported to a peer. `uptimes` holds the most recent periods, oldest first."""
 
     number: int = 0
     uptimes: tuple[Uptime, ...] = ()
@@ -63,15 +64,15 @@ class Watermark:
     def covers(self, changed: Stamp) -> bool:
         """Returns whether the peer had acknowledged a change that was made at this position.
 
-        Positions follow the dots of other regions, so they can be ahead of the clock. No copy starts within that skew.
+        Positions follow other regions' timestamps, so they can be ahead of the clock. No copy starts within that skew.
         """
         unix_ms = stamp_ms(changed)
-        in_uptime = any(one.from_unix_ms <= unix_ms <= one.until_unix_ms + SKEW_MS_MAX for one in self.uptimes)
+        in_uptime = any(span.from_unix_ms <= unix_ms <= span.until_unix_ms + SKEW_MS_MAX for span in self.uptimes)
         return in_uptime and changed <= self.delivered
 
     def stopped_at(self, unix_ms: int) -> Watermark:
-        """Returns it with the last seconds up to the last entry that a node's disks had at its next start."""
-        earlier = tuple(one for one in self.uptimes if one.from_unix_ms <= unix_ms)
+        """Returns a copy whose uptimes include the seconds before `unix_ms`, the time of a node's last log entry."""
+        earlier = tuple(span for span in self.uptimes if span.from_unix_ms <= unix_ms)
         if not earlier or earlier[-1].until_unix_ms >= unix_ms:
             return self
         last = Uptime(from_unix_ms=max(earlier[-1].until_unix_ms, unix_ms - UNNOTED_MS_MAX), until_unix_ms=unix_ms)
@@ -79,9 +80,9 @@ class Watermark:
         return replace(self, uptimes=(*noted, *self.uptimes[len(earlier) :]))
 
     def extended(self, latest: Uptime) -> Watermark:
-        """Returns it with one more uptime, which takes in those that it overlaps."""
-        earlier = [one for one in self.uptimes if one.until_unix_ms < latest.from_unix_ms]
-        began = min(one.from_unix_ms for one in (latest, *self.uptimes[len(earlier) :]))
+        """Returns a copy with one more uptime, merged with those that it overlaps."""
+        earlier = [span for span in self.uptimes if span.until_unix_ms < latest.from_unix_ms]
+        began = min(span.from_unix_ms for span in (latest, *self.uptimes[len(earlier) :]))
         return replace(self, uptimes=(*earlier, replace(latest, from_unix_ms=began))[-UPTIMES_MAX:])
 
 
@@ -95,7 +96,7 @@ class WatermarkAnswer:
 
 @frozen
 class TellWatermark(Ask[WatermarkAnswer]):
-    """Has a region remember the caller's watermark. With number 0 it only asks."""
+    """Asks a region to store the caller's watermark. With number 0, it only reads the stored one."""
 
     audience: ClassVar[Audience] = Audience.STALE
     watermark: Watermark
@@ -109,59 +110,59 @@ class Behind:
 
 
 class Watermarks:
-    """Any node asks and answers. Methods raise as `Links.ask` and `MetaClient` do."""
+    """Stores, sends and checks watermarks on any node. Methods raise whatever `Links.ask` and `MetaClient` raise."""
 
     def __init__(self, *, meta: MetaClient, links: Links, clock: Clock) -> None:
         self._meta, self._links, self._clock = meta, links, clock
-        self._told = Records("watermark-told", Watermark, meta=meta, clock=clock)
-        self._heard = Records("watermark-heard", Watermark, meta=meta, clock=clock)
+        self._sent_watermarks = Records("watermark-told", Watermark, meta=meta, clock=clock)
+        self._peer_watermarks = Records("watermark-heard", Watermark, meta=meta, clock=clock)
         self._behind = Records(BEHIND, Behind, meta=meta, clock=clock)
         self._started_unix_ms = clock.unix_ms()
         self._checked: set[RegionId] = set()
-        """The peers that were found to remember no later state. Disks change only while this node is stopped."""
+        """The peers confirmed to have no newer watermark. Disks can be swapped only while this node is stopped."""
         self._noted_stop_unix_ms: int | None = None
-        self._found_old = False
+        self._found_stale = False
         self._started_alone = False
         links.serve(TellWatermark, self._answer)
 
     def behind(self) -> dict[Region, Behind]:
-        """Returns the peers that this region has to catch up with, as the local control state has them."""
-        known = {one.name: one.value for one in self._behind.known(self._meta.view)}
-        return {peer: known[peer.cluster] for peer in self._federation().peers() if peer.cluster in known}
+        """Returns the peers that this region has to catch up with, according to the local control state."""
+        by_cluster = {record.name: record.value for record in self._behind.known(self._meta.view)}
+        return {peer: by_cluster[peer.cluster] for peer in self._federation().peers() if peer.cluster in by_cluster}
 
     def removed_while_behind(self) -> dict[Region, Behind]:
         """Returns the peers that were removed before this region had caught up with them."""
-        members = {one.cluster for one in self.behind()}
-        known = {one.name: one.value for one in self._behind.known(self._meta.view) if one.name not in members}
-        return {one: known[one.cluster] for one in self._federation().charter.regions if one.cluster in known}
+        members = {peer.cluster for peer in self.behind()}
+        states = {row.name: row.value for row in self._behind.known(self._meta.view) if row.name not in members}
+        return {peer: states[peer.cluster] for peer in self._federation().charter.regions if peer.cluster in states}
 
     async def require_purged(self, peer: Region, *, deadline: float) -> None:
         """Raises Unavailable geo.old_disks while this region may hold what others have deleted."""
         if peer.number not in self._checked and not peer.witness and self.behind().get(peer) != Behind():
             await self.check(peer, deadline=deadline)  # also after a failover of the peer has ended the purge early
-        self._refuse(lambda one: not one.purged)
+        self._raise_if_behind(lambda state: not state.purged)
 
     async def require_current(self, peer: Region, *, deadline: float) -> None:
-        """Raises Unavailable geo.old_disks also while this region may lack what it had acknowledged."""
+        """Raises Unavailable geo.old_disks until this region is purged and has recovered all that it acknowledged."""
         await self.require_purged(peer, deadline=deadline)
-        self._refuse(lambda _: True)
+        self._raise_if_behind(lambda _: True)
 
     async def require_confirmed(self) -> None:
-        """Raises Unavailable unless some peer has been asked, and this region is purged."""
-        if self._is_alone():
+        """Raises Unavailable until a peer has checked this region's disks, and any purge has finished."""
+        if self._is_unconfirmed():
             await self._check_all()
-        if self._is_alone():
+        if self._is_unconfirmed():
             raise Unavailable("federation.unreachable", "no other region has responded since this node started")
-        self._refuse(lambda one: not one.purged)
+        self._raise_if_behind(lambda state: not state.purged)
 
     async def require_caught_up(self) -> None:
-        """Raises Unavailable also during the fetch, when conflict records that a peer has closed may still be open."""
+        """Raises Unavailable until catch-up ends. Before that, conflicts that a peer has resolved may be open here."""
         await self.require_confirmed()
-        self._refuse(lambda _: True)
+        self._raise_if_behind(lambda _: True)
 
     def why_unconfirmed(self) -> str:
-        """Returns a reason from a start at which no peer answered, until one does or all are failed over."""
-        if not (self._started_alone and self._is_alone()):
+        """Returns a reason if no peer has answered since startup and not all are fenced, or else an empty string."""
+        if not (self._started_alone and self._is_unconfirmed()):
             return ""
         return (
             f"the disks of region {self._federation().own.name} are unconfirmed and may be outdated: no other "
@@ -180,42 +181,45 @@ class Watermarks:
                 await self._check_all()
                 done.set()
         self._started_alone = True
-        while self._is_alone():
+        while self._is_unconfirmed():
             await asyncio.sleep(CONFIRM_SECONDS)
             await self._check_all()
         self._started_alone = False
 
     async def check(self, peer: Region, *, deadline: float) -> WatermarkAnswer | None:
-        """Returns None unless the peer proves that the disks are old. Then every node is told by a record."""
-        answer, told = await self._ask(peer, Watermark(), deadline), await self._last_told(peer)
-        if answer.heard.number <= told.number:
+        """Returns the peer's answer if it proves that the disks are stale, and otherwise None.
+
+        A rollback is recorded in the control group, so that every node learns of it.
+        """
+        answer, sent = await self._ask(peer, Watermark(), deadline), await self._last_told(peer)
+        if answer.heard.number <= sent.number:
             self._checked.add(peer.number)
             return None
-        known = await self._behind.find(peer.cluster)
-        if known is None or known.value.purged:
+        record = await self._behind.find(peer.cluster)
+        if record is None or record.value.purged:
             text = (
                 f"The disks of this region are outdated: region {peer.name} has seen a newer state. Newer "
                 "multipart uploads and idempotency keys are lost, so a retried request can take effect twice"
             )
             event = RecordEvent(kind="region.old_disks", text=text, severity=Severity.WARNING)
-            await self._behind.put(peer.cluster, Behind(), expected=known.revision if known else ABSENT, event=event)
+            await self._behind.put(peer.cluster, Behind(), expected=record.revision if record else ABSENT, event=event)
             _log.warning("this region is running on outdated disks and is catching up", region=peer.name)
-        self._found_old = True
+        self._found_stale = True
         # What was written since the start has not been delivered, even where the clock was set back with the disks.
         delivered = min(answer.heard.delivered, stamp_of(self._started_unix_ms))
         return replace(answer, heard=replace(answer.heard, delivered=delivered))
 
     async def advance(self, peer: Region) -> None:
-        """Tells the peer the next watermark, unless the disks are old."""
+        """Sends the next watermark to the peer, unless the disks are stale."""
         if await self.check(peer, deadline=self._clock.monotonic() + ASK_SECONDS) is not None:
             return
-        told = await self.note_uptime(peer, step=1)
-        owed = [one.oldest for one in await backlogs(self._meta, deadline=self._soon()) if one.region == peer.number]
-        delivered = Stamp(min([stamp_of(told.uptimes[-1].until_unix_ms), *owed]) - 1)
-        await self._ask(peer, replace(told, delivered=delivered), self._soon())
+        watermark = await self.note_uptime(peer, step=1)
+        oldest = [lag.oldest for lag in await backlogs(self._meta, deadline=self._soon()) if lag.region == peer.number]
+        delivered = Stamp(min([stamp_of(watermark.uptimes[-1].until_unix_ms), *oldest]) - 1)
+        await self._ask(peer, replace(watermark, delivered=delivered), self._soon())
 
     async def note_stop(self) -> None:
-        """Stores until when this node's replicas ran before its start. After a power loss, only their logs know."""
+        """Records when this node's replicas last stopped. After a power loss, only their logs show that."""
         if (stopped_unix_ms := self._meta.stopped_unix_ms()) != self._noted_stop_unix_ms:
             with suppress(DwError):  # a control group that takes no writes must not hold reads up
                 for peer in self._peers():
@@ -228,19 +232,22 @@ class Watermarks:
         stopped_unix_ms = self._meta.stopped_unix_ms()
 
         def change(stored: Watermark | None) -> Watermark:
-            was = (stored or Watermark()).stopped_at(stopped_unix_ms)
-            return replace(was.extended(uptime), number=was.number + step)
+            previous = (stored or Watermark()).stopped_at(stopped_unix_ms)
+            return replace(previous.extended(uptime), number=previous.number + step)
 
-        return await self._told.update(self._pair(peer), change)
+        return await self._sent_watermarks.update(self._record_key(peer), change)
 
     async def note_purged(self, peer: Region, heard: Watermark) -> None:
-        """Goes on counting above the lost history, which may have stored one number more than the peer has heard."""
+        """Records that the purge is done, and raises the counter above that of the lost history.
+
+        The lost disks may have stored a number one higher than the peer received.
+        """
 
         def change(stored: Watermark | None) -> Watermark:
-            was = stored or Watermark()
-            return replace(was, number=max(was.number, heard.number + 1))
+            previous = stored or Watermark()
+            return replace(previous, number=max(previous.number, heard.number + 1))
 
-        await self._told.update(self._pair(peer), change)
+        await self._sent_watermarks.update(self._record_key(peer), change)
         await self._behind.put(peer.cluster, Behind(purged=True))
 
     async def end(self, peer: Region, text: str, severity: Severity) -> None:
@@ -257,9 +264,9 @@ class Watermarks:
         peers = self._peers()
         await for_each_concurrent(peers, check, at_once=len(peers))
 
-    def _is_alone(self) -> bool:
-        answered = self._checked or self._found_old
-        return not answered and any(one.state is not RegionState.FENCED for one in self._peers())
+    def _is_unconfirmed(self) -> bool:
+        answered = self._checked or self._found_stale
+        return not answered and any(peer.state is not RegionState.FENCED for peer in self._peers())
 
     def _peers(self) -> tuple[Region, ...]:
         federation = self._federation()
@@ -277,24 +284,26 @@ class Watermarks:
         if asker.witness:
             raise PermissionDenied("federation.witness", "a witness has no watermarks")
 
-        def higher(was: Watermark | None) -> Watermark:
-            return max(was or Watermark(), ask.watermark, key=lambda one: one.number)
+        def higher(stored: Watermark | None) -> Watermark:
+            return max(stored or Watermark(), ask.watermark, key=lambda mark: mark.number)
 
         if ask.watermark.number:
-            heard = await self._heard.update(self._pair(asker), higher)
+            heard = await self._peer_watermarks.update(self._record_key(asker), higher)
         else:
-            heard = kept.value if (kept := await self._heard.find(self._pair(asker))) else Watermark()
-        return WatermarkAnswer(heard=heard, behind=any(one.number == asker.number for one in self.behind()))
+            heard = (
+                record.value if (record := await self._peer_watermarks.find(self._record_key(asker))) else Watermark()
+            )
+        return WatermarkAnswer(heard=heard, behind=any(peer.number == asker.number for peer in self.behind()))
 
     async def _last_told(self, peer: Region) -> Watermark:
-        return kept.value if (kept := await self._told.find(self._pair(peer))) else Watermark()
+        return record.value if (record := await self._sent_watermarks.find(self._record_key(peer))) else Watermark()
 
-    def _refuse(self, blocks: Callable[[Behind], bool]) -> None:
-        if peers := [peer for peer, one in self.behind().items() if blocks(one)]:
+    def _raise_if_behind(self, blocks: Callable[[Behind], bool]) -> None:
+        if peers := [peer for peer, state in self.behind().items() if blocks(state)]:
             raise old_disks(self._federation().own, peers[0])
 
-    def _pair(self, peer: Region) -> str:
-        """Names both clusters, because records outlive a secession and come back with a restore."""
+    def _record_key(self, peer: Region) -> str:
+        """Returns a record key that names both clusters, because records survive a detach or a restore."""
         return f"{self._federation().own.cluster}/{peer.cluster}"
 
     def _federation(self) -> Federation:

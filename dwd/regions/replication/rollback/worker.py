@@ -1,7 +1,7 @@
-"""Tells peers this region's watermarks, and catches the region up once a peer has proven that its disks are old.
+"""Sends this region's watermarks to its peers, and catches up when a peer proves that its disks are stale.
 
-Catching up has two steps. The purge deletes what the peer has deleted, while no object travels. Then objects travel
-again, until a comparison finds that nothing is missing. Clients are refused during both.
+Catching up has two steps. First, with replication blocked, the purge deletes what the peer has deleted. Then
+replication resumes until a comparison finds nothing missing. Clients are refused during both steps.
 """
 
 from __future__ import annotations
@@ -40,8 +40,8 @@ _log = structlog.get_logger("dwd.geo")
 
 
 @dataclass(slots=True, kw_only=True)
-class _Peer:
-    """What this leader has done about one peer. `accounts` and `positions` are as at the last look."""
+class _PeerState:
+    """This leader's progress with one peer. `accounts` and `positions` are the values at the last check."""
 
     accounts: int = -1
     positions: tuple[int, ...] = ()
@@ -52,9 +52,9 @@ class _Peer:
 
 
 class RollbackWatch:
-    """Implements `Worker`. The control leader tells and catches up. A region at rest tells nothing.
+    """A `Worker` that sends watermarks and catches up on the control leader. An idle region sends none.
 
-    `learn_pacts` returns once every shard knows which buckets a peer takes to be strong.
+    `learn_pacts` returns once every shard knows which buckets a peer considers strongly consistent.
     """
 
     name = "geo.rollback"
@@ -72,12 +72,12 @@ class RollbackWatch:
     ) -> None:
         self._meta, self._links, self._clock = meta, links, clock
         self._watermarks, self._accounts, self._anti_entropy = watermarks, accounts, anti_entropy
-        self._learn_pacts = learn_pacts
-        self._peers: dict[RegionId, _Peer] = {}
+        self._learn_strong_buckets = learn_pacts
+        self._peers: dict[RegionId, _PeerState] = {}
         self.idle_seconds = LOOK_SECONDS
 
     async def work(self) -> Progress:
-        """Raises what holds catching up back. A peer that misses a watermark is no failure."""
+        """Runs one step per peer. Raises errors that block catching up, and ignores failures to send a watermark."""
         await self._watermarks.note_stop()
         federation = self._meta.view.federation()
         storing = federation is not None and not federation.own.witness
@@ -88,13 +88,13 @@ class RollbackWatch:
             await self._give_up(removed, unfinished, "removed")
         behind, failures = self._watermarks.behind(), list[DwError]()
 
-        async def tend(peer: Region) -> None:
-            state = self._peers.setdefault(peer.number, _Peer())
+        async def process_peer(peer: Region) -> None:
+            state = self._peers.setdefault(peer.number, _PeerState())
             try:
                 if peer in behind:
                     await self._catch_up(federation.own, peer, behind[peer], state)
                 else:
-                    await self._tell(peer, state)
+                    await self._send_watermark(peer, state)
             except InvariantViolation:
                 raise
             except DwError as error:
@@ -102,14 +102,14 @@ class RollbackWatch:
                     failures.append(error)
 
         peers = () if federation.own.state is RegionState.REMOVED else federation.peers()
-        await for_each_concurrent(peers, tend, at_once=len(peers))
+        await for_each_concurrent(peers, process_peer, at_once=len(peers))
         self.idle_seconds = HURRY_SECONDS if self._watermarks.behind() else LOOK_SECONDS
         if failures:
             raise failures[0]
         return Progress.IDLE
 
-    async def _tell(self, peer: Region, state: _Peer) -> None:
-        """While the peer does not answer, the uptime is stored all the same."""
+    async def _send_watermark(self, peer: Region, state: _PeerState) -> None:
+        """Sends a watermark if anything changed. The uptime is stored even if the peer does not answer."""
         accounts, written = self._meta.view.revision({Part.ACCOUNTS}), False
         if self._clock.monotonic() >= state.looked_at + TELL_SECONDS:
             positions = tuple([await self._position(group) for group in self._meta.shards()])
@@ -125,29 +125,29 @@ class RollbackWatch:
             state.is_due = False
 
     async def _position(self, group: GroupId) -> int:
-        """Returns a number that changes when objects of the shard do."""
+        """Returns a number that changes whenever the shard's objects change."""
         if position := self._meta.position(group):
             return position
         shares = await shares_of(self._meta, group, deadline=self._clock.monotonic() + LOCAL_SECONDS)
         return sum(share.head for share in shares.values())
 
-    async def _catch_up(self, own: Region, peer: Region, behind: Behind, state: _Peer) -> None:
+    async def _catch_up(self, own: Region, peer: Region, behind: Behind, state: _PeerState) -> None:
         try:
-            proven = await self._watermarks.check(peer, deadline=self._clock.monotonic() + ASK_SECONDS)
+            evidence = await self._watermarks.check(peer, deadline=self._clock.monotonic() + ASK_SECONDS)
         except DwError as error:
             if peer.state is not RegionState.FENCED or error.code != "federation.unreachable":
                 raise
             await self._give_up(peer, behind, "failed over")
             return
-        if proven is not None or not behind.purged:
-            if proven is not None and not proven.behind:  # of two regions on old disks, neither knows better
-                await self._purge(own, peer, proven.heard, state)
-            await self._watermarks.note_purged(peer, Watermark() if proven is None else proven.heard)
-        elif await self._is_level(own, peer, state):
+        if evidence is not None or not behind.purged:
+            if evidence is not None and not evidence.behind:  # of two regions on old disks, neither knows better
+                await self._purge(own, peer, evidence.heard, state)
+            await self._watermarks.note_purged(peer, Watermark() if evidence is None else evidence.heard)
+        elif await self._is_caught_up(own, peer, state):
             await self._end(peer, f"This region has caught up with region {peer.name}")
 
-    async def _purge(self, own: Region, peer: Region, heard: Watermark, state: _Peer) -> None:
-        await self._learn_pacts(peer)
+    async def _purge(self, own: Region, peer: Region, heard: Watermark, state: _PeerState) -> None:
+        await self._learn_strong_buckets(peer)
         await self._accounts.fetch(peer)
         view, clashing = self._meta.view, await self._accounts.clashing()
         for row in view.buckets():
@@ -171,17 +171,17 @@ class RollbackWatch:
                     raise
             state.purged.add((row.name, identity))
 
-    async def _is_level(self, own: Region, peer: Region, state: _Peer) -> bool:
+    async def _is_caught_up(self, own: Region, peer: Region, state: _PeerState) -> bool:
         with suppress(DwError):  # what it has left is counted below
             await self._accounts.work()
         sums = await self._meta.read(SumAccounts(), deadline=self._clock.monotonic() + LOCAL_SECONDS)
-        if {one.name for one in sums.unsettled} - await self._accounts.clashing():
+        if {account.name for account in sums.unsettled} - await self._accounts.clashing():
             return False
         state.proof = state.proof or SyncCheck(since_unix_ms=self._clock.unix_ms())
         return await self._anti_entropy.prove(own, peer, state.proof)
 
     async def _give_up(self, peer: Region, behind: Behind, what_happened: str) -> None:
-        others = [one.name for one in self._watermarks.behind() if one.number != peer.number]
+        others = [region.name for region in self._watermarks.behind() if region.number != peer.number]
         when = f" only after it has caught up with {first_few(others)}" if others else ""
         revived = "" if behind.purged else "Objects that were deleted or disposed of may be served again. "
         text = (
@@ -193,5 +193,5 @@ class RollbackWatch:
 
     async def _end(self, peer: Region, text: str, severity: Severity = Severity.INFO) -> None:
         await self._watermarks.end(peer, text, severity)
-        self._peers[peer.number] = _Peer()
+        self._peers[peer.number] = _PeerState()
         _log.warning("catch-up ended", region=peer.name, why=text)

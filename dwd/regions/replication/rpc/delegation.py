@@ -19,7 +19,7 @@ SERVICE = "dwd.geo.v1.Delegation"
 
 
 async def call_delegate(channels: Channels, node: NodeId, order: SendBlock) -> Acknowledgement:
-    """Waits as long as the node answers pings. Raises DwError."""
+    """Asks another node to send a block, and waits as long as it answers pings. Raises DwError."""
     method: Any = channels.to(node, ChannelKind.BULK).unary_unary(f"/{SERVICE}/Send")
     answer = await call(method, encode_value(order), seconds=SLOW_LINK_SECONDS, mutation=False)
     return decode_value(Acknowledgement, answer)
