@@ -11,18 +11,18 @@ import os
 
 LIBRARY = ctypes.CDLL(None, use_errno=True)
 UNSUPPORTED = frozenset({errno.ENOSYS, errno.EOPNOTSUPP, errno.EINVAL, errno.ENOTTY, errno.EPERM})
-"""How a kernel, a file system or a filter of system calls says that it lacks or forbids an optional call."""
+"""The errors by which a kernel, file system or system call filter rejects an optional call."""
 
 
 def call(function: str, *arguments: object) -> int:
-    """Passes integers as machine words, and anything else as ctypes does.
+    """Calls a C function. Integers are passed as machine words, and other arguments as ctypes converts them.
 
     Raises OSError for a result of -1, and with ENOSYS for a function that the library lacks.
     """
-    found = getattr(LIBRARY, function, None)
-    if found is None:
+    c_function = getattr(LIBRARY, function, None)
+    if c_function is None:
         raise OSError(errno.ENOSYS, f"the C library has no {function}")
-    result = int(found(*(ctypes.c_long(one) if isinstance(one, int) else one for one in arguments)))
+    result = int(c_function(*(ctypes.c_long(value) if isinstance(value, int) else value for value in arguments)))
     if result == -1:
         raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
     return result

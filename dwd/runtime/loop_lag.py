@@ -1,4 +1,4 @@
-"""How late the event loop runs its callbacks: the first thing to look at when a node is slow for no visible reason.
+"""Measures how late the event loop runs callbacks. Check this first when a node is slow for no visible reason.
 
 Heartbeats, elections and every request share one loop; whatever blocks it (a long computation, a file read on the
 loop) delays all of them, and shows here.
@@ -18,11 +18,11 @@ from dwd.runtime.pulse import Pulse
 
 PROBE_SECONDS = 0.25
 QUIET_SKIPPED_PROBES = 3
-"""A quiet node skips so many probes after each one."""
+"""The number of probes that an idle node skips after each one."""
 RECENT_PROBES = 20
-"""What `LoopLag.seconds` looks back on: five seconds."""
+"""The window of `LoopLag.seconds`, which is five seconds."""
 BLOCKED_SECONDS = 1.0
-"""A delay worth a log line: the order of an election timeout."""
+"""A delay this long is logged. It is comparable to an election timeout."""
 
 _LAG = metrics.histogram(
     "dwd.runtime.loop.lag", "Delay of the event loop in running a scheduled callback", "s", needed_by=Audience.ON_CALL
@@ -40,7 +40,7 @@ class LoopLag:
         self._recent: deque[float] = deque(maxlen=RECENT_PROBES)
 
     def seconds(self) -> float:
-        """The longest delay of late; 0.0 before the first probe."""
+        """Returns the longest recent delay, or 0.0 before the first probe."""
         return max(self._recent, default=0.0)
 
     def sustained_seconds(self) -> float:

@@ -1,7 +1,8 @@
-"""A worker with a mailbox: blocking work that takes whatever waits at once. A port: a thread in the daemon, events of
-virtual time in the simulator.
+"""Defines a worker that processes queued items in blocking batches.
 
-Invariant: turns never overlap, and see the items in the order of `put`.
+The daemon runs it on a thread, and the simulator in virtual time.
+
+Invariant: calls of `turn` never overlap, and see the items in the order of `put`.
 """
 
 from __future__ import annotations
@@ -15,16 +16,17 @@ T = TypeVar("T")
 T_contra = TypeVar("T_contra", contravariant=True)
 
 Turn = Callable[[T, Callable[[], T]], bool]
-"""`turn(first, more)`: work on `first` and what `more` hands out, which raises `queue.Empty` when nothing waits. False:
-the worker ends.
+"""`turn(first, more)` processes `first` and any items from `more`, and returns False to stop the worker.
+
+`more` raises `queue.Empty` when nothing is queued.
 """
 
 
 class Mailbox(Protocol[T_contra]):
-    """Of a worker that was started."""
+    """The queue of a running worker."""
 
     def put(self, item: T_contra) -> None:
-        """Never waits."""
+        """Queues the item without blocking."""
         ...
 
 
@@ -33,7 +35,7 @@ class StartWorker(Protocol):
 
 
 def start_thread(name: str, turn: Turn[T]) -> Mailbox[T]:
-    """`StartWorker` on a daemon thread of its own."""
+    """Starts a worker on its own daemon thread. Implements `StartWorker`."""
     mailbox: queue.SimpleQueue[T] = queue.SimpleQueue()
 
     def run() -> None:

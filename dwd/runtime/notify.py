@@ -18,7 +18,7 @@ _log = structlog.get_logger("dwd.runtime")
 
 
 class Notifier:
-    """Never raises and never blocks: a supervisor that does not listen must not stop the daemon.
+    """Sends notifications to systemd. It never raises or blocks, so an unresponsive systemd cannot stop the daemon.
 
     `greet` tells a person who has started the daemon that it is ready.
     """
@@ -32,19 +32,19 @@ class Notifier:
         """How often to call `watchdog`; 0.0 when nobody watches."""
 
     def ready(self, status: str) -> None:
-        """The daemon serves. `status` is what `systemctl status` shows."""
-        self._send(f"READY=1\nSTATUS={_line(status)}")
+        """Reports that the daemon is serving. `systemctl status` shows `status`."""
+        self._send(f"READY=1\nSTATUS={_to_single_line(status)}")
         if self._greet is not None:
             self._greet()
 
     def status(self, status: str) -> None:
-        self._send(f"STATUS={_line(status)}")
+        self._send(f"STATUS={_to_single_line(status)}")
 
     def stopping(self) -> None:
         self._send("STOPPING=1")
 
     def watchdog(self) -> None:
-        """The event loop turns. Call it from the loop itself, or it proves nothing."""
+        """Reports that the event loop is alive. Call it from the loop itself, or it proves nothing."""
         self._send("WATCHDOG=1")
 
     def _send(self, message: str) -> None:
@@ -59,7 +59,7 @@ class Notifier:
 
 
 def notifier_from(environment: Mapping[str, str], *, greet: Callable[[], None] | None = None) -> Notifier:
-    """The notifier that the variables NOTIFY_SOCKET, WATCHDOG_USEC and WATCHDOG_PID ask for."""
+    """Creates a notifier from NOTIFY_SOCKET, WATCHDOG_USEC and WATCHDOG_PID."""
     watched_pid = environment.get("WATCHDOG_PID", "")
     microseconds = environment.get("WATCHDOG_USEC", "")
     watched = microseconds.isdigit() and watched_pid in {"", str(os.getpid())}
@@ -70,5 +70,5 @@ def notifier_from(environment: Mapping[str, str], *, greet: Callable[[], None] |
     )
 
 
-def _line(text: str) -> str:
+def _to_single_line(text: str) -> str:
     return text.replace("\n", " ")

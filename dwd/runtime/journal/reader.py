@@ -1,4 +1,4 @@
-"""Reading single frames or parts of them by position, each verified."""
+"""Reads journal frames by position and verifies their checksums."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ OPEN_FILES_MAX = 64
 
 
 class JournalReader:
-    """Positional reads from any thread. Files stay open, the longest unused is closed for a new one."""
+    """A thread-safe reader that keeps the most recently used segment files open."""
 
     def __init__(self, files: Files, path: Callable[[int], Path], *, open_files_max: int = OPEN_FILES_MAX) -> None:
         self._files = files
@@ -27,7 +27,7 @@ class JournalReader:
         self._lock = threading.Lock()
 
     def read(self, position: Position) -> bytes:
-        """The payload at `position`. Raises Corrupt if it is not what was written, StorageFailed."""
+        """Returns the payload at `position`. Raises Corrupt if its checksum fails, or StorageFailed."""
         content = self.read_range(position.segment, position.offset, position.length)
         if crc32c(content) != position.crc32c:
             raise Corrupt(
@@ -39,10 +39,10 @@ class JournalReader:
         return content
 
     def read_range(self, segment: int, offset: int, length: int) -> bytes:
-        """Unverified bytes, for users whose payloads carry finer checksums. Raises Corrupt if the file is shorter."""
+        """Reads bytes unverified, for callers with their own checksums. Raises Corrupt if the file is too short."""
         with self._lock:
             # Held while reading, so that no other thread can close the file meanwhile.
-            content = self._file(segment).read_at(offset, length)
+            content = self._get_or_open(segment).read_at(offset, length)
         if len(content) != length:
             raise Corrupt("journal.short", f"segment {segment} ends before offset {offset + length}", segment=segment)
         return content
@@ -60,7 +60,7 @@ class JournalReader:
                 _close(file)
             self._open.clear()
 
-    def _file(self, segment: int) -> File:
+    def _get_or_open(self, segment: int) -> File:
         file = self._open.get(segment)
         if file is not None:
             self._open.move_to_end(segment)

@@ -1,11 +1,11 @@
 """Replays a journal after any kind of stop, and truncates an incomplete last write.
 
-The rules, from the writer's promise that batch n+1 is written only after batch n is durable:
-* a bad batch with a sound one after it, in its own segment or a later one, was durable once: CORRUPT;
-* a bad batch with nothing after it is either a torn write that nobody was told of or rot of something acknowledged,
-  and no one can say which: TORN. It is cut, and what it may have held is in doubt;
+Batch n+1 is written only after batch n is durable. Therefore:
+* a bad batch with a valid one after it, in its own segment or a later one, was durable once: CORRUPT;
+* a bad batch with nothing after it is either an unacknowledged torn write or bit rot in acknowledged data,
+  and the two look alike: TORN. It is truncated, although it may have been acknowledged;
 * numbers missing between two segments were durable once: CORRUPT;
-* a next segment that starts with the bad batch's own number shows that an earlier recovery has cut it: no news.
+* if the next segment starts with the bad batch's sequence number, an earlier recovery has already discarded it.
 """
 
 from __future__ import annotations
@@ -33,8 +33,10 @@ class DamageKind(Enum):
 
 @frozen
 class Damage:
-    """A place where batches are missing. `frames` are those lost, None if that cannot be known; `sound` are frames of
-    the same, corrupt, batch that still verify. Of a torn batch nothing counts: all its frames are lost.
+    """A position at which batches are missing or damaged.
+
+    `frames` lists the lost frames, or is None if they are unknown. `sound` lists the frames of a corrupt batch that
+    still verify. All frames of a torn batch count as lost.
     """
 
     verdict: DamageKind
@@ -47,7 +49,7 @@ class Damage:
 
 @frozen
 class SegmentBegun:
-    """From here on batches are of this segment. `header` None: it did not verify (a Damage said so)."""
+    """Marks the start of a segment's batches. If the header is invalid, `header` is None and a Damage precedes this."""
 
     segment: int
     header: SegmentHeader | None
@@ -61,26 +63,30 @@ class _Segment:
 
 
 class Recovery:
-    """Iterate once for SegmentBegun, ScannedBatch and Damage in order of writing; then `tail` and `torn` are set.
+    """Yields SegmentBegun, ScannedBatch and Damage in write order. Iterate once, then read `tail` and `torn`.
 
     Nothing is changed on disk; `cut` and `Appender` do that.
     """
 
     def __init__(self, files: Files, paths: Mapping[int, Path], *, journal: bytes | None = None) -> None:
-        """`paths` by segment number; `journal` if the caller knows the id. Raises Corrupt (not one header is sound
-        although batches may be there), VersionRefused, StorageFailed.
+        """Reads the segment headers. `paths` is keyed by segment number, and `journal` is the expected ID, if known.
+
+        Raises Corrupt if segments have content but none has a valid header. Also raises VersionRefused or
+        StorageFailed.
         """
         self._files = files
-        self._segments = [_Segment(number=n, path=paths[n], header=self._header(paths[n], n)) for n in sorted(paths)]
-        found = {s.header.journal for s in self._segments if s.header is not None}
+        self._segments = [
+            _Segment(number=n, path=paths[n], header=self._read_header(paths[n], n)) for n in sorted(paths)
+        ]
+        journal_ids = {s.header.journal for s in self._segments if s.header is not None}
         if journal is not None:
-            found.add(journal)
-        if len(found) > 1:
+            journal_ids.add(journal)
+        if len(journal_ids) > 1:
             raise Corrupt("journal.mixed", "found segments of more than one journal in the same directory")
         self.unfinished: list[Path] = []
-        """Segments without a header and without content: the power went while they were made. To be removed."""
+        """Empty segments without a header, left by a power loss during creation. The caller must remove them."""
         self._leave_out_unfinished()
-        self.journal = next(iter(found), None)
+        self.journal = next(iter(journal_ids), None)
         if self._segments and self.journal is None:
             raise Corrupt(
                 "journal.headers",
@@ -104,19 +110,19 @@ class Recovery:
     def _scan(
         self, file: File, number: int, begins: int | None, following: _Segment | None
     ) -> Generator[ScannedBatch | Damage, None, int | None]:
-        """One segment's events; the sequence the next one must begin with, None if that cannot be known."""
+        """Yields one segment's events, and returns the next segment's expected first sequence number, if known."""
         next_first = following.header.first_sequence if following is not None and following.header is not None else None
         journal = self.journal or b""
         scan = SegmentScan(file, journal=journal, segment=number, sequence=begins, sequence_end=next_first)
         gap: Gap | None = None
-        for found in scan:
+        for scanned in scan:
             gap = None
-            if isinstance(found, ScannedBatch):
-                yield found
-            elif found.later is not None:
-                yield _damage(DamageKind.CORRUPT, found)
+            if isinstance(scanned, ScannedBatch):
+                yield scanned
+            elif scanned.later is not None:
+                yield _damage_from_gap(DamageKind.CORRUPT, scanned)
             else:
-                gap = found
+                gap = scanned
         self.tail = Tail(segment=number, offset=scan.offset, sequence=scan.sequence)
         if gap is None:
             if next_first is not None and scan.sequence < next_first:
@@ -124,16 +130,16 @@ class Recovery:
             return scan.sequence
         cut_here = following is None or next_first == gap.sequence
         verdict = DamageKind.TORN if cut_here else DamageKind.CORRUPT
-        damage = _damage(verdict, gap)
+        damage = _damage_from_gap(verdict, gap)
         if following is None:
             self.torn = damage
             if begins is None:
-                # Numbers already used here cannot be known: go on past all that could be.
+                # The sequence numbers used in this segment are unknown, so skip all possible ones.
                 self.tail = replace(self.tail, sequence=self.tail.sequence + file.size())
         yield damage
         return gap.sequence if cut_here else None
 
-    def _header(self, path: Path, number: int) -> SegmentHeader | None:
+    def _read_header(self, path: Path, number: int) -> SegmentHeader | None:
         with contextlib.closing(self._files.open(path)) as file:
             page = file.read_at(0, HEADER_BYTES)
         try:
@@ -143,13 +149,13 @@ class Recovery:
         return header if header.segment == number else None
 
     def _leave_out_unfinished(self) -> None:
-        kept: list[_Segment] = []
+        remaining: list[_Segment] = []
         for segment in self._segments:
             if segment.header is None and _is_empty(self._files, segment.path):
                 self.unfinished.append(segment.path)
             else:
-                kept.append(segment)
-        self._segments = kept
+                remaining.append(segment)
+        self._segments = remaining
 
 
 def settle(files: Files, path: Path) -> None:
@@ -162,19 +168,22 @@ def settle(files: Files, path: Path) -> None:
 
 
 def cut(files: Files, path: Path, damage: Damage) -> None:
-    """Remove a bad final batch for good, before anything is written in its place. Raises StorageFailed."""
+    """Durably truncates a bad final batch. Call it before appending again. Raises StorageFailed."""
     with contextlib.closing(files.open(path)) as file:
         file.truncate(damage.offset)
         file.sync()
 
 
 def remove_durably(files: Files, path: Path) -> None:
-    """Remove a segment; the oldest first, one by one, or a power loss leaves a hole that looks like corruption."""
+    """Removes a segment and syncs its directory.
+
+    Remove segments one at a time, oldest first. Otherwise a power loss can leave a gap that looks like corruption.
+    """
     files.remove(path)
     files.sync_directory(path.parent)
 
 
-def _damage(verdict: DamageKind, gap: Gap) -> Damage:
+def _damage_from_gap(verdict: DamageKind, gap: Gap) -> Damage:
     frames, sound = gap.damaged, gap.sound
     if verdict is DamageKind.TORN and frames is not None:
         frames, sound = (*frames, *(frame for frame, _ in sound)), ()
@@ -184,12 +193,12 @@ def _damage(verdict: DamageKind, gap: Gap) -> Damage:
 
 
 def _is_empty(files: Files, path: Path) -> bool:
-    """Nothing but zeros after the header page."""
+    """Returns whether the file contains only zeros after the header page."""
     with contextlib.closing(files.open(path)) as file:
-        at, size = HEADER_BYTES, file.size()
-        while at < size:
-            piece = file.read_at(at, WINDOW_BYTES)
+        offset, size = HEADER_BYTES, file.size()
+        while offset < size:
+            piece = file.read_at(offset, WINDOW_BYTES)
             if not is_blank(piece):
                 return False
-            at += len(piece)
+            offset += len(piece)
     return True

@@ -1,4 +1,4 @@
-"""Segments: the files a journal consists of, their headers, and what each user decides about them.
+"""Defines the header of a journal's segment files, and the policy that a journal's owner supplies.
 
 A segment is a header page and then batches, up to zeros or the end of the file. Header, format version 1, big-endian:
 
@@ -45,7 +45,7 @@ class SegmentHeader:
 
 
 class SegmentPolicy(Protocol):
-    """What each user decides about segments. The writer's worker thread calls it, never two at once."""
+    """The owner's settings and hooks for segments. The writer's thread calls them one at a time."""
 
     @property
     def segment_bytes(self) -> int:
@@ -54,28 +54,29 @@ class SegmentPolicy(Protocol):
 
     @property
     def allocate_bytes(self) -> int:
-        """Preallocate this much at a time; `segment_bytes` for all at once."""
+        """The preallocation step. Use `segment_bytes` to allocate the whole segment at once."""
         ...
 
     def path(self, segment: int) -> Path: ...
 
     def header_content(self, segment: int) -> bytes:
-        """What the user keeps in the header, at most HEADER_CONTENT_BYTES_MAX."""
+        """Returns the owner's data for the header, at most HEADER_CONTENT_BYTES_MAX bytes."""
         ...
 
     def opening(self, segment: int) -> Sequence[Frame]:
-        """Frames every new segment begins with, in a batch of their own, durable before any other. May be empty."""
+        """Returns the first frames of a new segment, if any. They are synced as a separate batch before all others."""
         ...
 
     def committed(self, notes: Sequence[object]) -> None:
-        """Everything submitted with `notes` is durable, in this order; called before anyone waiting hears of it, so
-        that `opening` can speak of exactly what is in earlier segments.
+        """Reports that the submissions with these notes are durable, in this order.
+
+        It runs before any waiter resumes, so that `opening` can describe exactly what earlier segments contain.
         """
         ...
 
 
 def encode_header(header: SegmentHeader) -> bytes:
-    """HEADER_BYTES bytes. Raises InvalidArgument when the content is too long."""
+    """Encodes a header as HEADER_BYTES bytes. Raises InvalidArgument if the content is too long."""
     if len(header.journal) != JOURNAL_ID_BYTES or len(header.content) > HEADER_CONTENT_BYTES_MAX:
         raise InvalidArgument("journal.header", "the journal ID or header content has the wrong size")
     fixed = _FIXED.pack(
@@ -86,7 +87,7 @@ def encode_header(header: SegmentHeader) -> bytes:
 
 
 def decode_header(page: Buffer) -> SegmentHeader:
-    """Raises Corrupt, or VersionRefused for a sound header of a later format."""
+    """Decodes a header page. Raises Corrupt, or VersionRefused for a valid header in a newer format."""
     if len(page) < HEADER_BYTES:
         raise Corrupt("journal.header", "segment header is truncated")
     magic, version, length, journal, segment, first = _FIXED.unpack_from(page)

@@ -1,13 +1,14 @@
-"""Group commit: everything that waits is written as one batch and made durable by one fdatasync.
+"""Implements group commit: writes all queued frames as one batch, with one fdatasync.
 
-One worker thread owns the file. While it syncs, submissions gather; they are the next batch, and all of a batch are
-released by one call into the event loop. The loop thread does the accounting, so the two share only a queue.
+One worker thread owns the file. Submissions that arrive during a sync form the next batch. One call into the event loop
+completes a whole batch. The loop does the accounting, so the two threads share only a queue.
 
-Invariants: batch n+1 is written only after the sync of batch n returned, so only the last batch of a journal can
-be torn; sequences rise by one; whoever was told of an error has nothing in the journal; what was queued behind a
-failed batch before anybody could know fails with it, so a journal never holds a later part without the earlier.
-Hazard: after a failed sync nobody knows what the device holds (dwd.runtime.os_files). The writer then refuses for
-ever and calls `on_fatal`: the node must stop and recover from what can be read back.
+Invariants: batch n+1 is written only after batch n is synced, so only the last batch can be torn. Sequence numbers rise
+by one. A failed submission leaves nothing in the journal. Submissions queued before a failure was reported fail too, so
+the journal never holds a later part without the earlier.
+
+Hazard: after a failed sync the device's contents are unknown (dwd.runtime.os_files). The writer then rejects all
+appends and calls `on_fatal`. The node must stop and recover from what it can read back.
 """
 
 from __future__ import annotations
@@ -68,8 +69,11 @@ class GroupCommitWriter:
         start_worker: StartWorker = start_thread,
     ) -> None:
         """`on_fatal` is called on the loop, once, when a sync failed."""
-        room = appender.policy.segment_bytes - HEADER_BYTES
-        if batch_bytes_target + BATCH_HEADER_BYTES + BATCH_ALIGNMENT > room or queue_frames_max > QUEUE_FRAMES_MAX:
+        usable_bytes = appender.policy.segment_bytes - HEADER_BYTES
+        if (
+            batch_bytes_target + BATCH_HEADER_BYTES + BATCH_ALIGNMENT > usable_bytes
+            or queue_frames_max > QUEUE_FRAMES_MAX
+        ):
             raise InvalidArgument(
                 "journal.limits", "the largest batch must fit in a segment, and its frames in one batch"
             )
@@ -81,19 +85,19 @@ class GroupCommitWriter:
         self._batch_bytes_target = batch_bytes_target
         self._queued_bytes = 0
         self._queued_frames = 0
-        self._dead: DwError | None = None
-        self._fatal_told = False
+        self._terminal_error: DwError | None = None
+        self._fatal_reported = False
         self._epoch = 0
         """Rises on the loop when it learns of a failed batch."""
         self._failed_epoch = -1
-        """On the worker: submissions of this epoch or before were queued behind a failed batch."""
+        """The epoch of the last failed batch. The worker fails all submissions of this or an earlier epoch."""
         self._failure: DwError | None = None
         self._closed: asyncio.Future[None] | None = None
         self._loop = asyncio.get_running_loop()
-        self._queue: Mailbox[_Submission | None] = start_worker(f"journal-{name}", self._turn)
+        self._queue: Mailbox[_Submission | None] = start_worker(f"journal-{name}", self._commit_queued)
 
     async def append(self, frames: Sequence[Frame]) -> Sequence[Position]:
-        """Positions of the payloads once all of `frames` is durable; they lie in one batch, in order.
+        """Appends the frames in order in one batch, and returns their payloads' positions once they are durable.
 
         Cancelling the waiter does not take the frames back. Raises Busy, NoSpace (nothing was written, later
         appends work once there is space, or descriptors), StorageFailed, InvalidArgument (too large).
@@ -103,8 +107,10 @@ class GroupCommitWriter:
     def submit(
         self, frames: Sequence[Frame], *, note: object = None, done: Done | None = None
     ) -> asyncio.Future[Sequence[Position]]:
-        """Queue `frames` now; the future is as `append`. `note` goes to the policy's `committed`. `done` is called on
-        the loop with the outcome, in order of submission, even when the future was cancelled.
+        """Queues the frames and returns a future with the same outcome as `append`.
+
+        `note` is passed to the policy's `committed`. `done` is called on the loop with the outcome, in submission
+        order, even if the future was canceled.
         """
         size = sum(map(frame_bytes, frames))
         self._admit(frames, size)
@@ -118,13 +124,15 @@ class GroupCommitWriter:
         """Write what is queued, stop the thread, close the file. Later appends raise StorageFailed."""
         if self._closed is None:
             self._closed = self._loop.create_future()
-            self._dead = self._dead or StorageFailed("journal.closed", f"journal {self._name} is closed")
+            self._terminal_error = self._terminal_error or StorageFailed(
+                "journal.closed", f"journal {self._name} is closed"
+            )
             self._queue.put(None)
         await asyncio.shield(self._closed)
 
     def _admit(self, frames: Sequence[Frame], size: int) -> None:
-        if self._dead is not None:
-            raise self._dead
+        if self._terminal_error is not None:
+            raise self._terminal_error
         if not frames or size > self._batch_bytes_target or any(frame_bytes(f) > FRAME_BYTES_MAX for f in frames):
             raise InvalidArgument("journal.append_size", f"invalid append size: {len(frames)} frames, {size} bytes")
         if self._queued_bytes + size > self._queue_bytes_max or (
@@ -132,24 +140,24 @@ class GroupCommitWriter:
         ):
             raise Busy("journal.queue_full", f"journal {self._name} has {self._queued_bytes} bytes waiting")
 
-    def _turn(self, first: _Submission | None, more: Callable[[], _Submission | None]) -> bool:
-        """The worker: take what waits, make it durable, release it."""
+    def _commit_queued(self, first: _Submission | None, more: Callable[[], _Submission | None]) -> bool:
+        """Writes, syncs and completes queued submissions on the worker thread. Returns False after closing."""
         while first is not None:
-            batch, first, last = self._gather(first, more)
+            batch, first, closing = self._gather(first, more)
             error = self._write(batch)
-            self._call(self._release, batch, error)
-            if last:
+            self._call_on_loop(self._complete_batch, batch, error)
+            if closing:
                 break
             if first is None:
                 return True
         self._appender.close()
-        self._call(self._finish)
+        self._call_on_loop(self._finish)
         return False
 
     def _gather(
         self, first: _Submission, more: Callable[[], _Submission | None]
     ) -> tuple[list[_Submission], _Submission | None, bool]:
-        """What goes into one batch, the submission that did not fit any more, and whether closing was asked for."""
+        """Returns the next batch, the submission that did not fit, and whether a close was requested."""
         batch, size = [first], first.bytes
         while True:
             try:
@@ -184,15 +192,15 @@ class GroupCommitWriter:
         self._failed_epoch = batch[-1].epoch
         return self._failure
 
-    def _call(self, function: Callable[..., None], *arguments: object) -> None:
-        """Into the loop; a loop that is gone has nobody left to tell."""
+    def _call_on_loop(self, function: Callable[..., None], *arguments: object) -> None:
+        """Schedules the call on the event loop, unless the loop is closed."""
         with contextlib.suppress(RuntimeError):
             self._loop.call_soon_threadsafe(function, *arguments)
 
-    def _release(self, batch: list[_Submission], error: DwError | None) -> None:
+    def _complete_batch(self, batch: list[_Submission], error: DwError | None) -> None:
         fatal = self._appender.failed
-        if fatal is not None and not self._fatal_told:
-            self._dead, self._fatal_told = fatal, True
+        if fatal is not None and not self._fatal_reported:
+            self._terminal_error, self._fatal_reported = fatal, True
             self._on_fatal(fatal)
         if error is not None:
             self._epoch = max(self._epoch, batch[-1].epoch + 1)
@@ -207,7 +215,7 @@ class GroupCommitWriter:
                 submission.future.set_result(submission.positions)
             else:
                 submission.future.set_exception(error)
-                submission.future.exception()  # who passed `done` need not look at the future: no warning about it
+                submission.future.exception()  # avoids a warning if the caller uses `done` and ignores the future
 
     def _finish(self) -> None:
         if self._closed is not None and not self._closed.done():

@@ -1,4 +1,4 @@
-"""Bounds a label whose values clients choose: the busiest keep their names, and the rest are counted as "other".
+"""Limits the cardinality of a client-chosen label. The busiest values get their own series; the rest share "other".
 
 Invariants:
 * at most NAMED_MAX values have series, and at most CANDIDATES_MAX are remembered;
@@ -18,13 +18,13 @@ OTHER = "other"
 NAMED_MAX = 100
 CANDIDATES_MAX = 2_000
 REVIEW_SECONDS = 60.0
-"""Names change hands this often, and all weights are halved."""
+"""The interval at which the busiest values are chosen again and all weights are halved."""
 CHANGES_MAX = 20
-"""Each change begins new series in every store of metrics, so one review makes no more."""
+"""The most replacements per review. Each one creates new series in every metrics store."""
 ABSENT_SECONDS = 300.0
-"""Prometheus takes a series for ended after this long."""
+"""Prometheus considers a series stale after this long."""
 LEAD_FACTOR, LEAD_REQUESTS = 1.25, 2.0
-"""A challenger needs this lead, so that values of like weight do not take turns."""
+"""The lead that a value needs to replace another, so that similar values do not alternate."""
 
 
 class Busiest:
@@ -40,7 +40,7 @@ class Busiest:
     def label(self, value: str, requests: float = 1) -> str:
         """Counts requests for the value, and returns the label to record them under.
 
-        With no requests it only looks: use that for values which a stranger may have made up.
+        With zero requests it only looks up the label. Use that for untrusted values.
         """
         if value in self._named:
             self._named[value] += requests
@@ -52,7 +52,7 @@ class Busiest:
             return value
         if value not in self._candidates and len(self._candidates) >= CANDIDATES_MAX:
             middle = median_high(self._candidates.values())
-            self._candidates = {one: weight - middle for one, weight in self._candidates.items() if weight > middle}
+            self._candidates = {name: weight - middle for name, weight in self._candidates.items() if weight > middle}
         self._candidates[value] = self._candidates.get(value, 0) + requests
         return OTHER
 
@@ -61,7 +61,7 @@ class Busiest:
         return value in self._named or value in self._candidates
 
     def review(self, now: float) -> None:
-        """Gives the names of the idlest to busier values, if a review is due at this monotonic time."""
+        """Replaces the least busy values with busier ones, if a review is due at this monotonic time."""
         if self._review_at is not None and now < self._review_at:
             return
         self._review_at = now + REVIEW_SECONDS

@@ -37,28 +37,28 @@ def render(
 
     Without `by_bucket`, the metrics that name buckets are left out. `also` are instruments that are not declared.
     """
-    shown = (one for one in metrics.instruments() if by_bucket or BUCKETS.name not in one.labels)
-    lines = chain.from_iterable(_family(instrument, form) for instrument in chain(shown, also))
+    shown = (metric for metric in metrics.instruments() if by_bucket or BUCKETS.name not in metric.labels)
+    lines = chain.from_iterable(_format_family(instrument, form) for instrument in chain(shown, also))
     if form is Form.OPENMETRICS:
         lines = chain(lines, ["# EOF\n"])
-    packer = zlib.compressobj(_GZIP_LEVEL, wbits=_GZIP_WINDOW) if gzip else None
+    compressor = zlib.compressobj(_GZIP_LEVEL, wbits=_GZIP_WINDOW) if gzip else None
     pieces = []
     while piece := "".join(islice(lines, PIECE_LINES)).encode(errors="replace"):
-        pieces.append(packer.compress(piece) if packer else piece)
+        pieces.append(compressor.compress(piece) if compressor else piece)
         yield
-    return [piece for piece in (*pieces, packer.flush() if packer else b"") if piece]
+    return [piece for piece in (*pieces, compressor.flush() if compressor else b"") if piece]
 
 
-def _family(instrument: Instrument, form: Form) -> Iterator[str]:
+def _format_family(instrument: Instrument, form: Form) -> Iterator[str]:
     """Yields nothing for a metric without series."""
     name = prometheus_name(instrument)
     match instrument:
         case Histogram():
-            kind, lines = "histogram", _distributions(name, instrument, exemplars=form is Form.OPENMETRICS)
+            kind, lines = "histogram", _format_histogram(name, instrument, exemplars=form is Form.OPENMETRICS)
         case Counter():
-            kind, lines = "counter", _numbers(name, instrument.values())
+            kind, lines = "counter", _format_samples(name, instrument.values())
         case Gauge():
-            kind, lines = "gauge", _numbers(name, {key: value for value, key in instrument.readings()})
+            kind, lines = "gauge", _format_samples(name, {key: value for value, key in instrument.readings()})
         case _:
             return
     if (first := next(lines, None)) is None:
@@ -75,34 +75,38 @@ def _family(instrument: Instrument, form: Form) -> Iterator[str]:
     yield from lines
 
 
-def _numbers(name: str, values: dict[Key, float]) -> Iterator[str]:
-    return (f"{name}{_braces(key)} {_number(value)}\n" for key, value in values.items())
+def _format_samples(name: str, values: dict[Key, float]) -> Iterator[str]:
+    return (f"{name}{_format_labels(key)} {_format_number(value)}\n" for key, value in values.items())
 
 
-def _distributions(name: str, histogram: Histogram, *, exemplars: bool) -> Iterator[str]:
-    bounds = [_number(bound) for bound in (*histogram.bounds, math.inf)]
-    for key, shape in histogram.values().items():
-        labels = _braces(key)
+def _format_histogram(name: str, histogram: Histogram, *, exemplars: bool) -> Iterator[str]:
+    bounds = [_format_number(bound) for bound in (*histogram.bounds, math.inf)]
+    for key, distribution in histogram.values().items():
+        labels = _format_labels(key)
         opening = f"{name}_bucket{labels[:-1]}," if labels else f"{name}_bucket{{"
-        examples = {bucket: _exemplar(one) for bucket, one in shape.exemplars.items()} if exemplars else {}
-        for bucket, count in enumerate(accumulate(shape.counts)):
+        examples = (
+            {bucket: _format_exemplar(exemplar) for bucket, exemplar in distribution.exemplars.items()}
+            if exemplars
+            else {}
+        )
+        for bucket, count in enumerate(accumulate(distribution.counts)):
             yield f'{opening}le="{bounds[bucket]}"}} {count}{examples.get(bucket, "")}\n'
-        yield f"{name}_count{labels} {shape.count}\n"
-        yield f"{name}_sum{labels} {_number(shape.total)}\n"
+        yield f"{name}_count{labels} {distribution.count}\n"
+        yield f"{name}_sum{labels} {_format_number(distribution.total)}\n"
 
 
-def _exemplar(one: Exemplar) -> str:
-    trace = f',trace_id="{one.trace_id}"' if one.trace_id else ""
-    return f' # {{request_id="{one.request_id}"{trace}}} {_number(one.value)} {one.unix_ms / 1000:.3f}'
+def _format_exemplar(exemplar: Exemplar) -> str:
+    trace = f',trace_id="{exemplar.trace_id}"' if exemplar.trace_id else ""
+    return f' # {{request_id="{exemplar.request_id}"{trace}}} {_format_number(exemplar.value)} {exemplar.unix_ms / 1000:.3f}'
 
 
 @lru_cache(maxsize=16_384)
-def _braces(key: Key) -> str:
+def _format_labels(key: Key) -> str:
     pairs = ",".join(f'{name}="{str(value).translate(_ESCAPES)}"' for name, value in key)
     return f"{{{pairs}}}" if pairs else ""
 
 
-def _number(value: float) -> str:
+def _format_number(value: float) -> str:
     if math.isfinite(value):
         return repr(float(value))
     return "NaN" if math.isnan(value) else "+Inf" if value > 0 else "-Inf"

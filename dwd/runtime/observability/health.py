@@ -1,4 +1,4 @@
-"""Liveness and readiness: named checks, and what they say now.
+"""Runs the named checks behind the liveness, startup and readiness probes.
 
 A check is a function without arguments that returns why it fails, or "" when all is well. It must answer at once from
 what is already known: probes come every few seconds and must not wait for a peer or a disk.
@@ -54,7 +54,7 @@ class Health:
         self._ready: dict[str, Check] = {}
 
     def add_live(self, name: str, check: Check) -> None:
-        """A check of all probes: what is not live is not ready. Raises InvariantViolation when the name is taken."""
+        """Adds a check to all three probes. Raises InvariantViolation if the name is taken."""
         self._add(self._live, name, check)
 
     def add_started(self, name: str, check: Check) -> None:
@@ -62,17 +62,17 @@ class Health:
         self._add(self._started, name, check)
 
     def add_ready(self, name: str, check: Check) -> None:
-        """A check of the readiness probe. Raises InvariantViolation when the name is taken."""
+        """Adds a check to the readiness probe. Raises InvariantViolation if the name is taken."""
         self._add(self._ready, name, check)
 
     def live(self) -> HealthReport:
-        return _report(self._live)
+        return _run_checks(self._live)
 
     def started(self) -> HealthReport:
-        return _report(self._live | self._started)
+        return _run_checks(self._live | self._started)
 
     def ready(self) -> HealthReport:
-        return _report(self._live | self._started | self._ready)
+        return _run_checks(self._live | self._started | self._ready)
 
     def _add(self, checks: dict[str, Check], name: str, check: Check) -> None:
         if name in self._live or name in self._started or name in self._ready:
@@ -80,11 +80,13 @@ class Health:
         checks[name] = check
 
 
-def _report(checks: dict[str, Check]) -> HealthReport:
-    return HealthReport(results=tuple(CheckResult(name=name, reason=_reason(checks[name])) for name in sorted(checks)))
+def _run_checks(checks: dict[str, Check]) -> HealthReport:
+    return HealthReport(
+        results=tuple(CheckResult(name=name, reason=_run_check(checks[name])) for name in sorted(checks))
+    )
 
 
-def _reason(check: Check) -> str:
+def _run_check(check: Check) -> str:
     try:
         return check()
     except Exception as error:  # noqa: BLE001 - a check that cannot answer is a failing check, whatever broke it

@@ -1,7 +1,7 @@
 """Carries the metrics of other processes into the one that exports them.
 
 Counters and histograms travel as increments, so totals never fall when a process is replaced. Gauges cannot be summed
-in general: they get a label that names their process, and go with it.
+in general: they get a label that names their process, and are removed when it exits.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ _gatherers: list[Callable[[], Awaitable[None]]] = []
 
 @frozen(kw_only=False)
 class Increments:
-    """What counters and histograms have gained, and where gauges stand."""
+    """The increases of counters and histograms, and the current values of gauges."""
 
     counters: list[tuple[Declaration, Key, float]] = field(default_factory=list)
     histograms: list[tuple[Declaration, tuple[float, ...], Key, Distribution]] = field(default_factory=list)
@@ -33,25 +33,27 @@ class IncrementTracker:
 
     def __init__(self) -> None:
         self._sums: dict[str, dict[Key, float]] = {}
-        self._shapes: dict[str, dict[Key, Distribution]] = {}
+        self._distributions: dict[str, dict[Key, Distribution]] = {}
 
     def take(self) -> Increments:
         """Returns what was recorded since the last call."""
-        found = Increments()
-        for one in metrics.instruments():
-            if isinstance(one, Counter):
-                told, self._sums[one.name] = self._sums.get(one.name, {}), one.values()
-                for key, value in self._sums[one.name].items():
-                    if gained := value - told.get(key, 0):
-                        found.counters.append((one.declared, key, gained))
-            elif isinstance(one, Histogram):
-                before, self._shapes[one.name] = self._shapes.get(one.name, {}), one.values()
-                for key, shape in self._shapes[one.name].items():
-                    if shape != before.get(key):
-                        found.histograms.append((one.declared, one.bounds, key, _gained(before.get(key), shape)))
-            elif isinstance(one, Gauge) and (readings := list(one.readings())):
-                found.gauges.append((one.declared, readings))
-        return found
+        increments = Increments()
+        for metric in metrics.instruments():
+            if isinstance(metric, Counter):
+                reported, self._sums[metric.name] = self._sums.get(metric.name, {}), metric.values()
+                for key, value in self._sums[metric.name].items():
+                    if gained := value - reported.get(key, 0):
+                        increments.counters.append((metric.declared, key, gained))
+            elif isinstance(metric, Histogram):
+                before, self._distributions[metric.name] = self._distributions.get(metric.name, {}), metric.values()
+                for key, distribution in self._distributions[metric.name].items():
+                    if distribution != before.get(key):
+                        increments.histograms.append(
+                            (metric.declared, metric.bounds, key, _compute_increase(before.get(key), distribution))
+                        )
+            elif isinstance(metric, Gauge) and (readings := list(metric.readings())):
+                increments.gauges.append((metric.declared, readings))
+        return increments
 
 
 class IncrementMerger:
@@ -64,42 +66,45 @@ class IncrementMerger:
     def absorb(self, told: Increments) -> None:
         for declared, key, gained in told.counters:
             requests = gained if declared.unit == "{request}" else 0
-            metrics.declare(Counter(declared)).add(gained, **dict(_within_bounds(key, requests)))
-        for declared, bounds, key, shape in told.histograms:
-            metrics.declare(Histogram(declared, bounds)).merge(_within_bounds(key, 0), shape)
+            metrics.declare(Counter(declared)).add(gained, **dict(_limit_bucket_label(key, requests)))
+        for declared, bounds, key, distribution in told.histograms:
+            metrics.declare(Histogram(declared, bounds)).merge(_limit_bucket_label(key, 0), distribution)
         self.close()
         self._unwatch = [
-            metrics.declare(Gauge(which)).watch(partial(self._labelled, found)) for which, found in told.gauges
+            metrics.declare(Gauge(declaration)).watch(partial(self._add_labels, readings))
+            for declaration, readings in told.gauges
         ]
 
     def close(self) -> None:
-        """Takes the gauges of the process away."""
+        """Removes the process's gauges."""
         while self._unwatch:
             self._unwatch.pop()()
 
-    def _labelled(self, readings: list[tuple[float, Key]]) -> metrics.Reading:
+    def _add_labels(self, readings: list[tuple[float, Key]]) -> metrics.Reading:
         return [(value, dict(key) | self._labels) for value, key in readings]
 
 
 def before_export(gatherer: Callable[[], Awaitable[None]]) -> Callable[[], None]:
-    """Has `gather` await this too. Returns what ends that."""
+    """Registers a callback for `gather`, and returns a function that unregisters it."""
     _gatherers.append(gatherer)
     return partial(_gatherers.remove, gatherer)
 
 
 async def gather() -> None:
-    """Brings in what other processes have recorded until now."""
+    """Collects the latest metrics from other processes."""
     _ = await asyncio.gather(*(gatherer() for gatherer in _gatherers))
 
 
-def _gained(before: Distribution | None, now: Distribution) -> Distribution:
+def _compute_increase(before: Distribution | None, now: Distribution) -> Distribution:
     if before is None:
         return now
     counts = [a - b for a, b in zip(now.counts, before.counts, strict=True)]
-    exemplars = {bucket: one for bucket, one in now.exemplars.items() if one != before.exemplars.get(bucket)}
+    exemplars = {
+        bucket: exemplar for bucket, exemplar in now.exemplars.items() if exemplar != before.exemplars.get(bucket)
+    }
     return Distribution(counts, now.total - before.total, exemplars)
 
 
-def _within_bounds(key: Key, requests: float) -> Key:
-    """Each process names its own busiest buckets. Only those of the whole node keep their names here."""
+def _limit_bucket_label(key: Key, requests: float) -> Key:
+    """Relabels a bucket as "other" unless it is among the whole node's busiest. Each process ranks only its own."""
     return tuple((name, BUCKETS.label(str(value), requests) if name == BUCKETS.name else value) for name, value in key)

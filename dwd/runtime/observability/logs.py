@@ -1,4 +1,4 @@
-"""Logs: one event a line on stderr, JSON when a machine reads it and coloured text on a terminal.
+"""Configures logging to stderr, one event per line: colored text on a terminal, otherwise JSON.
 
 Shells call `structlog.get_logger("dwd.<package>")` and log events with fields: `log.info("elected", group=1, term=4)`.
 `node` always is this node, by its configured name: another node is `peer=hex_id(node)`, or is called by its role.
@@ -44,9 +44,9 @@ BYTES_PER_SECOND = 12
 KINDS_MAX = 1_000
 """Further kinds share one budget."""
 UNLIMITED = "_unlimited"
-"""A line with this field set is outside the budget. It is for lines of which an operator has asked for all."""
+"""A field that exempts a line from rate limiting, for logs that an operator has requested in full."""
 REDACT_DEPTH_MAX = 6
-"""Nested deeper than this a value is replaced as a whole."""
+"""Values nested deeper than this are redacted entirely."""
 
 _SECRET = re.compile(rf"(^|[_\-.]){SECRET_NAME}$", re.IGNORECASE)
 _STRING = re.compile(r'"(?:[^"\\]|\\.)*"')
@@ -69,7 +69,10 @@ class _Account:
 
 
 class LogBudget:
-    """A line is admitted before it is rendered and charged after, so one that is left out costs little. Thread-safe."""
+    """A thread-safe rate limiter for logs.
+
+    A line is admitted before rendering and charged afterwards, so suppressing it is cheap.
+    """
 
     def __init__(self, monotonic: Callable[[], float]) -> None:
         self._monotonic, self._lock = monotonic, RLock()
@@ -78,7 +81,7 @@ class LogBudget:
     def admit(self, kind: Hashable) -> int | None:
         """Returns how many lines were left out before this one, or None if this one is left out too."""
         with self._lock:
-            account, now = self._account(kind), self._monotonic()
+            account, now = self._get_account(kind), self._monotonic()
             account.level, account.at = min(BURST_BYTES, account.level + (now - account.at) * BYTES_PER_SECOND), now
             if account.level <= 0:
                 account.left_out += 1
@@ -88,9 +91,9 @@ class LogBudget:
 
     def charge(self, kind: Hashable, size: int) -> None:
         with self._lock:
-            self._account(kind).level -= size
+            self._get_account(kind).level -= size
 
-    def _account(self, kind: Hashable) -> _Account:
+    def _get_account(self, kind: Hashable) -> _Account:
         if kind not in self._accounts:
             kind = kind if len(self._accounts) < KINDS_MAX else None
             self._accounts.setdefault(kind, _Account(level=BURST_BYTES, at=self._monotonic()))
@@ -116,12 +119,17 @@ def configure(
     as_json: bool | None = None,
     clock: Clock | None = None,
 ) -> None:
-    """Set up logging for the process, once, before anything is logged. `node` stands in every line unless empty;
-    `as_json` None: JSON unless the stream is a terminal.
+    """Sets up logging for the process. Call it once, before anything is logged.
+
+    A non-empty `node` is added to every line. If `as_json` is None, the output is JSON unless the stream is a terminal.
     """
     target = stream if stream is not None else sys.stderr
     terminal = target.isatty()
-    render = _json() if as_json or (as_json is None and not terminal) else _console(colors=terminal)
+    render = (
+        _build_json_renderer()
+        if as_json or (as_json is None and not terminal)
+        else _build_console_renderer(colors=terminal)
+    )
     shared: list[Processor] = [
         structlog.contextvars.merge_contextvars,
         structlog.processors.add_log_level,
@@ -131,9 +139,9 @@ def configure(
     ]
     budget = LogBudget(clock.monotonic if clock else time.monotonic)  # noqa: TID251 - SystemClock is a layer above
     structlog.configure(
-        processors=[_within(budget, [*shared[:2], _name, *shared[2:], *render])],
+        processors=[_rate_limit(budget, [*shared[:2], _stamp_logger_name, *shared[2:], *render])],
         wrapper_class=structlog.make_filtering_bound_logger(level.number),
-        logger_factory=lambda *arguments: _Line(target, str(arguments[0]) if arguments else "dwd"),
+        logger_factory=lambda *arguments: _LineWriter(target, str(arguments[0]) if arguments else "dwd"),
         cache_logger_on_first_use=True,
     )
     _adopt_standard_logging(target, budget, shared, render, max(level.number, logging.WARNING))
@@ -147,7 +155,7 @@ def rendered(event: str, **fields: object) -> str:
     return str(line)
 
 
-def _within(budget: LogBudget, processors: list[Processor]) -> Processor:
+def _rate_limit(budget: LogBudget, processors: list[Processor]) -> Processor:
     def render(logger: WrappedLogger, method: str, line: Any) -> str:
         for processor in processors:
             line = processor(logger, method, line)
@@ -170,23 +178,23 @@ def _within(budget: LogBudget, processors: list[Processor]) -> Processor:
 def redact(_logger: WrappedLogger, _method: str, event: EventDict) -> EventDict:
     """Replace the values of secret-bearing keys."""
     for key, value in event.items():
-        event[key] = _redacted(key, value, 0)
+        event[key] = _redact_value(key, value, 0)
     return event
 
 
-def _redacted(key: object, value: object, depth: int) -> object:
+def _redact_value(key: object, value: object, depth: int) -> object:
     if isinstance(key, str) and _SECRET.search(key) is not None:
         return REDACTED
     if isinstance(value, Mapping | list | tuple) and depth >= REDACT_DEPTH_MAX:
         return REDACTED
     if isinstance(value, Mapping):
-        return {name: _redacted(name, inner, depth + 1) for name, inner in value.items()}
+        return {name: _redact_value(name, inner, depth + 1) for name, inner in value.items()}
     if isinstance(value, list | tuple):
-        return [_redacted("", inner, depth + 1) for inner in value]
+        return [_redact_value("", inner, depth + 1) for inner in value]
     return value
 
 
-class _Line:
+class _LineWriter:
     """Writes finished lines. A full disk or a closed pipe loses lines and counts them, and never stops the daemon."""
 
     def __init__(self, stream: TextIO, name: str) -> None:
@@ -196,7 +204,7 @@ class _Line:
     def msg(self, line: str) -> None:
         recent_lines.ALL.add(line)
         try:
-            with _writing:
+            with _write_lock:
                 self._stream.write(line + "\n")
                 self._stream.flush()
         except (OSError, ValueError):
@@ -210,13 +218,13 @@ class _Line:
     error = critical = warning
 
 
-_writing = Lock()
+_write_lock = Lock()
 
 
-class _StandardLines(logging.Handler):
-    """The standard library's records, written like ours."""
+class _StandardLogHandler(logging.Handler):
+    """Writes records from the standard library's logging in dwd's format."""
 
-    def __init__(self, line: _Line, budget: LogBudget) -> None:
+    def __init__(self, line: _LineWriter, budget: LogBudget) -> None:
         super().__init__()
         self._line, self._budget = line, budget
 
@@ -238,7 +246,7 @@ class _StandardLines(logging.Handler):
 def _adopt_standard_logging(
     target: TextIO, budget: LogBudget, shared: list[Processor], render: list[Processor], level: int
 ) -> None:
-    handler = _StandardLines(_Line(target, "root"), budget)
+    handler = _StandardLogHandler(_LineWriter(target, "root"), budget)
     handler.setFormatter(
         structlog.stdlib.ProcessorFormatter(
             foreign_pre_chain=[structlog.stdlib.add_logger_name, structlog.stdlib.ExtraAdder(["left_out"]), *shared],
@@ -251,7 +259,7 @@ def _adopt_standard_logging(
     logging.captureWarnings(capture=True)
 
 
-def _name(logger: WrappedLogger, _method: str, event: EventDict) -> EventDict:
+def _stamp_logger_name(logger: WrappedLogger, _method: str, event: EventDict) -> EventDict:
     event["logger"] = getattr(logger, "name", "dwd")
     return event
 
@@ -264,18 +272,18 @@ def _stamp_node(node: str) -> Processor:
     return stamp
 
 
-def _json() -> list[Processor]:
+def _build_json_renderer() -> list[Processor]:
     exceptions = structlog.processors.ExceptionRenderer(ExceptionDictTransformer(show_locals=False))
     return [exceptions, structlog.processors.JSONRenderer(serializer=_dumps), _mask_json]
 
 
-def _console(*, colors: bool) -> list[Processor]:
+def _build_console_renderer(*, colors: bool) -> list[Processor]:
     renderer = structlog.dev.ConsoleRenderer(colors=colors, exception_formatter=structlog.dev.plain_traceback)
     return [structlog.processors.format_exc_info, _escape, renderer, _mask]
 
 
 def _escape(_logger: WrappedLogger, _method: str, event: EventDict) -> EventDict:
-    """The renderer writes a value that is no text by its `repr`, so a field is escaped only once.
+    """Escapes unprintable text. Fields are wrapped in a non-string, which the renderer escapes once with `repr`.
 
     Card numbers are masked first, because the digits of an escape would disguise one that follows it.
     """
@@ -294,18 +302,18 @@ def _mask(_logger: WrappedLogger, _method: str, line: Any) -> str:
 
 
 def _mask_json(_logger: WrappedLogger, _method: str, line: Any) -> str:
-    """Masks inside strings only: a number with stars in it would be no JSON."""
+    """Masks card numbers in strings only, because a masked number would be invalid JSON."""
     masked = mask_card_numbers(line)
     return masked if masked == line else _STRING.sub(_mask_string, line)
 
 
-def _mask_string(found: re.Match[str]) -> str:
-    return json.dumps(mask_card_numbers(json.loads(found[0])))
+def _mask_string(match: re.Match[str]) -> str:
+    return json.dumps(mask_card_numbers(json.loads(match[0])))
 
 
 def _dumps(event: MutableMapping[str, Any], **_options: object) -> str:
-    return json.dumps(event, default=_plain, separators=(",", ":"))
+    return json.dumps(event, default=_to_text, separators=(",", ":"))
 
 
-def _plain(value: object) -> str:
+def _to_text(value: object) -> str:
     return value.hex() if isinstance(value, bytes | bytearray) else str(value)

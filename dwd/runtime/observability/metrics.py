@@ -69,7 +69,7 @@ class Audience(Enum):
     """Who needs a metric."""
 
     ON_CALL = "on call"
-    """Whoever is woken up: is something wrong, and where?"""
+    """On-call engineers, who detect and locate problems."""
     PLANNERS = "planners"
     """Whoever buys disks, nodes and links."""
     OWNERS = "owners"
@@ -102,7 +102,7 @@ class Exemplar(NamedTuple):
 
 @dataclass(slots=True)
 class Distribution:
-    """What a histogram knows of one label set. `counts` has one more element than the bounds."""
+    """A histogram's data for one label set. `counts` has one more element than the bounds."""
 
     counts: list[int]
     total: float = 0.0
@@ -142,7 +142,7 @@ class Cumulative(Instrument, Generic[Cell]):
         self._empty: Callable[[], Cell] = empty
         self._cells: dict[Key, Cell] = {}
         self._as_written: dict[Key, Cell] = {}
-        """The same cells by the labels as callers write them, so that recording sorts nothing."""
+        """The same cells keyed by unsorted labels, so that recording needs no sort."""
 
     def forget(self, label: str, values: Set[str]) -> None:
         """Ends the series in which `label` has one of these values."""
@@ -150,7 +150,7 @@ class Cumulative(Instrument, Generic[Cell]):
             self._cells = {key: cell for key, cell in self._cells.items() if dict(key).get(label) not in values}
             self._as_written = {}
 
-    def _cell(self, written: Key) -> Cell:
+    def _get_or_create_cell(self, written: Key) -> Cell:
         key = canonical(written)
         with self._lock:
             if key not in self._cells and len(self._cells) >= LABEL_SETS_MAX:
@@ -167,22 +167,25 @@ class Counter(Cumulative[_Sum]):
         self._followed: Callable[[], Reading] = tuple
 
     def add(self, amount: float = 1, /, **labels: Label) -> None:
-        """Label names are few and fixed, their values from a small set: never a key, an address or a request's id."""
+        """Adds to the counter.
+
+        Use a few fixed label names with small value sets: never a key, address or request ID.
+        """
         key = tuple(labels.items()) if labels else ()
-        cell = self._as_written.get(key) or self._cell(key)
+        cell = self._as_written.get(key) or self._get_or_create_cell(key)
         cell.total += amount
 
     def follow(self, totals: Callable[[], Reading]) -> None:
-        """Adds sums that somebody else keeps, such as the kernel. They are read when the values are asked for."""
+        """Includes totals that are maintained elsewhere, such as in the kernel. `values` reads them on each call."""
         self._followed = totals
 
     def values(self) -> dict[Key, float]:
         """Returns the sums by sorted label set."""
         with self._lock:
-            found = {key: cell.total for key, cell in self._cells.items()}
+            totals = {key: cell.total for key, cell in self._cells.items()}
         for total, key in () if self._followed is tuple else _read(self.name, self._followed):
-            found[key] = found.get(key, 0) + total
-        return found
+            totals[key] = totals.get(key, 0) + total
+        return totals
 
 
 class Histogram(Cumulative[Distribution]):
@@ -197,7 +200,7 @@ class Histogram(Cumulative[Distribution]):
     def record(self, value: float, exemplar: Exemplar | None = None, /, **labels: Label) -> None:
         """Counts one value. Labels follow the rule of `Counter.add`."""
         key = tuple(labels.items()) if labels else ()
-        cell = self._as_written.get(key) or self._cell(key)
+        cell = self._as_written.get(key) or self._get_or_create_cell(key)
         bucket = bisect_left(self.bounds, value)
         cell.counts[bucket] += 1
         cell.total += value
@@ -206,7 +209,7 @@ class Histogram(Cumulative[Distribution]):
 
     def merge(self, key: Key, more: Distribution) -> None:
         """Adds what another process has recorded."""
-        cell = self._as_written.get(key) or self._cell(key)
+        cell = self._as_written.get(key) or self._get_or_create_cell(key)
         for bucket, count in enumerate(more.counts):
             cell.counts[bucket] += count
         cell.total += more.total
@@ -238,7 +241,7 @@ class Gauge(Instrument):
         self._callbacks: list[Callable[[], Reading]] = []
 
     def watch(self, callback: Callable[[], Reading]) -> Callable[[], None]:
-        """Read `callback` too, from now on; call what is returned to stop. Callbacks may run on any thread."""
+        """Registers a callback, and returns a function that unregisters it. Callbacks may run on any thread."""
         with self._lock:
             self._callbacks.append(callback)
 
@@ -281,9 +284,9 @@ def histogram(
     needed_by: Audience | None = None,
 ) -> Histogram:
     """Declare a histogram; its buckets fit the unit unless `bounds` are given."""
-    fitting = {"s": SECONDS_BOUNDS, "By": BYTES_BOUNDS}.get(unit, COUNT_BOUNDS)
+    default_bounds = {"s": SECONDS_BOUNDS, "By": BYTES_BOUNDS}.get(unit, COUNT_BOUNDS)
     declared = Declaration(name=name, description=description, unit=unit, labels=labels, needed_by=needed_by)
-    return declare(Histogram(declared, bounds or fitting))
+    return declare(Histogram(declared, bounds or default_bounds))
 
 
 def gauge(
@@ -295,7 +298,7 @@ def gauge(
     labels: tuple[str, ...] = (),
     needed_by: Audience | None = None,
 ) -> Gauge:
-    """Declare a gauge, and add `callback` to it if there is one already."""
+    """Declares a gauge and registers `callback`, if given."""
     declared = declare(
         Gauge(Declaration(name=name, description=description, unit=unit, labels=labels, needed_by=needed_by))
     )
@@ -305,7 +308,7 @@ def gauge(
 
 
 def instruments() -> tuple[Instrument, ...]:
-    """All that is declared, by name."""
+    """Returns all declared metrics, sorted by name."""
     with _registering:
         return tuple(_instruments[name] for name in sorted(_instruments))
 
@@ -316,7 +319,7 @@ def named(name: str) -> Instrument | None:
 
 @lru_cache(maxsize=16_384)
 def canonical(key: Key) -> Key:
-    """The label set in one order with string values, however the caller wrote it."""
+    """Returns the label set sorted, with its values as strings."""
     return tuple(sorted((name, str(value)) for name, value in key))
 
 
@@ -324,7 +327,7 @@ Declared = TypeVar("Declared", bound=Instrument)
 
 
 def declare(new: Declared) -> Declared:
-    """`new`, or what the same definition made before. Raises InvariantViolation when two definitions disagree."""
+    """Registers a metric, or returns the identical one declared earlier. Raises InvariantViolation on a conflict."""
     if _NAME.fullmatch(new.name) is None:
         raise InvariantViolation(f"invalid metric name: {new.name!r}")
     with _registering:
