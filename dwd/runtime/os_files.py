@@ -1,4 +1,4 @@
-"""The file port on the operating system: pwritev, fdatasync, posix_fallocate, rename and directory fsync.
+"""Implements `Files` with system calls: pwritev, fdatasync, posix_fallocate, rename and directory fsync.
 
 Hazard: after a failed fsync Linux may mark the lost pages clean, so a second fsync reports success over lost bytes.
 Whoever sees `sync` raise must stop believing the file (Rebello et al. 2020, "Can Applications Recover from fsync
@@ -26,7 +26,7 @@ DIRECT_BYTES_MIN = 512 * KIB
 
 
 @contextlib.contextmanager
-def _translating(doing: str, path: Path) -> Iterator[None]:
+def _translate_errors(doing: str, path: Path) -> Iterator[None]:
     try:
         yield
     except OSError as error:
@@ -57,15 +57,17 @@ class OsFile:
         return total
 
     def read_at(self, offset: int, length: int) -> bytes:
-        with _translating("reading", self._path):
+        with _translate_errors("reading", self._path):
             content = os.pread(self._descriptor, length, offset)
             if len(content) == length or not content:
                 return content
             pieces = [content]
-            got = len(content)
-            while got < length and (piece := os.pread(self._descriptor, length - got, offset + got)):
+            read_bytes = len(content)
+            while read_bytes < length and (
+                piece := os.pread(self._descriptor, length - read_bytes, offset + read_bytes)
+            ):
                 pieces.append(piece)
-                got += len(piece)
+                read_bytes += len(piece)
             return b"".join(pieces)
 
     def read_cached(self, offset: int, length: int) -> Buffer | None:
@@ -88,17 +90,17 @@ class OsFile:
             raise StorageFailed("storage.failed", f"ENOENT: {self._path} was removed while in use", errno="ENOENT")
 
     def allocate(self, length: int) -> None:
-        with _translating("allocating", self._path):
+        with _translate_errors("allocating", self._path):
             present = os.fstat(self._descriptor).st_size
             if length > present:
                 portable.reserve(self._descriptor, present, length - present)
 
     def truncate(self, length: int) -> None:
-        with _translating("truncating", self._path):
+        with _translate_errors("truncating", self._path):
             os.ftruncate(self._descriptor, length)
 
     def size(self) -> int:
-        with _translating("measuring", self._path):
+        with _translate_errors("measuring", self._path):
             return os.fstat(self._descriptor).st_size
 
     def drop_cache(self, offset: int, length: int) -> None:
@@ -108,10 +110,10 @@ class OsFile:
         self._writes_direct = True
 
     def close(self) -> None:
-        """Closing twice is harmless: the number may long belong to another file."""
+        """Closes the file. A second call does nothing, because the descriptor may have been reused."""
         descriptor, self._descriptor = self._descriptor, -1
         if descriptor >= 0:
-            with _translating("closing", self._path):
+            with _translate_errors("closing", self._path):
                 os.close(descriptor)
             RESERVED.refill()
 
@@ -121,44 +123,44 @@ class OsFiles:
 
     def open(self, path: Path, *, create: bool = False, writable: bool = True) -> File:
         flags = (os.O_RDWR if writable else os.O_RDONLY) | os.O_CLOEXEC | (os.O_CREAT if create else 0)
-        with _translating("opening", path):
+        with _translate_errors("opening", path):
             if not writable:
                 return OsFile(os.open(path, flags), path)
             return OsFile(RESERVED.spend(lambda: os.open(path, flags, 0o640)), path)
 
     def read(self, path: Path) -> bytes:
-        with _translating("reading", path):
+        with _translate_errors("reading", path):
             return path.read_bytes()
 
     def write_durably(self, path: Path, content: Buffer) -> None:
         write_durably(self, path, content)
 
     def list(self, path: Path) -> list[str]:
-        with _translating("listing", path):
+        with _translate_errors("listing", path):
             return sorted(os.listdir(path))  # noqa: PTH208 - a device has thousands of volumes, and paths are slow
 
     def exists(self, path: Path) -> bool:
-        with _translating("looking for", path):
+        with _translate_errors("looking for", path):
             return portable.exists(path)
 
     def make_directory(self, path: Path) -> None:
         missing = [part for part in (path, *path.parents) if not portable.exists(part)]
-        with _translating("creating directory", path):
+        with _translate_errors("creating directory", path):
             for part in reversed(missing):
                 part.mkdir(exist_ok=True)
                 self.sync_directory(part.parent)
 
     def remove(self, path: Path) -> None:
-        with _translating("removing", path):
+        with _translate_errors("removing", path):
             path.unlink()
 
     def rename(self, source: Path, target: Path) -> None:
-        with _translating("renaming", source):
+        with _translate_errors("renaming", source):
             source.rename(target)
 
     def sync_directory(self, path: Path) -> None:
         flags = os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC
-        with _translating("opening directory", path):
+        with _translate_errors("opening directory", path):
             descriptor = RESERVED.spend(lambda: os.open(path, flags))
         try:
             os.fsync(descriptor)
@@ -169,17 +171,17 @@ class OsFiles:
             RESERVED.refill()
 
     def free_bytes(self, path: Path) -> tuple[int, int]:
-        with _translating("measuring", path):
-            found = os.statvfs(path)
-        return found.f_bavail * found.f_frsize, found.f_blocks * found.f_frsize
+        with _translate_errors("measuring", path):
+            stats = os.statvfs(path)
+        return stats.f_bavail * stats.f_frsize, stats.f_blocks * stats.f_frsize
 
     def is_read_only(self, path: Path) -> bool:
-        with _translating("measuring", path):
+        with _translate_errors("measuring", path):
             return bool(os.statvfs(path).f_flag & os.ST_RDONLY)
 
 
 def write_durably(files: Files, path: Path, content: Buffer) -> None:
-    """The recipe of `Files.write_durably` over the other methods of any twin."""
+    """Replaces a file atomically and durably, using only the basic methods of any `Files` implementation."""
     temporary = path.with_name(f".{path.name}.new")
     file = files.open(temporary, create=True)
     try:
@@ -203,7 +205,7 @@ def sync_draft(file: File) -> None:
 
 
 def _write_rest(descriptor: int, offset: int, buffers: Sequence[Buffer], written: int) -> None:
-    """Write what is left of `buffers` after `written` bytes, in groups the system call takes."""
+    """Writes the rest of `buffers` after the first `written` bytes, at most IOV_MAX buffers per call."""
     position, skip = offset + written, written
     rest: list[Buffer] = []
     for buffer in buffers:

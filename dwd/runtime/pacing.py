@@ -1,6 +1,6 @@
-"""How fast background work goes: a token bucket for bytes, and a pacer that yields in proportion to the work done.
+"""Throttles background work with a token bucket, or with pauses proportional to the work done.
 
-Pure arithmetic over times that the caller passes in; whoever asks also does the waiting.
+Both only compute delays. The caller does the waiting.
 """
 
 from __future__ import annotations
@@ -20,10 +20,10 @@ PACER_WEIGHT = 0.2
 
 
 class TokenBucket:
-    """Admits `rate` units a second on average and `burst` at once.
+    """Admits `rate` units per second on average and `burst` at once.
 
-    A request larger than `burst` is admitted when the bucket is full and leaves it in debt, which later requests wait
-    off: so large requests keep the average too, and none waits for ever.
+    A request larger than `burst` is admitted when the bucket is full, and makes the balance negative. Later requests
+    wait for it to refill. Large requests thus respect the average rate and never starve.
     """
 
     def __init__(self, clock: Clock, *, rate: float, burst: float) -> None:
@@ -36,7 +36,7 @@ class TokenBucket:
         self._filled_at = clock.monotonic()
 
     def take(self, units: float) -> float:
-        """Seconds the caller must wait before trying again; 0.0 means the units are taken."""
+        """Takes the units and returns 0.0, or returns the seconds to wait before retrying."""
         self._fill()
         needed = min(units, self._burst)
         if self._level < needed:
@@ -45,7 +45,7 @@ class TokenBucket:
         return 0.0
 
     def set_rate(self, *, rate: float, burst: float) -> None:
-        """New figures from now on; what has collected stays, up to the new burst."""
+        """Changes the limits. Accumulated tokens are kept, up to the new burst."""
         if rate <= 0 or burst <= 0:
             raise InvariantViolation("a token bucket's rate and burst must be positive", rate=rate, burst=burst)
         self._fill()
@@ -60,7 +60,7 @@ class TokenBucket:
 
 
 class Pacer:
-    """Rest in proportion to work: after work that took t seconds (averaged), pause `pace` * t.
+    """Computes pauses of `pace` times the average duration of a unit of work.
 
     When the machine is busy each piece of work takes longer, so the pauses grow by themselves and foreground requests
     get the machine. Source: the idea of Garage's tranquilizer.
@@ -76,13 +76,13 @@ class Pacer:
         return self._pace
 
     def set_pace(self, pace: float) -> None:
-        """0 means no pauses; n means n seconds of rest for each second of work."""
+        """Sets the seconds of pause per second of work. 0 disables pauses."""
         if not PACE_FULL <= pace <= PACE_MAX:
             raise InvariantViolation("pace is out of range", pace=pace)
         self._pace = pace
 
     def pause_after(self, work_seconds: float) -> float:
-        """Seconds to rest after a piece of work that took `work_seconds`."""
+        """Records work that took `work_seconds`, and returns the seconds to pause."""
         worked = max(work_seconds, 0.0)
         before = self._average if self._average is not None else worked
         self._average = before + PACER_WEIGHT * (worked - before)

@@ -44,7 +44,7 @@ NoteId = tuple[int, int]
 
 @frozen
 class Pass:
-    """The worker defines `cursor`, which is empty at the start, and the items that `done` counts."""
+    """The progress of one pass. The worker defines `cursor`, which starts empty, and the items that `done` counts."""
 
     began_ms: int = 0
     saved_ms: int = 0
@@ -70,7 +70,7 @@ class Passes:
         self._passes: dict[str, Pass] = {}
         self._saved_at: dict[str, float] = {}
         self._notes: defaultdict[str, dict[NoteId, bytes]] = defaultdict(dict)
-        """The content is empty where a file holds it."""
+        """The content is empty for notes that are stored on disk."""
         self._loading, self._is_loaded = asyncio.Lock(), False
 
     async def read(self, name: str) -> Pass:
@@ -123,7 +123,7 @@ class Passes:
         notes[note_id] = b"" if self._directory else content
 
     async def read_due_note(self, name: str, shape: type[N], age_seconds: float) -> tuple[NoteId, N] | None:
-        """Returns a note that is at least this old, or that is dated this far ahead. It stays until `remove_note`."""
+        """Returns a note dated at least `age_seconds` in the past or future. It remains until `remove_note`."""
         _ = await self.read(name)
         now_ms = self._clock.unix_ms()
         for note_id, content in list(self._notes.get(name, {}).items()):

@@ -32,19 +32,19 @@ def pin_package() -> None:
     for path in _walk(f"{_PARENT}/{_PACKAGE}"):
         if path not in imported:
             with suppress(OSError), Path(path).open("rb") as file:
-                found = os.fstat(file.fileno())
-                _pinned[path] = found.st_ctime_ns, zlib.compress(file.read(found.st_size), level=1)
+                status = os.fstat(file.fileno())
+                _pinned[path] = status.st_ctime_ns, zlib.compress(file.read(status.st_size), level=1)
     sys.meta_path.insert(0, _Finder())
 
 
 def read_data(path: Path | str) -> bytes:
     """Returns a file of the package, as it was when the package was pinned. Raises OSError."""
     # nosemgrep: unbounded-read - this process compressed it
-    return zlib.decompress(found[1]) if (found := _pinned.get(str(path))) else Path(path).read_bytes()
+    return zlib.decompress(entry[1]) if (entry := _pinned.get(str(path))) else Path(path).read_bytes()
 
 
 def read_folder(folder: Path) -> dict[str, bytes]:
-    """Does the same for all data files below a folder. The keys are their relative paths, sorted."""
+    """Returns all data files below a folder as `read_data` does, keyed by sorted relative path."""
     prefix = f"{folder}/"
     paths = [path for path in list(_pinned) if path.startswith(prefix)] or _walk(str(folder))
     return {path.removeprefix(prefix): read_data(path) for path in sorted(paths)}
@@ -69,7 +69,7 @@ class _Loader(SourceFileLoader):
 
     def path_stats(self, path: str) -> Mapping[str, float]:
         """Raises OSError if the source has been replaced. Python then neither reads nor writes cached bytecode."""
-        found = Path(path).stat()
-        if found.st_ctime_ns != _pinned[path][0]:
+        status = Path(path).stat()
+        if status.st_ctime_ns != _pinned[path][0]:
             raise FileNotFoundError(path)
-        return {"mtime": found.st_mtime, "size": found.st_size}
+        return {"mtime": status.st_mtime, "size": status.st_size}

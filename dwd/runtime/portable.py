@@ -1,6 +1,6 @@
 """The system calls that a Python build, a kernel or a file system may lack, each with its fallback.
 
-What Python offers is probed once, at import. The kernel and the file system answer when they are called. Every
+What Python offers is probed once, at import. Kernel and file system support shows on each call. Every
 function raises OSError for a real failure. docs/platforms.md lists the fallbacks.
 """
 
@@ -32,8 +32,8 @@ _ABSENT = frozenset({errno.ENOENT, errno.ENOTDIR, errno.ELOOP})
 _IoVector = ctypes.c_size_t * 2
 
 
-def _offered(name: str) -> Callable[..., int]:
-    """Returns the function of `os`, or one that fails as a kernel without the call does."""
+def _get_os_function(name: str) -> Callable[..., int]:
+    """Returns the `os` function of this name, or a stub that fails with ENOSYS."""
 
     def missing(*_arguments: object) -> int:
         raise OSError(errno.ENOSYS, f"this Python has no os.{name}")
@@ -41,8 +41,8 @@ def _offered(name: str) -> Callable[..., int]:
     return getattr(os, name, missing)
 
 
-_preadv, _pwritev, _sendfile, _memfd_create = map(_offered, ("preadv", "pwritev", "sendfile", "memfd_create"))
-_fallocate, _fadvise = map(_offered, ("posix_fallocate", "posix_fadvise"))
+_preadv, _pwritev, _sendfile, _memfd_create = map(_get_os_function, ("preadv", "pwritev", "sendfile", "memfd_create"))
+_fallocate, _fadvise = map(_get_os_function, ("posix_fallocate", "posix_fadvise"))
 _affinity = getattr(os, "sched_getaffinity", None)
 _DONT_NEED = getattr(os, "POSIX_FADV_DONTNEED", 0)
 _DIRECT = getattr(os, "O_DIRECT", 0)
@@ -50,8 +50,10 @@ _PYTHON_HAS_NOWAIT = hasattr(os, "preadv") and hasattr(os, "RWF_NOWAIT")
 
 
 def read_nowait(descriptor: int, into: bytearray | memoryview, offset: int) -> int:
-    """Reads what the page cache holds, and returns its size. The errno is EAGAIN if it holds nothing, and one of
-    `libc.UNSUPPORTED` where such reads do not exist. Source: preadv2(2).
+    """Reads from the page cache only, and returns the number of bytes read.
+
+    Fails with EAGAIN if nothing is cached, or with an errno in `libc.UNSUPPORTED` if the call is unavailable. Source:
+    preadv2(2).
     """
     if _PYTHON_HAS_NOWAIT:
         with suppress(NotImplementedError):  # this Python was built with the flag, but without preadv2
@@ -70,8 +72,9 @@ def write_gathered(descriptor: int, buffers: Sequence[Buffer], offset: int) -> i
 
 
 def write_direct(descriptor: int, buffers: Sequence[Buffer], offset: int) -> int:
-    """Writes past the page cache, and returns how much was written, which may be less. It is 0 where the file system
-    lacks O_DIRECT, or the offset or the size is no multiple of its sectors. Source: open(2).
+    """Writes with O_DIRECT and returns the number of bytes written, which may be short.
+
+    Returns 0 if the file system lacks O_DIRECT, or if the offset or size is not sector-aligned. Source: open(2).
     """
     written, flags = 0, fcntl.fcntl(descriptor, fcntl.F_GETFL)
     try:
@@ -117,7 +120,7 @@ def reflink(source: int, target: int) -> bool:
 
 
 def copy(source: int, target: int, size: int) -> None:
-    """Copies at most `size` bytes, from and to the positions of the two files."""
+    """Copies at most `size` bytes, starting at each file's current position."""
     try:
         while size and (sent := _sendfile(target, source, None, size)):
             size -= sent
@@ -148,7 +151,7 @@ def sync_file_system(descriptor: int) -> None:
 
 
 def memory_file(name: str) -> int:
-    """Returns the descriptor of an empty file that has no name and lies on no disk. Children do not inherit it."""
+    """Returns the descriptor of an empty, anonymous in-memory file. Children do not inherit it."""
     for create in (partial(_memfd_create, name), partial(libc.call, "memfd_create", name.encode(), _MFD_CLOEXEC)):
         try:
             return create()
@@ -167,21 +170,21 @@ def usable_cores() -> int:
 
 
 def exists(path: Path) -> bool:
-    """Like `Path.exists`, which from Python 3.14 on takes a failed disk or a lack of rights for a missing file."""
-    return _mode(path) is not None
+    """Returns whether the path exists. Raises on I/O and permission errors, which `Path.exists` hides from 3.14 on."""
+    return _read_mode(path) is not None
 
 
 def is_file(path: Path) -> bool:
     """Like `Path.is_file`, but raises as `exists` does."""
-    return stat.S_ISREG(_mode(path) or 0)
+    return stat.S_ISREG(_read_mode(path) or 0)
 
 
 def is_dir(path: Path) -> bool:
     """Like `Path.is_dir`, but raises as `exists` does."""
-    return stat.S_ISDIR(_mode(path) or 0)
+    return stat.S_ISDIR(_read_mode(path) or 0)
 
 
-def _mode(path: Path) -> int | None:
+def _read_mode(path: Path) -> int | None:
     try:
         return path.stat().st_mode
     except ValueError:  # no file has a null character in its name

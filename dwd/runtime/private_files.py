@@ -1,6 +1,6 @@
-"""Files with a mode of their own: keys, certificates and what else only its owner may read.
+"""Writes files with restricted permissions, such as keys and certificates.
 
-Not through the Files port, which knows no modes: a key must not be readable by others for an instant.
+It bypasses `Files`, which cannot set modes, because a key must not be readable by others even briefly.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ PRIVATE_DIRECTORY = 0o700
 
 
 def write_private(path: Path, content: bytes, *, mode: int = PRIVATE, owner: tuple[int, int] | None = None) -> None:
-    """Replace `path` durably, there as a whole or not at all; a directory made for it is its owner's alone.
+    """Replaces `path` atomically and durably. A missing parent directory is created with owner-only access.
 
     `owner` is a user and a group. Raises StorageFailed, NoSpace.
     """
@@ -43,9 +43,9 @@ def write_private(path: Path, content: bytes, *, mode: int = PRIVATE, owner: tup
 
 
 def rewrite(path: Path, content: bytes) -> None:
-    """Replaces a file as `write_private` does. Its owner and mode stay, and so does a link that leads to it."""
+    """Replaces a file as `write_private` does, preserving its owner, its mode and any symlink to it."""
     try:
-        found = path.stat()
+        status = path.stat()
     except OSError as error:
         raise translated(error, f"writing {path}") from error
-    write_private(path.resolve(), content, mode=stat.S_IMODE(found.st_mode), owner=(found.st_uid, found.st_gid))
+    write_private(path.resolve(), content, mode=stat.S_IMODE(status.st_mode), owner=(status.st_uid, status.st_gid))

@@ -1,4 +1,4 @@
-"""What this process takes of its machine: processor time, memory, file descriptors and threads.
+"""Reports this process's CPU time, memory, file descriptors and threads.
 
 Source: Prometheus, "Writing client libraries", section "Standard and runtime collectors", for the names in STANDARD.
 """
@@ -53,13 +53,13 @@ _DESCRIPTORS, _TASKS, _PAGES = Path("/proc/self/fd"), Path("/proc/self/task"), P
 
 
 def watch_process(clock: Clock) -> None:
-    """Has the metrics of this process reported from now on. Later calls change nothing."""
+    """Starts reporting this process's metrics. Later calls do nothing."""
     if _UPTIME.callbacks():
         return
     began = clock.monotonic()
     _CPU.follow(_processor_seconds)
     _MEMORY.watch(_resident_bytes)
-    _OPEN.watch(_open_descriptors)
+    _OPEN.watch(_count_descriptors)
     _LIMIT.watch(_descriptors_max)
     _THREADS.watch(lambda: _TASKS.stat().st_nlink - 2)  # a directory has a link for each directory in it, and two more
     _UPTIME.watch(lambda: clock.monotonic() - began)
@@ -67,38 +67,40 @@ def watch_process(clock: Clock) -> None:
 
 
 def _standard_metrics(started_unix_seconds: float) -> list[Instrument]:
-    of_gc = {
+    gc_metrics = {
         "objects_collected": ("Objects collected during GC", "collected"),
         "objects_uncollectable": ("Uncollectable objects found during GC", "uncollectable"),
         "collections": ("Collections of this generation", "collections"),
     }
     return [
-        _counter("process_cpu_seconds", "User and system CPU time", lambda: sum(os.times()[:2])),
-        _gauge("process_resident_memory_bytes", "Resident memory", _resident_bytes),
-        _gauge("process_virtual_memory_bytes", "Virtual memory", _virtual_bytes),
-        _gauge("process_open_fds", "Open file descriptors", _open_descriptors),
-        _gauge("process_max_fds", "Maximum number of open file descriptors", _descriptors_max),
-        _gauge("process_start_time_seconds", "Unix time at which the process started", lambda: started_unix_seconds),
+        _make_counter("process_cpu_seconds", "User and system CPU time", lambda: sum(os.times()[:2])),
+        _make_gauge("process_resident_memory_bytes", "Resident memory", _resident_bytes),
+        _make_gauge("process_virtual_memory_bytes", "Virtual memory", _virtual_bytes),
+        _make_gauge("process_open_fds", "Open file descriptors", _count_descriptors),
+        _make_gauge("process_max_fds", "Maximum number of open file descriptors", _descriptors_max),
+        _make_gauge(
+            "process_start_time_seconds", "Unix time at which the process started", lambda: started_unix_seconds
+        ),
         *(
-            _counter(f"python_gc_{name}", description, partial(_by_generation, figure), labels=("generation",))
-            for name, (description, figure) in of_gc.items()
+            _make_counter(f"python_gc_{name}", description, partial(_read_gc_stats, figure), labels=("generation",))
+            for name, (description, figure) in gc_metrics.items()
         ),
     ]
 
 
-def _counter(name: str, description: str, read: Callable[[], Reading], labels: tuple[str, ...] = ()) -> Counter:
-    made = Counter(Declaration(name=name, description=description, unit="1", labels=labels, needed_by=None))
-    made.follow(read)
-    return made
+def _make_counter(name: str, description: str, read: Callable[[], Reading], labels: tuple[str, ...] = ()) -> Counter:
+    metric = Counter(Declaration(name=name, description=description, unit="1", labels=labels, needed_by=None))
+    metric.follow(read)
+    return metric
 
 
-def _gauge(name: str, description: str, read: Callable[[], Reading]) -> Gauge:
-    made = Gauge(Declaration(name=name, description=description, unit="1", labels=(), needed_by=None))
-    made.watch(read)
-    return made
+def _make_gauge(name: str, description: str, read: Callable[[], Reading]) -> Gauge:
+    metric = Gauge(Declaration(name=name, description=description, unit="1", labels=(), needed_by=None))
+    metric.watch(read)
+    return metric
 
 
-def _by_generation(figure: str) -> Reading:
+def _read_gc_stats(figure: str) -> Reading:
     return [(stats[figure], {"generation": generation}) for generation, stats in enumerate(gc.get_stats())]
 
 
@@ -119,8 +121,8 @@ def _descriptors_max() -> int:
     return resource.getrlimit(resource.RLIMIT_NOFILE)[0]
 
 
-def _open_descriptors() -> int:
-    """Linux tells the number as the directory's size from 6.2 on. Before that they have to be counted."""
+def _count_descriptors() -> int:
+    """Counts open descriptors. From Linux 6.2 on, the directory's size gives the count without a listing."""
     try:
         return _DESCRIPTORS.stat().st_size or len(os.listdir(_DESCRIPTORS)) - 1  # noqa: PTH208 - builds no paths
     except OSError as error:

@@ -1,6 +1,8 @@
-"""What Linux tells of other processes: who holds a lock, where it listens, when a child has ended.
+"""Inspects other Linux processes: their locks, listening ports, resource use and exit.
 
-Source: proc(5), "/proc/locks" and "/proc/net/tcp". Only looked at: a lock that is tried could be in a starter's way.
+Locks are looked up, never tried, because taking one could block a starting daemon.
+
+Source: proc(5), "/proc/locks" and "/proc/net/tcp".
 """
 
 from __future__ import annotations
@@ -25,7 +27,7 @@ _SOCKET = "socket:["
 
 
 def lock_holder(path: Path) -> int | None:
-    """The process that holds a flock on the file; None when there is none, or it cannot be seen from here."""
+    """Returns the ID of the process that holds a flock on the file, or None if no holder is visible."""
     try:
         inode = path.stat().st_ino
         lines = Path("/proc/locks").read_text().splitlines()
@@ -41,11 +43,11 @@ def lock_holder(path: Path) -> int | None:
 
 
 def listening_ports(process: int) -> frozenset[int] | None:
-    """The TCP ports at which a process listens; None when this user may not look."""
+    """Returns the TCP ports that a process listens on, or None if this user cannot inspect it."""
     home = Path(f"/proc/{process}")
     try:
-        sockets = {target for target in _links(home / "fd") if target.startswith(_SOCKET)}
-        rows = [row.split() for table in ("tcp", "tcp6") for row in _rows(home / "net" / table)]
+        sockets = {target for target in _read_links(home / "fd") if target.startswith(_SOCKET)}
+        rows = [row.split() for table in ("tcp", "tcp6") for row in _read_rows(home / "net" / table)]
     except OSError:
         return None
     return frozenset(
@@ -107,7 +109,7 @@ async def ended(child: subprocess.Popen[bytes]) -> int:
     return code
 
 
-def _links(directory: Path) -> Iterator[str]:
+def _read_links(directory: Path) -> Iterator[str]:
     for entry in directory.iterdir():
         try:
             yield str(entry.readlink())
@@ -115,5 +117,5 @@ def _links(directory: Path) -> Iterator[str]:
             continue
 
 
-def _rows(table: Path) -> list[str]:
+def _read_rows(table: Path) -> list[str]:
     return table.read_text().splitlines()[1:] if table.exists() else []

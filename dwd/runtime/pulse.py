@@ -6,7 +6,10 @@ import asyncio
 
 
 class Pulse:
-    """Belongs to one event loop. Its owner calls `fire` at least every two seconds while `is_quiet`, and at its end."""
+    """A shared timer tick for one event loop.
+
+    The owner calls `fire` at least every two seconds while `is_quiet` is set, and again after clearing it.
+    """
 
     def __init__(self) -> None:
         self.is_quiet = False
@@ -23,13 +26,13 @@ class Pulse:
             _ = await self._resumed.wait()
 
     async def wait(self, count: int = 1) -> None:
-        """Returns after so many pulses, or as soon as the node is not quiet."""
+        """Returns after `count` pulses, or as soon as the node becomes active."""
         for _ in range(count):
             if self.is_quiet:
                 _ = await self._fired.wait()
 
 
 def get_pulse(owner: object) -> Pulse:
-    """Returns the optional `pulse` of an implementation of a port, or one that is never quiet."""
+    """Returns the owner's `pulse` attribute if it has one, or else a pulse that is never quiet."""
     pulse = getattr(owner, "pulse", None)
     return pulse if isinstance(pulse, Pulse) else Pulse()

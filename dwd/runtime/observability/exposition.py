@@ -97,7 +97,8 @@ def _format_histogram(name: str, histogram: Histogram, *, exemplars: bool) -> It
 
 def _format_exemplar(exemplar: Exemplar) -> str:
     trace = f',trace_id="{exemplar.trace_id}"' if exemplar.trace_id else ""
-    return f' # {{request_id="{exemplar.request_id}"{trace}}} {_format_number(exemplar.value)} {exemplar.unix_ms / 1000:.3f}'
+    value = _format_number(exemplar.value)
+    return f' # {{request_id="{exemplar.request_id}"{trace}}} {value} {exemplar.unix_ms / 1000:.3f}'
 
 
 @lru_cache(maxsize=16_384)

@@ -1,4 +1,4 @@
-"""What can be asked of the history, and what comes back. `dwd.features.metrics.promql` says the same in PromQL.
+"""Defines queries of the metrics history and their results. `dwd.features.metrics.promql` has the PromQL form.
 
 A query is answered in two steps. Each series that matches is read over the window that ends at each point in time.
 Then the series that agree in the labels of `by` are combined into one.
@@ -24,7 +24,7 @@ POINTS_MAX = 2_000
 LABELS_MAX = 16
 TEXT_LENGTH_MAX = 256
 PATTERNS_MAX = 32
-"""So many different patterns go into one request. They are compiled on the event loop."""
+"""The most distinct patterns per request, limited because they are compiled on the event loop."""
 PATTERN_BYTES_MAX = 64 * 1024
 SECONDS_MAX = 400 * 86_400
 
@@ -38,7 +38,7 @@ class Read(StrEnum):
     """What is taken from each series."""
 
     VALUE = "value"
-    """Where a gauge stands. The window plays no part."""
+    """The current value of a gauge. The window is ignored."""
     MIN = "min"
     """The least value of a gauge in the window."""
     MAX = "max"
@@ -82,14 +82,16 @@ class Matcher:
     def __post_init__(self) -> None:
         _check_label(self.label)
         if len(self.value) > TEXT_LENGTH_MAX:
-            raise _bad(f"the value for {self.label} is too long", f"use at most {TEXT_LENGTH_MAX} characters")
+            raise _invalid_query_error(
+                f"the value for {self.label} is too long", f"use at most {TEXT_LENGTH_MAX} characters"
+            )
         if self.match in {Match.PATTERN, Match.NOT_PATTERN}:
-            _fullmatch(self.value)
+            _compile_matcher(self.value)
 
     def holds(self, value: str) -> bool:
         if self.match in {Match.EQUAL, Match.NOT_EQUAL}:
             return (value == self.value) is (self.match is Match.EQUAL)
-        return bool(_fullmatch(self.value)(value)) is (self.match is Match.PATTERN)
+        return bool(_compile_matcher(self.value)(value)) is (self.match is Match.PATTERN)
 
 
 @frozen
@@ -107,13 +109,17 @@ class Query:
 
     def __post_init__(self) -> None:
         if not 0 < len(self.metric) <= TEXT_LENGTH_MAX:
-            raise _bad("a query needs a metric name", "run `dwctl metrics list` to see the metrics")
+            raise _invalid_query_error("a query needs a metric name", "run `dwctl metrics list` to see the metrics")
         if not 0 <= self.window_seconds <= SECONDS_MAX:
-            raise _bad(f"a window of {self.window_seconds} s is out of range", "the metrics history covers 400 days")
+            raise _invalid_query_error(
+                f"a window of {self.window_seconds} s is out of range", "the metrics history covers 400 days"
+            )
         if not 0 <= self.quantile <= 1:
-            raise _bad(f"{self.quantile} is not a valid quantile", "use a number from 0 to 1, such as 0.99")
+            raise _invalid_query_error(
+                f"{self.quantile} is not a valid quantile", "use a number from 0 to 1, such as 0.99"
+            )
         if max(len(self.where), len(self.by)) > LABELS_MAX:
-            raise _bad("the query has too many labels", f"use at most {LABELS_MAX}")
+            raise _invalid_query_error("the query has too many labels", f"use at most {LABELS_MAX}")
         for label in self.by:
             _check_label(label)
 
@@ -131,9 +137,9 @@ class Span:
 
     def __post_init__(self) -> None:
         if not (0 <= self.seconds <= SECONDS_MAX and 0 <= self.step_seconds <= SECONDS_MAX and self.end_unix_ms >= 0):
-            raise _bad("the time range is out of bounds", "the metrics history covers 400 days")
+            raise _invalid_query_error("the time range is out of bounds", "the metrics history covers 400 days")
         if self.points > POINTS_MAX:
-            raise _bad(
+            raise _invalid_query_error(
                 f"the time range has {self.points:,} points", f"use a longer step: the limit is {POINTS_MAX:,} points"
             )
 
@@ -175,7 +181,7 @@ class Series:
 
 @frozen
 class Answer:
-    """What the nodes know. A series that would have only gaps is left out."""
+    """The results from all nodes. A series without any values is omitted."""
 
     times_ms: tuple[int, ...]
     results: tuple[tuple[Series, ...], ...]
@@ -188,7 +194,7 @@ class MetricHistory(Protocol):
     """The history of all nodes of the cluster."""
 
     async def ask(self, queries: tuple[Query, ...], span: Span, deadline: float) -> Answer:
-        """Answers all queries with one call to each node. `deadline` is on the clock's monotonic side.
+        """Runs all queries with one call to each node. `deadline` is a monotonic time.
 
         A node that fails or is late is named in the answer and raises nothing. A metric that nobody recorded has no
         series. Raises InvalidArgument when the queries are too many, or their answer would be too large.
@@ -197,27 +203,31 @@ class MetricHistory(Protocol):
 
 
 @lru_cache(maxsize=256)
-def _fullmatch(text: str) -> Callable[[str], object]:
+def _compile_matcher(text: str) -> Callable[[str], object]:
     if re.fullmatch(r"[\w|-]*", text, re.ASCII):  # the built-in alert rules have only such lists of words
         return frozenset(text.split("|")).__contains__
     import re2  # noqa: PLC0415 - only a query with a pattern needs it
 
     options = re2.Options()
     options.log_errors, options.max_mem = False, PATTERN_BYTES_MAX
-    if re.search(r"\\[pP]", text):  # to read a few dozen of these takes longer than a turn of the loop may
-        raise _bad(f"{text!r} uses a Unicode class, which is not supported", r"use a class like [a-z] or \w")
+    if re.search(r"\\[pP]", text):  # parsing a few dozen of these would stall the event loop
+        raise _invalid_query_error(
+            f"{text!r} uses a Unicode class, which is not supported", r"use a class like [a-z] or \w"
+        )
     try:
         return cast("Callable[[str], object]", re2.compile(text, options).fullmatch)
     except re2.error:
-        raise _bad(f"the pattern {text!r} is invalid or too large", "use RE2 syntax, such as 5.. or get|put") from None
+        raise _invalid_query_error(
+            f"the pattern {text!r} is invalid or too large", "use RE2 syntax, such as 5.. or get|put"
+        ) from None
 
 
 def _check_label(label: str) -> None:
     if _LABEL.fullmatch(label) is None:
-        raise _bad(
+        raise _invalid_query_error(
             f"{label[:64]!r} is not a valid label name", "run `dwctl metrics list` to see the labels of each metric"
         )
 
 
-def _bad(message: str, hint: str) -> InvalidArgument:
+def _invalid_query_error(message: str, hint: str) -> InvalidArgument:
     return InvalidArgument("metrics.query", message, hint=hint)

@@ -18,7 +18,7 @@ TOO_LONG = b'{"event":"a line was too long to be kept"}'
 
 
 class RecentLines:
-    """Holds whole lines of at most `bytes_max` together. Safe for use from several threads."""
+    """A thread-safe buffer of the newest lines, up to `bytes_max` in total."""
 
     def __init__(self, bytes_max: int) -> None:
         self._bytes_max = bytes_max
@@ -28,16 +28,16 @@ class RecentLines:
 
     def add(self, line: str) -> None:
         encoded = line.encode(errors="replace")
-        kept = encoded if len(encoded) <= LINE_BYTES_MAX else TOO_LONG
+        stored = encoded if len(encoded) <= LINE_BYTES_MAX else TOO_LONG
         with self._lock:
-            self._lines.append(kept)
-            self._bytes += len(kept) + 1
-            self._keep(self._bytes_max)
+            self._lines.append(stored)
+            self._bytes += len(stored) + 1
+            self._trim_to(self._bytes_max)
 
     def take(self) -> list[str]:
         """Empties itself, and returns the newest lines that fit into a heartbeat."""
         with self._lock:
-            self._keep(SENT_BYTES_MAX)
+            self._trim_to(SENT_BYTES_MAX)
             lines, self._lines, self._bytes = self._lines, deque(), 0
         return [line.decode() for line in lines]
 
@@ -46,7 +46,7 @@ class RecentLines:
         with self._lock:
             return b"".join(line + b"\n" for line in self._lines)
 
-    def _keep(self, bytes_max: int) -> None:
+    def _trim_to(self, bytes_max: int) -> None:
         while self._bytes > bytes_max:
             self._bytes -= len(self._lines.popleft()) + 1
 

@@ -1,4 +1,4 @@
-"""Input that a rule refused: counted by rule and door, and logged with who sent it.
+"""Counts rejected input by rule and API, and logs who sent it.
 
 No part of the value is logged: it may be a secret in the wrong field.
 """
@@ -18,7 +18,7 @@ _REFUSED = metrics.counter(
     labels=("door", "rule"),
     needed_by=Audience.AUDITORS,
 )
-_STRANGERS = metrics.counter(
+_AUTHENTICATION_FAILURES = metrics.counter(
     "dwd.authentication.refused",
     "Requests whose key, token or signature was rejected, by API",
     "{request}",
@@ -29,7 +29,7 @@ _LOG = structlog.get_logger("dwd.validation")
 
 
 class Refusals:
-    """Those of one door."""
+    """Records the input that one API rejects. `door` is the API's name."""
 
     def __init__(self, door: str) -> None:
         self._door = door
@@ -40,7 +40,7 @@ class Refusals:
         Input that no declared rule refused counts as `protocol`.
         """
         if isinstance(error, Unauthenticated):
-            _STRANGERS.add(1, door=self._door)
+            _AUTHENTICATION_FAILURES.add(1, door=self._door)
         rule = error.fields.get("rule", "protocol" if isinstance(error, InvalidArgument) else None)
         if not isinstance(rule, str):
             return

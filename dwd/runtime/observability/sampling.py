@@ -14,7 +14,7 @@ from dwd.runtime.observability.tracing import SPANS_MAX, Attribute, Recording
 SLOW_BYTES_PER_SECOND = 10 * MIB
 """A request is allowed the time that its bytes take at this rate, so that large is not mistaken for slow."""
 KEPT_PER_SECOND_MAX = 20
-"""The limit holds for each reason, so that an outage cannot crowd out the slow traces, nor swamp the collector."""
+"""The limit per reason, so that an outage neither displaces slow traces nor overloads the collector."""
 TRACE_ID_DIGITS = 32
 
 _DECIDED = counter(
@@ -51,18 +51,18 @@ class Kept:
 
 
 class Sampler:
-    """`send` must not block. It returns whether it has taken the trace."""
+    """Selects the traces to export. `send` must not block, and returns whether it accepted the trace."""
 
     def __init__(self, send: Callable[[Kept], bool], *, slow_seconds: float, share: float) -> None:
         self._send, self._slow_seconds, self._share = send, slow_seconds, share
-        self._owed = 0.0
+        self._sample_credit = 0.0
         self._second = 0
         self._kept = dict.fromkeys(Reason, 0)
 
     def decide(self, root: Recording, request_id: str, *, body_bytes: int) -> str:
         """Returns the id of the trace if it is kept, else an empty string. The recording has ended."""
         now = root.trace.clock.monotonic()
-        reason = self._reason(root, now - root.began - body_bytes / SLOW_BYTES_PER_SECOND)
+        reason = self._choose_reason(root, now - root.began - body_bytes / SLOW_BYTES_PER_SECOND)
         if reason is None:
             _DECIDED.add(decision="ordinary")
             return ""
@@ -74,22 +74,22 @@ class Sampler:
             if root.trace.spans > SPANS_MAX:
                 root.attributes["dwd.spans_dropped"] = root.trace.spans - SPANS_MAX
             began = root.trace.clock.unix_ms() * 1_000_000 - round((now - root.began) * 1e9)
-            kept = Kept(trace_id=trace_id_of(request_id), began_unix_ns=began, encoded=root.encode())
-            if self._send(kept):
+            trace = Kept(trace_id=trace_id_of(request_id), began_unix_ns=began, encoded=root.encode())
+            if self._send(trace):
                 _DECIDED.add(decision=reason.value)
-                return kept.trace_id
+                return trace.trace_id
         _DECIDED.add(decision="over_limit")
         return ""
 
-    def _reason(self, root: Recording, seconds: float) -> Reason | None:
+    def _choose_reason(self, root: Recording, seconds: float) -> Reason | None:
         if root.error:
             return Reason.FAILED
         if seconds >= self._slow_seconds:
             return Reason.SLOW
-        self._owed += self._share
-        if self._owed < 1:
+        self._sample_credit += self._share
+        if self._sample_credit < 1:
             return None
-        self._owed -= 1
+        self._sample_credit -= 1
         return Reason.SAMPLE
 
 

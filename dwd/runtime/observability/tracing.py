@@ -64,33 +64,33 @@ class Span:
         self.end(error)
 
     def end(self, error: BaseException | None = None) -> None:
-        """Notes the time, and the code of the error. Its message is left out, for it may name an object."""
+        """Records the end time and the error code. The message is omitted, because it may name an object."""
         self.ended = self.trace.clock.monotonic()
         if error is not None:
             self.error = error.code if isinstance(error, DwError) else type(error).__name__
 
     def child(self, name: str, **attributes: Attribute) -> Span | None:
-        """Begins a span below this one, unless the trace takes no more."""
+        """Starts a child span, or returns None if the trace is full or closed."""
         if not self.trace.admits():
             return None
         self.children.append(child := Span(self.trace, name, attributes))
         return child
 
     def adopt(self, encoded: bytes, *, node: int = 0) -> None:
-        """Puts below this span what a `Recording` of another process has encoded."""
+        """Attaches spans encoded by another process's `Recording` as children of this span."""
         if encoded and len(encoded) <= RETURNED_BYTES_MAX and self.trace.admits():
             self.children.append(Returned(node, encoded))
 
 
 class Trace:
-    """What the spans of one request share in one process."""
+    """The state shared by one request's spans in one process."""
 
     __slots__ = ("clock", "is_open", "spans")
 
     def __init__(self, clock: Clock) -> None:
         self.clock = clock
         self.spans = 0
-        """How many were asked for, also beyond SPANS_MAX."""
+        """The number of spans requested, including those dropped beyond SPANS_MAX."""
         self.is_open = True
 
     def admits(self) -> bool:
@@ -100,7 +100,7 @@ class Trace:
 
 
 class Recording(Span):
-    """The root of what one process does for one request."""
+    """The root span of one request in one process."""
 
     __slots__ = ()
 
@@ -114,7 +114,7 @@ class Recording(Span):
 
     def encode(self) -> bytes:
         """Returns the spans for `Span.adopt`, once the recording has ended."""
-        return json.dumps(_packed(self, self.began, self.ended or self.began), separators=(",", ":")).encode()
+        return json.dumps(_pack_span(self, self.began, self.ended or self.began), separators=(",", ":")).encode()
 
 
 def span(name: str, **attributes: Attribute) -> AbstractContextManager[Span | None]:
@@ -130,7 +130,7 @@ def begin(name: str, **attributes: Attribute) -> Span | None:
 
 
 def recording(clock: Clock, name: str, *, wanted: bool) -> AbstractContextManager[Recording | None]:
-    """Records a `with` block for somebody else's trace, if they want that."""
+    """Records a `with` block for a remote caller's trace, if `wanted` is set."""
     return Recording(clock, name) if wanted else _OFF
 
 
@@ -148,14 +148,21 @@ def shared(name: str, parents: Iterable[Span | None]) -> Iterator[None]:
 
 
 def took(name: str, microseconds: int, **attributes: Attribute) -> bytes:
-    """Returns one span for `Span.adopt`, from a peer that told no more than how long its step took."""
+    """Encodes a span for `Span.adopt`, for a peer that reported only a duration."""
     return json.dumps([name, 0, microseconds, "", attributes, []]).encode()
 
 
-def _packed(one: Span | Returned, origin: float, over: float) -> list[object]:
+def _pack_span(entry: Span | Returned, origin: float, trace_end: float) -> list[object]:
     """Returns [name, start, end, error, attributes, children] in microseconds from `origin`, or [node, encoded]."""
-    if isinstance(one, Returned):
-        return [one.node, one.encoded.decode(errors="replace")]
-    start, end = round((one.began - origin) * 1e6), round(((one.ended or over) - origin) * 1e6)
-    error = one.error if one.ended is not None else "unfinished"
-    return [one.name, start, end, error, one.attributes, [_packed(child, origin, over) for child in one.children]]
+    if isinstance(entry, Returned):
+        return [entry.node, entry.encoded.decode(errors="replace")]
+    start, end = round((entry.began - origin) * 1e6), round(((entry.ended or trace_end) - origin) * 1e6)
+    error = entry.error if entry.ended is not None else "unfinished"
+    return [
+        entry.name,
+        start,
+        end,
+        error,
+        entry.attributes,
+        [_pack_span(child, origin, trace_end) for child in entry.children],
+    ]

@@ -1,4 +1,4 @@
-"""Sends to the collector from a thread of its own, so that a collector that hangs holds up no request.
+"""Exports telemetry on a separate thread, so that a hung collector delays no request.
 
 Invariant: at most QUEUE_BYTES_MAX of traces and one reading of the metrics wait. What cannot be sent is dropped.
 A collector may also reject data in a call that succeeds, so the exporters read its answer.
@@ -38,7 +38,7 @@ class Rejected(Exception):
 
 
 class SpanExporter(OTLPSpanExporter):
-    """`export` raises Rejected."""
+    """An exporter that raises Rejected if the collector drops spans."""
 
     def _initialize_channel_and_stub(self) -> None:
         super()._initialize_channel_and_stub()  # type: ignore[no-untyped-call]
@@ -46,7 +46,7 @@ class SpanExporter(OTLPSpanExporter):
 
 
 class MetricExporter(OTLPMetricExporter):
-    """`export` raises Rejected."""
+    """An exporter that raises Rejected if the collector drops data points."""
 
     def _initialize_channel_and_stub(self) -> None:
         super()._initialize_channel_and_stub()  # type: ignore[no-untyped-call]
@@ -54,7 +54,7 @@ class MetricExporter(OTLPMetricExporter):
 
 
 class Sender:
-    """`endpoint` is "http://host:4317", or https for TLS. `node` is this node's name."""
+    """Queues and exports the telemetry of the node named `node`. `endpoint` is "http://host:4317", or https for TLS."""
 
     def __init__(self, endpoint: str, *, node: str) -> None:
         # The exporters log every attempt, with the endpoint, which may hold a password.
@@ -74,7 +74,7 @@ class Sender:
         self._thread.start()
 
     def send_trace(self, kept: Kept, names: Mapping[int, str]) -> bool:
-        """Queues the trace. Returns False if there is no room for it. `names` are those of all nodes now."""
+        """Queues the trace, or returns False if the queue is full. `names` maps node IDs to their current names."""
         with self._changed:
             if self._queued_bytes + len(kept.encoded) > QUEUE_BYTES_MAX:
                 return False
@@ -85,13 +85,13 @@ class Sender:
         return True
 
     def send_metrics(self, reading: MetricsData) -> None:
-        """Queues the reading in the place of any that still waits. Counters are cumulative, so nothing is lost."""
+        """Queues the metrics, replacing any unsent ones. Counters are cumulative, so nothing is lost."""
         with self._changed:
             self._metrics = reading
             self._changed.notify()
 
     def close(self) -> None:
-        """Sends what waits, for at most CLOSE_SECONDS. It blocks that long."""
+        """Flushes the queue, blocking for at most CLOSE_SECONDS."""
         with self._changed:
             self._closing = True
             self._changed.notify()
@@ -120,23 +120,23 @@ class Sender:
         return bool(batch) or reading is not None
 
     def _export_traces(self, batch: list[Kept]) -> bool:
-        spans = [span for kept in batch for span in spans_of(kept, self._node, self._names)]
+        spans = [span for trace in batch for span in spans_of(trace, self._node, self._names)]
         return self._spans.export(spans) is SpanExportResult.SUCCESS
 
     def _export(self, signal: str, export: Callable[[], bool]) -> None:
-        """Logs the first failure of a run, and its end."""
+        """Runs an export. Logs only the first of consecutive failures, and the recovery."""
         try:
-            taken = export()
+            accepted = export()
         except Rejected:
-            taken = False
+            accepted = False
         except Exception:  # noqa: BLE001 - one batch that cannot be encoded must not end all exports
             _log.exception("cannot encode telemetry", signal=signal)
-            taken = False
-        EXPORTS.add(signal=signal, outcome="sent" if taken else "failed")
-        if taken and signal in self._failing:
+            accepted = False
+        EXPORTS.add(signal=signal, outcome="sent" if accepted else "failed")
+        if accepted and signal in self._failing:
             self._failing.remove(signal)
             _log.info("the collector accepts telemetry again", signal=signal)
-        elif not taken and signal not in self._failing:
+        elif not accepted and signal not in self._failing:
             self._failing.add(signal)
             _log.warning("cannot send telemetry to the collector", signal=signal, hint="see [telemetry] otlp_endpoint")
 

@@ -1,7 +1,7 @@
 """Turns a kept trace into the spans of OpenTelemetry's data model.
 
 The clocks of two nodes are never compared. Spans that came back from another process are centred in the span that
-asked for them, as if the ways there and back had taken equally long.
+requested them, assuming equal network delay in both directions.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ SCOPE = InstrumentationScope("dwd")
 
 @frozen
 class _Place:
-    """Where spans belong. Their times count from `origin_ns`. `is_entry` marks the first span of a process."""
+    """The position of a span in its trace. Times count from `origin_ns`. `is_entry` marks a process's first span."""
 
     trace_id: int
     node: str
@@ -78,16 +78,16 @@ def _walk(packed: Any, place: _Place) -> Iterator[ReadableSpan]:
         match child:
             case [int(peer), str(encoded)]:
                 node = place.names.get(peer, hex_id(peer)) if peer else place.node
-                yield from _returned(encoded, replace(below, node=node, is_entry=True), start_ns, end_ns)
+                yield from _decode_remote_spans(encoded, replace(below, node=node, is_entry=True), start_ns, end_ns)
             case _:
                 yield from _walk(child, below)
 
 
-def _returned(encoded: str, place: _Place, asked_ns: int, answered_ns: int) -> list[ReadableSpan]:
-    """Returns no spans for what cannot be read, which a node of a later version may send."""
+def _decode_remote_spans(encoded: str, place: _Place, asked_ns: int, answered_ns: int) -> list[ReadableSpan]:
+    """Decodes another process's spans. Returns none if they are unreadable, as a newer node's may be."""
     try:
         packed = json.loads(encoded)
-        on_the_way = max(0, answered_ns - asked_ns - int(packed[2]) * 1_000)
-        return list(_walk(packed, replace(place, origin_ns=asked_ns + on_the_way // 2)))
+        transit_ns = max(0, answered_ns - asked_ns - int(packed[2]) * 1_000)
+        return list(_walk(packed, replace(place, origin_ns=asked_ns + transit_ns // 2)))
     except (ValueError, TypeError, LookupError, OverflowError, RecursionError):
         return []
