@@ -18,12 +18,12 @@ from dwd.base.errors import DwError
 from dwd.runtime import changes
 
 SETTLE_SECONDS = 15.0
-"""Longer than workers wait after a change before they act on it, unless their `quiet_seconds` says so."""
+"""Must exceed any worker's delay in reacting to a change, unless its `quiet_seconds` covers that delay."""
 CHECK_SECONDS = 2.0
 
 
 class QuietWatch:
-    """The node is never quiet unless `run` is running. `on_end` is called when a quiet period ends."""
+    """Detects quiet periods while `run` is running, and calls `on_end` when one ends."""
 
     def __init__(self, clock: Clock, on_end: Callable[[], None]) -> None:
         self._clock, self._on_end = clock, on_end
@@ -43,7 +43,7 @@ class QuietWatch:
         return period is not None and period is self.period
 
     def require(self, check: Callable[[], bool]) -> None:
-        """Adds a condition whose end nobody announces, such as contact with a peer. It must read memory only."""
+        """Adds a polled condition for being quiet, such as contact with a peer. The check must do no I/O."""
         self._checks.append(check)
 
     async def run(self) -> None:

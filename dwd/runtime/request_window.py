@@ -1,7 +1,7 @@
 """Decides how many requests of one transfer are in flight to a distant server.
 
 Each quick answer allows one more request, so the window doubles with every round trip. A slow answer or an error halves
-it. Distance alone never makes an answer slow. A full line does, and there more requests would only time out together.
+it. Distance alone never makes an answer slow. A saturated link does, and more requests would only time out together.
 
 The window counts requests. Its users bound their bytes.
 Source: TCP's slow start (RFC 5681, section 3.1), with delay as the sign of congestion.
@@ -23,13 +23,13 @@ A = TypeVar("A")
 
 
 class RequestWindow:
-    """`size` begins at `least`, and stays between that and `most`."""
+    """An adaptive concurrency limit. `size` starts at `least` and stays between that and `most`."""
 
     def __init__(self, *, least: int = 1, most: int) -> None:
         self.size, self._least, self._most = least, least, max(least, most)
 
     def record(self, seconds: float) -> None:
-        """Adapts to an answer that took so long."""
+        """Grows or shrinks the window according to a response's latency."""
         if seconds <= QUICK_SECONDS:
             self.size = min(self._most, self.size + 1)
         else:

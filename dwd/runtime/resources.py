@@ -1,4 +1,4 @@
-"""The cores and the memory that this process may use, within the limits of its control groups.
+"""Determines the cores and memory available to this process within its cgroup limits.
 
 `root` is where /proc and /sys are found. Source: the kernel's admin-guide/cgroup-v2.
 """
@@ -22,11 +22,11 @@ WORKER_BYTES_MIN = PROCESS_BYTES * 3 // 2
 
 
 def cores(root: Path = ROOT) -> float:
-    return min([float(portable.usable_cores()), *_quotas(root)])
+    return min([float(portable.usable_cores()), *_read_cpu_quotas(root)])
 
 
 def memory_bytes(root: Path = ROOT) -> int:
-    return min([os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE"), *_memory_limits(root)])
+    return min([os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE"), *_read_memory_limits(root)])
 
 
 def suitable_workers(root: Path = ROOT) -> int:
@@ -38,7 +38,7 @@ def suitable_workers(root: Path = ROOT) -> int:
 
 
 def suits_device_processes(devices: int, root: Path = ROOT) -> bool:
-    """Returns whether the machine has cores for workers, and memory for the devices' processes beside them and SQL."""
+    """Returns whether gateway workers fit this machine, with enough memory left for device processes and SQL."""
     workers = suitable_workers(root)
     return workers > 0 and count_spare_bytes(workers, devices, root) >= SQL_BYTES_MIN
 
@@ -56,23 +56,23 @@ def kernel_text(path: Path) -> str:
         return ""
 
 
-def _memory_limits(root: Path) -> Iterator[int]:
-    for group in _control_groups(root, "memory"):
+def _read_memory_limits(root: Path) -> Iterator[int]:
+    for group in _find_cgroups(root, "memory"):
         for name in ("memory.max", "memory.high", "memory.limit_in_bytes"):
             if (text := kernel_text(group / name)).isdigit():
                 yield int(text)
 
 
-def _quotas(root: Path) -> Iterator[float]:
-    for group in _control_groups(root, "cpu"):
-        earlier = f"{kernel_text(group / 'cpu.cfs_quota_us')} {kernel_text(group / 'cpu.cfs_period_us')}"
-        quota, _, period = (kernel_text(group / "cpu.max") or earlier).partition(" ")
+def _read_cpu_quotas(root: Path) -> Iterator[float]:
+    for group in _find_cgroups(root, "cpu"):
+        v1_quota = f"{kernel_text(group / 'cpu.cfs_quota_us')} {kernel_text(group / 'cpu.cfs_period_us')}"
+        quota, _, period = (kernel_text(group / "cpu.max") or v1_quota).partition(" ")
         if quota.isdigit() and period.isdigit():
             yield int(quota) / int(period)
 
 
-def _control_groups(root: Path, controller: str) -> Iterator[Path]:
-    """Yields the directories of this process's group and of those above it, in both versions of control groups."""
+def _find_cgroups(root: Path, controller: str) -> Iterator[Path]:
+    """Yields the directories of this process's cgroup and its ancestors, for cgroup v1 and v2."""
     for line in kernel_text(root / "proc/self/cgroup").splitlines():
         _, controllers, name = line.split(":", 2)
         if not controllers or controller in controllers.split(","):

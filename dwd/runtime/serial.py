@@ -1,10 +1,10 @@
-"""Blocking work off the event loop, in lanes: one piece at a time and in order within a lane, lanes beside each other.
+"""Runs blocking work off the event loop in serial queues, called lanes. Different lanes run concurrently.
 
-A node runs hundreds of groups; a thread each would cost more memory than the groups do. Lanes share a few threads and
-take turns on them. A port: the simulator runs the same work on the loop itself, at the instants it chooses.
+A node runs hundreds of Raft groups, and a thread for each would need more memory than the groups do. Lanes therefore
+share a few threads. The simulator instead runs the work on the loop, at times that it chooses.
 
-Invariants: pieces of one lane never overlap and run in the order of `submit`, whatever thread each runs on; a piece
-that was submitted runs, also when nobody waits for it any more; results reach the event loop in the same order.
+Invariants: a lane's tasks never overlap and run in the order of `submit`, on any thread. A submitted task runs even if
+nobody waits for it. Results reach the event loop in the same order.
 """
 
 from __future__ import annotations
@@ -23,46 +23,44 @@ from dwd.base.errors import Unavailable
 from dwd.runtime.threads import started_pool
 
 PIECES_A_TURN = 8
-"""Of one lane, before other lanes get the thread."""
+"""The number of tasks that a lane runs before yielding its thread."""
 
 T = TypeVar("T")
 _log = structlog.get_logger("dwd.runtime")
 
 
 class Lane(Protocol):
-    """Called on the event loop."""
+    """A serial queue of blocking work. Call its methods on the event loop."""
 
     def submit(self, work: Callable[[], T]) -> asyncio.Future[T]:
-        """Run `work` after all submitted before. Giving the future up does not stop the work. Raises Unavailable once
-        closed.
-        """
+        """Queues `work`. Canceling the future does not stop it. Raises Unavailable if the lane is closed."""
         ...
 
     def close(self, last: Callable[[], object]) -> None:
-        """Take nothing more; run `last` after all submitted before. Does not wait; a second call does nothing."""
+        """Rejects further work and queues `last` as the final task, without waiting. A second call does nothing."""
         ...
 
     async def closed(self) -> None:
-        """After `close`: once `last` has run."""
+        """Waits until the task passed to `close` has run."""
         ...
 
 
 class Lanes(Protocol):
-    """Called on the event loop."""
+    """Creates lanes that share threads. Call its methods on the event loop."""
 
     def lane(self, name: str) -> Lane: ...
 
     async def run(self, work: Callable[[], T]) -> T:
-        """Work that belongs to no lane."""
+        """Runs work outside any lane."""
         ...
 
     async def close(self) -> None:
-        """Once everything submitted has run."""
+        """Waits until all submitted work has run."""
         ...
 
 
 class ThreadLanes:
-    """`Lanes` over a bounded pool of threads. Made on the event loop it serves."""
+    """Implements `Lanes` with a bounded thread pool. Create it on the event loop that it serves."""
 
     def __init__(self, *, threads: int, name: str) -> None:
         self._pool = started_pool(threads, name)
@@ -91,18 +89,18 @@ class ThreadLane:
     def submit(self, work: Callable[[], T]) -> asyncio.Future[T]:
         if self._last is not None:
             raise Unavailable("runtime.lane_closed", f"{self._name} is closed and accepts no more work")
-        return self._add(work)
+        return self._enqueue(work)
 
     def close(self, last: Callable[[], object]) -> None:
         if self._last is None:
-            self._last = self._add(last)
-            self._last.add_done_callback(self._ended)
+            self._last = self._enqueue(last)
+            self._last.add_done_callback(self._log_close_failure)
 
     async def closed(self) -> None:
         if self._last is not None:
             await asyncio.wait([self._last])
 
-    def _add(self, work: Callable[[], T]) -> asyncio.Future[T]:
+    def _enqueue(self, work: Callable[[], T]) -> asyncio.Future[T]:
         future: asyncio.Future[T] = self._loop.create_future()
         with self._lock:
             self._queue.append((work, future))
@@ -112,7 +110,7 @@ class ThreadLane:
         return future
 
     def _take_turn(self) -> None:
-        """Worker thread. With the pool shut down nobody else wants the thread: the turn goes on to the end."""
+        """Runs a few tasks on a worker thread and requeues the lane. After the pool's shutdown it runs all of them."""
         while True:
             for _ in range(PIECES_A_TURN):
                 with self._lock:
@@ -120,27 +118,27 @@ class ThreadLane:
                         self._running = False
                         return
                     work, future = self._queue.popleft()
-                self._do(work, future)
+                self._run_task(work, future)
             with suppress(RuntimeError):
                 self._pool.submit(self._take_turn)
                 return
 
-    def _do(self, work: Callable[[], Any], future: asyncio.Future[Any]) -> None:
+    def _run_task(self, work: Callable[[], Any], future: asyncio.Future[Any]) -> None:
         result, failure = None, None
         try:
             result = work()
         except BaseException as error:  # noqa: BLE001 - it belongs to whoever holds the future
             failure = error
         with suppress(RuntimeError):  # the loop is closed: nobody waits
-            self._loop.call_soon_threadsafe(_settle, future, result, failure)
+            self._loop.call_soon_threadsafe(_resolve_future, future, result, failure)
 
-    def _ended(self, last: asyncio.Future[Any]) -> None:
+    def _log_close_failure(self, last: asyncio.Future[Any]) -> None:
         error = None if last.cancelled() else last.exception()
         if error is not None:
             _log.warning("the final task of a work queue failed", lane=self._name, error=repr(error))
 
 
-def _settle(future: asyncio.Future[Any], result: Any, failure: BaseException | None) -> None:
+def _resolve_future(future: asyncio.Future[Any], result: Any, failure: BaseException | None) -> None:
     if future.done():
         return
     if failure is None:

@@ -1,4 +1,4 @@
-"""Timeouts that measure silence, so that a transfer over a slow link finishes.
+"""Implements inactivity timeouts, so that a transfer over a slow link can finish.
 
 The code that moves bytes calls `note_progress`. Every watch around it sees that, also across the tasks and
 `asyncio.to_thread` calls that were started inside the watch.
@@ -14,7 +14,7 @@ from contextvars import ContextVar
 
 
 class ProgressWatch:
-    """Remembers when bytes last moved, in the seconds of `now`."""
+    """Records when a transfer last made progress, using the clock `now`."""
 
     def __init__(self, now: Callable[[], float]) -> None:
         self.now, self.moved_at = now, -math.inf

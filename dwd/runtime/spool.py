@@ -10,13 +10,13 @@ from dwd.runtime.files import Files
 
 
 class SpoolDirectory:
-    """It is created at the first write. Every method blocks, and raises what `Files` raises."""
+    """A directory of batches, created on the first write. Every method blocks and raises what `Files` raises."""
 
     def __init__(self, files: Files, path: Path) -> None:
         self._files, self.path = files, path
 
     def recover(self, pattern: re.Pattern[str], *, keep: str = "") -> Iterator[re.Match[str]]:
-        """Yields the names that match. Removes all others but `keep`, because interrupted writes have left them."""
+        """Yields the matching file names. Removes all other files except `keep`, as leftovers of interrupted writes."""
         for name in self._files.list(self.path) if self._files.exists(self.path) else ():
             if match := pattern.fullmatch(name):
                 yield match

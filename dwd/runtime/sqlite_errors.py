@@ -1,9 +1,9 @@
-"""Which of SQLite's errors are a shortage of this process and say nothing of the database.
+"""Distinguishes resource exhaustion from database failure in SQLite's errors.
 
-SQLite opens the database, its write-ahead log and the index of that when they are first needed, and reports a lack of
-descriptors as a file that cannot be opened. A lack of memory it names; any statement may meet it, and is rolled back.
+SQLite opens the database, the WAL and the WAL index lazily. It reports a lack of descriptors only as a failure to open.
+It reports a lack of memory explicitly; any statement can fail that way and is then rolled back.
 
-Hazard: an error of a sync (SQLITE_IOERR_FSYNC) is never a shortage, whatever the system lacked.
+Hazard: a failed sync (SQLITE_IOERR_FSYNC) never counts as resource exhaustion, whatever its cause.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ _OPENING = frozenset({apsw.SQLITE_IOERR_SHMOPEN, apsw.SQLITE_IOERR_SHMMAP, apsw.
 
 
 def short_of(error: apsw.Error) -> int | None:
-    """The errno of what was lacking; None where the database or its medium is to blame."""
+    """Returns the errno of the exhausted resource, or None if the database or its disk is at fault."""
     extended: int = getattr(error, "extendedresult", 0)
     if isinstance(error, apsw.NoMemError) or extended == apsw.SQLITE_IOERR_NOMEM:
         return errno.ENOMEM

@@ -1,4 +1,4 @@
-"""What an error of the operating system means: the one place that decides it, for files, sockets, threads and SQLite.
+"""Classifies operating system errors for files, sockets, threads and SQLite.
 
     FULL       ENOSPC, EDQUOT, EFBIG                    NoSpace: the device or quota is full
     SHORT      EMFILE, ENFILE, ENOMEM, ENOBUFS, EAGAIN  Busy: this process or machine lacks something for the moment
@@ -21,7 +21,7 @@ from pathlib import Path
 from dwd.base.errors import Busy, DwError, NoSpace, StorageFailed
 
 SCARCE_DESCRIPTORS = 64
-"""With fewer left than this, a file that could not be opened is blamed on that: others come and go meanwhile."""
+"""With fewer free descriptors, a failed open counts as exhaustion. The margin allows for concurrent closes."""
 SHORT = "storage.short"
 """Code of the error for a shortage."""
 
@@ -52,12 +52,12 @@ _NO_MEMORY = ("this machine is out of memory", "check the memory usage, or lower
 
 
 def meaning(number: int | None) -> Meaning:
-    """What the errno `number` says; an unknown one is about the medium."""
+    """Classifies an errno. Unknown ones count as failures of the storage medium."""
     return _MEANINGS.get(number or 0, Meaning.MEDIUM)
 
 
 def translated(error: OSError, doing: str) -> DwError:
-    """`error` as the class callers react to: NoSpace, Busy or StorageFailed."""
+    """Converts an OSError to NoSpace, Busy or StorageFailed."""
     number = error.errno or 0
     name = errno.errorcode.get(number, "unknown")
     match meaning(number):
@@ -76,19 +76,19 @@ def translated_sync(error: OSError, doing: str) -> DwError:
 
 
 def shortage(number: int, doing: str) -> Busy:
-    """The error for a lack of descriptors or memory while `doing` something. Nothing was done."""
+    """Returns the error for a lack of descriptors or memory. The operation had no effect."""
     lacking, hint = _LACKING.get(number, _NO_MEMORY)
     name = errno.errorcode.get(number, "unknown")
     return Busy(SHORT, f"{lacking} ({name} while {doing})", hint=hint, errno=name)
 
 
 def count_open() -> int:
-    """Descriptors this process has open now. Raises OSError where even looking needs one too many."""
+    """Counts this process's open descriptors. Raises OSError if none is left for reading /proc."""
     return sum(1 for _ in Path("/proc/self/fd").iterdir()) - 1
 
 
 def is_short() -> int | None:
-    """EMFILE or ENFILE while descriptors are scarce; None while there are enough."""
+    """Returns EMFILE or ENFILE if descriptors are nearly exhausted, or None if there are enough."""
     try:
         used = count_open()
     except OSError as error:

@@ -1,4 +1,4 @@
-"""Supervised tasks: every task has an owner, a name, a place its failure is reported to, and an end.
+"""Supervises background tasks: each has a name and an owner, which receives its failure and stops it.
 
 For work whose life is a scope, use `asyncio.TaskGroup`. `Tasks` is for work that outlives the call which starts it
 (a stream per peer, a repair, a loop): its owner keeps one and closes it.
@@ -18,9 +18,9 @@ from typing import Any, Self, TypeVar
 from dwd.base.errors import Busy, Unavailable
 
 TASKS_MAX = 10_000
-"""Per owner. Reaching it means a leak or an unlimited caller."""
+"""The limit per owner. Reaching it indicates a leak or an unbounded caller."""
 CLOSE_SECONDS = 10.0
-"""How long `close` waits for tasks that clean up; whoever needs longer must not do it in a cancelled task."""
+"""How long `close` waits for canceled tasks. Longer cleanup must happen elsewhere."""
 
 T = TypeVar("T")
 
@@ -56,7 +56,7 @@ class Tasks:
             raise Busy("runtime.tasks_full", f"{self._name} has {self._limit} tasks; {name} was not started")
         task = asyncio.create_task(coro, name=f"{self._name}/{name}")  # noqa: TID251 - this is where the ban points to
         self._tasks.add(task)
-        task.add_done_callback(self._ended)
+        task.add_done_callback(self._on_task_done)
         return task
 
     def spawn_around(self, coro: Coroutine[Any, Any, T], inner: Coroutine[Any, Any, object], *, name: str) -> None:
@@ -68,7 +68,10 @@ class Tasks:
             raise
 
     async def close(self) -> None:
-        """Refuse new tasks, cancel all, wait for them up to `close_seconds`. Safe to call again, and from a member."""
+        """Rejects new tasks, cancels the running ones and waits up to `close_seconds`.
+
+        It is safe to call repeatedly, and from one of the tasks.
+        """
         self._closed = True
         waiting = self._tasks - {asyncio.current_task()}
         for task in waiting:
@@ -89,7 +92,7 @@ class Tasks:
     ) -> None:
         await self.close()
 
-    def _ended(self, task: asyncio.Task[Any]) -> None:
+    def _on_task_done(self, task: asyncio.Task[Any]) -> None:
         self._tasks.discard(task)
         if task.cancelled():
             return

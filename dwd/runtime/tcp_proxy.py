@@ -12,10 +12,10 @@ from dataclasses import dataclass
 
 PIECE_BYTES_MAX = 256 * 1024
 PIECES_PER_SECOND = 50
-"""A link with a rate carries pieces so small that this many pass in a second."""
+"""A rate-limited link splits data into this many chunks per second."""
 Pieces = asyncio.Queue[tuple[float, bytes]]
 Hold = Callable[[], Awaitable[None]]
-"""Is awaited before each piece is written, and before the end is passed on. An OSError ends the connection."""
+"""A hook awaited before each chunk and before the end of the stream. An OSError ends the connection."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -25,12 +25,12 @@ class Shaper:
     delay_seconds: float = 0.0
     bytes_per_second: int = 0
     read_ahead: int = 0
-    """So many pieces of a connection may wait behind the one that is being written."""
+    """The number of chunks per connection that may queue behind the one being written."""
     carried_bytes: int = 0
     free_at: float = 0.0
 
     async def take(self, reader: asyncio.StreamReader, pieces: Pieces) -> None:
-        """Reads at the rate, and notes when each piece is due. An empty one is the last."""
+        """Reads at the limited rate and queues each chunk with its delivery time. An empty chunk marks the end."""
         loop = asyncio.get_running_loop()
         while data := await reader.read(PIECE_BYTES_MAX):
             while data:

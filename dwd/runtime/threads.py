@@ -1,7 +1,6 @@
-"""Thread pools whose threads all exist from the start.
+"""Creates thread pools with all threads started up front.
 
-Hazard: an executor that starts its threads when they are first needed fails then, half-way, when the machine has none
-to give: the work lies in its queue and whoever submitted it is told that it does not.
+Hazard: if an executor cannot start a thread on demand, `submit` raises although the work stays queued.
 """
 
 from __future__ import annotations
@@ -17,22 +16,22 @@ from dwd.runtime.system_errors import shortage
 
 
 def started_pool(threads: int, name: str) -> ThreadPoolExecutor:
-    """A pool of that many threads, running. Raises Busy when the system has not so many."""
+    """Returns a pool with all its threads running. Raises Busy if the system cannot start that many."""
     pool = ThreadPoolExecutor(threads, thread_name_prefix=name)
-    together = threading.Barrier(threads + 1)
+    barrier = threading.Barrier(threads + 1)
     try:
         for _ in range(threads):
-            _ = pool.submit(together.wait)
+            _ = pool.submit(barrier.wait)
     except RuntimeError as error:
-        together.abort()
+        barrier.abort()
         pool.shutdown(wait=False)
         raise shortage(errno.EAGAIN, f"starting the threads of {name}") from error
-    _ = together.wait()
+    _ = barrier.wait()
     return pool
 
 
 def put_threads_behind() -> None:
-    """Keep the other threads of this process from displacing the calling one when it wakes them.
+    """Prevents this process's other threads from preempting the calling thread when it wakes them.
 
     A woken thread needs the interpreter lock, which its waker still holds. On a busy machine it takes the waker's core
     only to wait for that lock. SCHED_BATCH spares the two switches and leaves each thread its share; see sched(7).

@@ -71,10 +71,10 @@ class _Handshake(asyncio.Protocol):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self.transport = cast("asyncio.Transport", transport)
         transport.set_protocol(self._protocol)
-        self._protocol.connection_made(cast("asyncio.Transport", _PausingLate(self.transport)))
+        self._protocol.connection_made(cast("asyncio.Transport", _DeferredPauseTransport(self.transport)))
 
 
-class _PausingLate:
+class _DeferredPauseTransport:
     """A transport that pauses only after it has delivered what it has received, which is at most 512 KiB.
 
     Hazard: aiofastnet 1.2 would leave those bytes undecrypted after resuming, until the peer sends more.

@@ -1,7 +1,7 @@
-"""Runs long computations on the event loop, a bounded piece at a time, whoever they are for.
+"""Runs long computations on the event loop in bounded steps.
 
-Invariants: between two further pieces the loop turns TURNS_FOR_OTHERS times, however many computations are under way;
-they take turns in the order they came. The first piece of each runs at once, so what is short costs no turn.
+Invariants: the loop runs TURNS_FOR_OTHERS iterations between steps, however many computations are active. Computations
+alternate in arrival order. Each one's first step runs immediately, so a short computation never waits.
 """
 
 from __future__ import annotations
@@ -13,11 +13,11 @@ from typing import TypeVar
 
 Result = TypeVar("Result")
 TURNS_FOR_OTHERS = 4
-"""A small request takes a dozen turns: with one piece in each it would be as many pieces late."""
+"""A small request needs a dozen loop iterations. A step in each iteration would delay it by a dozen steps."""
 
 
 async def in_turns(work: Generator[None, None, Result]) -> Result:
-    """Run `work` to its end; what it returns. Raises what it raises. Cancelling it closes the generator."""
+    """Runs `work` step by step and returns its result or raises its error. Cancellation closes the generator."""
     try:
         while True:
             try:
@@ -25,15 +25,15 @@ async def in_turns(work: Generator[None, None, Result]) -> Result:
             except StopIteration as done:
                 result: Result = done.value
                 return result
-            async with _here.turn():
+            async with _loop_local.turn():
                 for _ in range(TURNS_FOR_OTHERS):
                     await asyncio.sleep(0)
     finally:
         work.close()
 
 
-class _Here(threading.local):
-    """Whose turn it is on the event loop of this thread. A thread runs one loop at a time."""
+class _LoopLocal(threading.local):
+    """Holds the lock that orders computations on this thread's event loop. A thread runs one loop at a time."""
 
     def __init__(self) -> None:
         self._loop: asyncio.AbstractEventLoop | None = None
@@ -46,4 +46,4 @@ class _Here(threading.local):
         return self._turn
 
 
-_here = _Here()
+_loop_local = _LoopLocal()

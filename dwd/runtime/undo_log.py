@@ -1,4 +1,4 @@
-"""Remembers how to take back what was not synced, so that a test can cut the power of real processes.
+"""Records how to undo unsynced changes, so that tests can simulate a power loss in real processes.
 
 A killed process leaves everything it wrote in the page cache: that proves nothing about syncs. In recording mode each
 change saves first, under an undo directory, what was there before; a sync forgets it. After a kill `drop_unsynced`
@@ -33,7 +33,7 @@ from dwd.base.clock import Rng
 from dwd.base.frozen import frozen
 
 SECTOR_BYTES = 512
-"""What a disk writes as a whole."""
+"""The unit that a disk writes atomically."""
 
 _INODE = struct.Struct(">Q")
 _RECORD = struct.Struct(">QQII")
@@ -43,7 +43,7 @@ _ROOTS = "roots"
 
 @frozen
 class _NameUndo:
-    """Take back one change: `created` goes, `moved_to` returns to `moved_from`, `saved` returns to `restore_to`."""
+    """How to undo a name change: remove `created`, rename `moved_to` to `moved_from`, move `saved` to `restore_to`."""
 
     directories: tuple[str, ...]
     created: str = ""
@@ -57,7 +57,7 @@ class FileUndo:
     """The undo log of one file's content."""
 
     def __init__(self, log: Path, path: Path, *, lying: bool) -> None:
-        """`lying`: syncs are as if they had never come."""
+        """If `lying` is set, syncs are ignored."""
         self.lock = threading.RLock()
         self._file = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
         """Its own handle, so that it follows the file through renames."""
@@ -67,7 +67,7 @@ class FileUndo:
         self._lying = lying
 
     def before(self, offset: int, length: int | None) -> None:
-        """Bytes [offset, offset + length) are about to change; None: all from `offset` on."""
+        """Saves bytes [offset, offset + length) before they change. A length of None means the rest of the file."""
         size = os.fstat(self._file).st_size
         wanted = max(0, size - offset) if length is None else length
         old = os.pread(self._file, wanted, offset) if wanted else b""
@@ -76,7 +76,7 @@ class FileUndo:
         self._end += os.pwrite(self._log, record, self._end)
 
     def synced(self) -> None:
-        """The file was synced: what came before can no longer be lost."""
+        """Discards the undo records after a sync, because those writes are now durable."""
         if not self._lying:
             self._forget()
 
@@ -91,7 +91,7 @@ class FileUndo:
 
 
 class UndoLog:
-    """Records for one process. Its directory must be empty and on the data's file system, best in memory."""
+    """One process's undo log. Its directory must be empty and on the data's file system, ideally in memory."""
 
     def __init__(self, directory: Path, roots: Sequence[Path], *, ignoring: Sequence[Path] = ()) -> None:
         """`roots` hold all the data that is recorded; `directory` lies outside of them. Syncs at or below `ignoring`
@@ -107,13 +107,13 @@ class UndoLog:
         self._names: list[_NameUndo] = []
 
     def file(self, path: Path) -> FileUndo:
-        """The log of the file at `path`, shared by all that have it open. Hold its lock while changing or syncing."""
-        found = path.stat()
+        """Returns the file's undo log, which all its handles share. Hold its lock while changing or syncing."""
+        status = path.stat()
         with self._lock:
-            key = (found.st_dev, found.st_ino)
+            key = (status.st_dev, status.st_ino)
             if key not in self._files:
                 log = self._directory / f"data-{next(self._numbers)}"
-                self._files[key] = FileUndo(log, path, lying=self._lies(path))
+                self._files[key] = FileUndo(log, path, lying=self._ignores_syncs(path))
             return self._files[key]
 
     def created(self, path: Path) -> None:
@@ -138,28 +138,28 @@ class UndoLog:
 
     def names_synced(self, directory: Path) -> None:
         """Call after `directory` was synced."""
-        if self._lies(directory):
+        if self._ignores_syncs(directory):
             return
         with self._lock:
-            gone = [undo for undo in self._names if str(directory) in undo.directories]
+            synced = [undo for undo in self._names if str(directory) in undo.directories]
             self._names = [undo for undo in self._names if str(directory) not in undo.directories]
             fresh = self._directory / f"{_NAMES}.new"
             _ = fresh.write_text("".join(json.dumps(asdict(undo)) + "\n" for undo in self._names))
             _ = fresh.replace(self._directory / _NAMES)
-            for undo in gone:
+            for undo in synced:
                 if undo.saved:
                     self._release(Path(undo.saved))
 
-    def _lies(self, path: Path) -> bool:
+    def _ignores_syncs(self, path: Path) -> bool:
         return any(path.is_relative_to(ignored) for ignored in self._ignoring)
 
     def _release(self, saved: Path) -> None:
-        """A removal became durable: its inode number may come back as another file's."""
-        found = saved.stat()
-        log = self._files.get((found.st_dev, found.st_ino))
-        if log is not None and found.st_nlink == 1:
+        """Drops a saved file and its log once the removal is durable, because its inode number may be reused."""
+        status = saved.stat()
+        log = self._files.get((status.st_dev, status.st_ino))
+        if log is not None and status.st_nlink == 1:
             log.close()
-            del self._files[(found.st_dev, found.st_ino)]
+            del self._files[(status.st_dev, status.st_ino)]
         saved.unlink()
 
     def _save(self, path: Path) -> str:
@@ -180,17 +180,17 @@ class UndoLog:
 
 @contextmanager
 def of_child(directory: Path, name: str) -> Iterator[Path]:
-    """Yields an empty undo directory within that of the parent. What an earlier child has written stays written."""
-    own = directory / f"child-{name}"
-    own.mkdir(exist_ok=True)
-    with _locked(own):
-        for one in own.iterdir():
-            one.unlink()
-        yield own
+    """Yields an empty undo directory for a child process. Writes of an earlier child can no longer be undone."""
+    child_directory = directory / f"child-{name}"
+    child_directory.mkdir(exist_ok=True)
+    with _lock_directory(child_directory):
+        for entry in child_directory.iterdir():
+            entry.unlink()
+        yield child_directory
 
 
 @contextmanager
-def _locked(directory: Path) -> Iterator[None]:
+def _lock_directory(directory: Path) -> Iterator[None]:
     descriptor = os.open(directory, os.O_RDONLY | os.O_CLOEXEC)
     try:
         fcntl.flock(descriptor, fcntl.LOCK_EX)
@@ -200,69 +200,69 @@ def _locked(directory: Path) -> Iterator[None]:
 
 
 def drop_unsynced(directory: Path, rng: Rng | None = None) -> int:
-    """Lose power: put back, from a dead process's undo directory, everything it had not synced; how many changes.
+    """Simulates a power loss by undoing a dead process's unsynced changes, and returns their number.
 
-    With `rng` each file loses all, nothing or only its last unsynced writes, the first one lost is torn (some of its
-    sectors stay), and names are lost or not from some point on, as a disk might have it. The undo directory is removed.
+    With `rng`, each file loses its unsynced writes from a random point on, and the first lost write is torn. Name
+    changes are also lost from a random point on. The undo directory is removed.
     """
     dropped = 0
     for child in sorted(directory.glob("child-*")):
-        with _locked(child):  # it dies a moment after its parent
+        with _lock_directory(child):  # it dies a moment after its parent
             dropped += drop_unsynced(child, rng) if (child / _ROOTS).exists() else 0
     names = _read_names(directory)
-    kept = rng.below(len(names) + 1) if rng is not None and rng.below(2) else 0
+    kept_count = rng.below(len(names) + 1) if rng is not None and rng.below(2) else 0
     paths = _paths_by_inode(directory)
     for log in sorted(directory.glob("data-*")):
         content = log.read_bytes()
         if len(content) < _INODE.size:
             continue
         path = paths.get(_INODE.unpack_from(content)[0])
-        records = list(_records(content))
+        records = list(_parse_records(content))
         first = rng.below(len(records) + 1) if rng is not None and records else 0
         if path is not None:
-            dropped += _take_back(path, records[first:], rng)
-    for undo in reversed(names[kept:]):
-        _take_back_names(undo)
+            dropped += _undo_writes(path, records[first:], rng)
+    for undo in reversed(names[kept_count:]):
+        _undo_name_change(undo)
         dropped += 1
     shutil.rmtree(directory)
     return dropped
 
 
-def _records(content: bytes) -> Iterator[tuple[int, int, bytes]]:
-    """(size before, offset, old bytes), up to the first record that is cut short."""
-    at = _INODE.size
-    while at + _RECORD.size <= len(content):
-        size, offset, length, crc = _RECORD.unpack_from(content, at)
-        end = at + _RECORD.size + length
-        old = content[at + _RECORD.size : end]
-        if len(old) != length or zlib.crc32(old, zlib.crc32(content[at : at + 20])) != crc:
+def _parse_records(content: bytes) -> Iterator[tuple[int, int, bytes]]:
+    """Yields (previous size, offset, old bytes), stopping at the first incomplete record."""
+    position = _INODE.size
+    while position + _RECORD.size <= len(content):
+        size, offset, length, crc = _RECORD.unpack_from(content, position)
+        end = position + _RECORD.size + length
+        old = content[position + _RECORD.size : end]
+        if len(old) != length or zlib.crc32(old, zlib.crc32(content[position : position + 20])) != crc:
             return
         yield size, offset, old
-        at = end
+        position = end
 
 
-def _take_back(path: Path, records: Sequence[tuple[int, int, bytes]], rng: Rng | None) -> int:
+def _undo_writes(path: Path, records: Sequence[tuple[int, int, bytes]], rng: Rng | None) -> int:
     with path.open("r+b", buffering=0) as file:
         for number, (size, offset, old) in reversed([*enumerate(records)]):
             if number == 0 and rng is not None:
-                _tear(file.fileno(), offset, old, rng)
+                _tear_write(file.fileno(), offset, old, rng)
             else:
                 _ = os.pwrite(file.fileno(), old, offset)
             os.ftruncate(file.fileno(), size)
     return len(records)
 
 
-def _tear(descriptor: int, offset: int, old: bytes, rng: Rng) -> None:
-    """Only some of the write's sectors are as before. What it added beyond the file's end is lost with the size."""
-    at = 0
-    while at < len(old):
-        end = min(len(old), at + SECTOR_BYTES - (offset + at) % SECTOR_BYTES)
+def _tear_write(descriptor: int, offset: int, old: bytes, rng: Rng) -> None:
+    """Restores a random subset of a write's sectors. The caller truncates anything that the write appended."""
+    start = 0
+    while start < len(old):
+        end = min(len(old), start + SECTOR_BYTES - (offset + start) % SECTOR_BYTES)
         if rng.below(2):
-            _ = os.pwrite(descriptor, old[at:end], offset + at)
-        at = end
+            _ = os.pwrite(descriptor, old[start:end], offset + start)
+        start = end
 
 
-def _take_back_names(undo: _NameUndo) -> None:
+def _undo_name_change(undo: _NameUndo) -> None:
     if undo.created:
         Path(undo.created).unlink(missing_ok=True)
     if undo.moved_from and Path(undo.moved_to).exists():
@@ -284,7 +284,7 @@ def _read_names(directory: Path) -> list[_NameUndo]:
 
 
 def _paths_by_inode(directory: Path) -> dict[int, Path]:
-    """Where each inode can be reached now: under the recorded roots, or saved."""
+    """Maps each inode to its current path, under the recorded roots or among the saved files."""
     candidates = [*directory.glob("saved-*")]
     for root in (directory / _ROOTS).read_text().splitlines():
         candidates += [path for path in Path(root).rglob("*") if path.is_file()]

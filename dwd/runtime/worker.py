@@ -1,4 +1,4 @@
-"""The one contract of all background work: repair, scrub, collection, compaction, reconciliation.
+"""Defines the interface of background workers: repair, scrub, garbage collection, compaction and reconciliation.
 
 A worker does a little when asked and says whether there is more. Its runner owns pace, errors and shutdown, so no
 worker sleeps, loops or catches on its own. Seen and tuned through `dwctl worker list`.
@@ -20,7 +20,7 @@ CURRENT_PACE = ContextVar("pace", default=0.0)
 
 
 class Progress(Enum):
-    """What one `work` call found."""
+    """The outcome of one call of `work`."""
 
     BUSY = "busy"
     """Did something and there is more: call again as soon as the pace allows."""

@@ -1,4 +1,4 @@
-"""Runs the background workers of a node: when each works, how fast, what happens when it fails, what operators see.
+"""Runs a node's background workers: schedules them, paces them, retries failures and reports their status.
 
 Invariants:
 * a worker's `work` never runs twice at once;
@@ -33,15 +33,17 @@ from dwd.runtime.worker import CURRENT_PACE, Progress, Worker, read_quiet_second
 TIMER_GRAIN_SECONDS = 0.0015
 """uvloop counts whole milliseconds, so a timer may fire this much early. A worker would then spin through the rest."""
 SLACK_SECONDS, SLACK_FROM_SECONDS = 0.1, 0.5
-"""Idle rests of the second length or more end on multiples of the first. Waking the process costs more than what an
-idle worker does, so workers share their wake-ups.
+"""Idle waits of at least SLACK_FROM_SECONDS end on a multiple of SLACK_SECONDS.
+
+Workers thus share wake-ups, which cost more than an idle worker's run.
 """
 THROTTLED_SECONDS = 1.0
 BACKOFF_SECONDS_MIN = 0.5
 BACKOFF_SECONDS_MAX = 60.0
 QUIET_FAILURES = 4
-"""A peer or leader that does not answer is worth a warning only after so many failures in a row: some seconds of
-back-off, in which a restart or an election ends.
+"""The consecutive failures to reach a peer or leader that are tolerated without a warning.
+
+Their backoff adds up to a few seconds, enough for a restart or an election.
 """
 
 _RUNS = metrics.counter(
@@ -113,7 +115,7 @@ class WorkerRunner:
         if worker.name in self._runs:
             raise InvariantViolation(f"duplicate worker name {worker.name}")
         run = _Run(worker=worker, pacer=Pacer(pace))
-        run.task = self._tasks.spawn(self._loop(run), name=worker.name)
+        run.task = self._tasks.spawn(self._run_worker(run), name=worker.name)
         self._runs[worker.name] = run
 
     async def remove(self, name: str) -> None:
@@ -129,31 +131,31 @@ class WorkerRunner:
         self._failing.discard(name)
 
     def wake(self, name: str) -> None:
-        """There may be something to do. Raises NotFound."""
+        """Ends the worker's idle wait, because it may have work. Raises NotFound."""
         run = self._run(name)
         run.woken = True
         run.signal.set()
 
     def pause(self, name: str) -> None:
-        """No further piece of work until `resume`; the one under way ends normally. Raises NotFound."""
+        """Pauses the worker until `resume`. A run in progress finishes normally. Raises NotFound."""
         run = self._run(name)
         run.paused = True
         changes.notify()
         run.signal.set()
 
     def resume(self, name: str) -> None:
-        """Undo `pause`; works at once. Raises NotFound."""
+        """Resumes a paused worker immediately. Raises NotFound."""
         run = self._run(name)
         run.paused = False
         changes.notify()
         run.signal.set()
 
     def set_pace(self, name: str, pace: float) -> None:
-        """0 for full speed, n for n seconds of rest for each second of work. Raises NotFound."""
+        """Sets the seconds of pause per second of work. 0 is full speed. Raises NotFound."""
         self._run(name).pacer.set_pace(pace)
 
     def snapshot(self) -> tuple[WorkerStatus, ...]:
-        """All workers, by name."""
+        """Returns the status of all workers, sorted by name."""
         return tuple(self._runs[name].status() for name in sorted(self._runs))
 
     def _run(self, name: str) -> _Run:
@@ -168,7 +170,7 @@ class WorkerRunner:
         for run in self._runs.values():
             run.signal.set()
 
-    async def _loop(self, run: _Run) -> None:
+    async def _run_worker(self, run: _Run) -> None:
         while True:
             await self._hold_while_paused(run)
             run.woken, run.quiet_period = False, self.quiet.period
@@ -192,7 +194,7 @@ class WorkerRunner:
                     await self._rest(run, WorkerState.IDLE, run.worker.idle_seconds)
 
     async def _work_once(self, run: _Run) -> Progress | None:
-        """One call of `work`; None when it failed."""
+        """Calls `work` once. Returns None if it failed."""
         run.state = WorkerState.WORKING
         run.runs += 1
         run.last_run_ms = self._clock.unix_ms()
@@ -228,12 +230,12 @@ class WorkerRunner:
             await run.signal.wait()
 
     async def _rest(self, run: _Run, state: WorkerState, seconds: float) -> None:
-        """Until `seconds` are over, the worker is paused, or (when idle) woken. Yields to the loop in any case."""
+        """Sleeps for `seconds`, or until the worker is paused, or woken while idle. Always yields to the loop."""
         run.state = state
-        until = quiet_until = self._find_end(state, seconds)
+        until = quiet_until = self._compute_wake_time(state, seconds)
         if state is WorkerState.IDLE and self.quiet.has_lasted(run.quiet_period):
             with suppress(DwError):  # a worker that cannot tell keeps polling
-                quiet_until = max(until, self._find_end(state, read_quiet_seconds(run.worker)))
+                quiet_until = max(until, self._compute_wake_time(state, read_quiet_seconds(run.worker)))
         rested = False
         while not run.paused and not (run.woken and state is WorkerState.IDLE):
             left = (quiet_until if self.quiet.has_lasted(run.quiet_period) else until) - self._clock.monotonic()
@@ -248,7 +250,7 @@ class WorkerRunner:
         if not rested:
             await asyncio.sleep(0)
 
-    def _find_end(self, state: WorkerState, seconds: float) -> float:
+    def _compute_wake_time(self, state: WorkerState, seconds: float) -> float:
         until = self._clock.monotonic() + seconds
         if state is WorkerState.IDLE and seconds >= SLACK_FROM_SECONDS:
             until += round((self._started - until) % SLACK_SECONDS, 6) % SLACK_SECONDS
@@ -256,13 +258,13 @@ class WorkerRunner:
 
 
 def _passes(error: DwError) -> bool:
-    """Somebody else does not answer, as when a node stops: usually over soon."""
+    """Returns whether the error indicates an unresponsive peer, which is usually temporary."""
     return isinstance(error, Unavailable | DeadlineExceeded | OutcomeUnknown)
 
 
 @dataclass(slots=True, kw_only=True)
 class _Run:
-    """One worker and what is known of it."""
+    """A worker's scheduling state and statistics."""
 
     worker: Worker
     pacer: Pacer

@@ -26,11 +26,11 @@ async def require_no_duplicate(telling: Gossip, node: NodeId, places: Iterable[s
     before this one listens.
     """
 
-    async def tell(place: str) -> object:
-        own = Hint(node=node, address=place, incarnation=_FIRST_INCARNATION)
-        return await telling.tell(own, node, place, seconds=ASK_SECONDS)
+    async def probe(address: str) -> object:
+        own = Hint(node=node, address=address, incarnation=_FIRST_INCARNATION)
+        return await telling.tell(own, node, address, seconds=ASK_SECONDS)
 
-    if answered := await fan_out(sorted(set(places)), tell):
+    if answered := await fan_out(sorted(set(places)), probe):
         raise Conflict(
             "node.runs_elsewhere",
             f"node {hex_id(node)} is already running at {min(answered)}; this machine has a copy of its identity",

@@ -2,7 +2,7 @@
 
 While this node has no control group leader, or its address is not committed yet, it tries every address that it
 knows, the seeds of its settings, and whatever those who answer have heard. Nodes that all moved find each other through
-any one that did not, or through a seed. With a leader only places are asked about that contradict each other.
+any one that did not, or through a seed. With a leader, it probes only nodes with conflicting addresses.
 """
 
 from __future__ import annotations
@@ -39,41 +39,41 @@ class Finder:
         seeds: Iterable[str],
         has_leader: Callable[[], bool],
     ) -> None:
-        """`has_leader`: whether this node hears of a control group leader."""
+        """`has_leader` returns whether this node knows a control group leader."""
         self._table = whereabouts
         self._gossip = telling
         self._seeds = tuple(seeds)
         self._has_leader = has_leader
         self._rounds = 0
-        self._fruitless = 0
-        self._lost = False
+        self._unchanged_rounds = 0
+        self._leaderless = False
         self._known: tuple[Hint, ...] = ()
 
     @property
     def idle_seconds(self) -> float:
-        return LOST_SECONDS[min(self._fruitless, len(LOST_SECONDS) - 1)] if self._lost else IDLE_SECONDS
+        return LOST_SECONDS[min(self._unchanged_rounds, len(LOST_SECONDS) - 1)] if self._leaderless else IDLE_SECONDS
 
     @property
     def quiet_seconds(self) -> float:
-        return 0.0 if self._lost or self._table.hints.disputed() or self.moved() else UNTIL_CHANGE
+        return 0.0 if self._leaderless or self._table.hints.disputed() or self.moved() else UNTIL_CHANGE
 
     async def work(self) -> Progress:
-        here, hints = self._table, self._table.hints
-        if here.own is None:
+        table, hints = self._table, self._table.hints
+        if table.own is None:
             return Progress.IDLE
-        announced = hints.committed(here.node) == here.own.address
+        announced = hints.committed(table.node) == table.own.address
         lost = not self._has_leader()
-        if lost and not self._lost:
-            self._fruitless = 0
-        self._lost = lost
+        if lost and not self._leaderless:
+            self._unchanged_rounds = 0
+        self._leaderless = lost
         if lost or not announced:
             await self.round()
         else:
             await self._ask(turn(places(hints, hints.disputed(), ()), self._rounds))
         known = hints.heard()
-        self._fruitless = self._fruitless + 1 if known == self._known else 0
+        self._unchanged_rounds = self._unchanged_rounds + 1 if known == self._known else 0
         self._known = known
-        await here.keep()
+        await table.keep()
         return Progress.IDLE
 
     def moved(self) -> tuple[Hint, ...]:
@@ -87,39 +87,39 @@ class Finder:
         hints = self._table.hints
         first = turn(places(hints, hints.nodes(), (*also, *self._seeds)), self._rounds)
         self._rounds += 1
-        found = await self._ask(first)
+        responders = await self._ask(first)
         heard = [place for place in places(hints, hints.disputed(), ()) if place not in first]
-        return found | await self._ask(turn(heard, self._rounds))
+        return responders | await self._ask(turn(heard, self._rounds))
 
     async def _ask(self, asked: Sequence[Candidate]) -> frozenset[NodeId]:
         """Tries each address once, concurrently, and returns the nodes that answered."""
-        here = self._table
-        here.hints.drop_leads()
-        own = here.own
+        table = self._table
+        table.hints.drop_leads()
+        own = table.own
         if own is None:
             return frozenset()
-        visits = (self._visit(own, place) for place in asked if place.address != own.address)
-        return frozenset(node for node in await asyncio.gather(*visits) if node is not None)
+        probes = (self._probe(own, place) for place in asked if place.address != own.address)
+        return frozenset(node for node in await asyncio.gather(*probes) if node is not None)
 
-    async def _visit(self, own: Hint, place: Candidate) -> NodeId | None:
+    async def _probe(self, own: Hint, candidate: Candidate) -> NodeId | None:
         """Returns the cluster's node at the address, if there is one."""
-        here, node = self._table, place.node
-        told = await self._tell(own, node, place.address)
-        if told is not None and node is None and told.answered is not None:
-            node = told.answered.node
-            if node == here.node:
+        table, node = self._table, candidate.node
+        reply = await self._announce(own, node, candidate.address)
+        if reply is not None and node is None and reply.answered is not None:
+            node = reply.answered.node
+            if node == table.node:
                 return None
-            here.hints.suspect(node, told.answered.address)
-            told = await self._tell(own, node, place.address)  # only a call by name verifies the node
-        if told is None:
+            table.hints.suspect(node, reply.answered.address)
+            reply = await self._announce(own, node, candidate.address)  # only a call by name verifies the node
+        if reply is None:
             return None
-        if told.answered is not None:
-            here.learn(told.answered)
-        for heard in told.heard:
-            here.hear(heard)
+        if reply.answered is not None:
+            table.learn(reply.answered)
+        for heard in reply.heard:
+            table.hear(heard)
         return node
 
-    async def _tell(self, own: Hint, node: NodeId | None, address: str) -> GossipReply | None:
+    async def _announce(self, own: Hint, node: NodeId | None, address: str) -> GossipReply | None:
         try:
             return await self._gossip.tell(own, node, address, seconds=TELL_SECONDS)
         except DwError as error:

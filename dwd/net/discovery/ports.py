@@ -1,4 +1,4 @@
-"""The port by which a node announces its address. `GrpcGossip` implements it, and tests have a fake."""
+"""The interface by which a node announces its address. `GrpcGossip` implements it, and tests have a fake."""
 
 from __future__ import annotations
 

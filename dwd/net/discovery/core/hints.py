@@ -1,4 +1,4 @@
-"""Chooses which address of a node to use, the committed one or a newer one that it told, and which to try in a round.
+"""Chooses between a node's committed and announced addresses, and selects the addresses to probe.
 
 A *hint* is a node's own word, proven by its certificate: it is used at once, and the higher incarnation wins. A *lead*
 is what somebody else says of a node: it is never used, only asked at, and becomes a hint when the node answers there.
@@ -31,7 +31,7 @@ ASKED_MAX = 32
 
 @frozen
 class Hint:
-    """`address` is host:port. Of two hints of a node the one with the higher incarnation is newer."""
+    """The host:port that a node has announced for itself. A higher incarnation is newer."""
 
     node: NodeId
     address: str
@@ -39,7 +39,7 @@ class Hint:
 
     @property
     def order(self) -> tuple[int, str]:
-        """The address decides between equal incarnations, so that all nodes end with the same."""
+        """The sort key. The address breaks ties, so that all nodes choose the same hint."""
         return self.incarnation, self.address
 
 
@@ -56,24 +56,24 @@ def is_address(text: str) -> bool:
 
 
 class Hints:
-    """Owned by one event loop. `own` is this node."""
+    """The known addresses of all nodes, as seen by the node `own`. Use it from one event loop."""
 
     def __init__(self, own: NodeId, remembered: Iterable[Hint] = ()) -> None:
         self._own = own
         self._committed: dict[NodeId, str] = {}
         self._hints = {hint.node: hint for hint in remembered if hint.node != own}
         self._confirmed: set[NodeId] = set()
-        """Nodes whose hint is what the control group says, or said."""
+        """The nodes whose hint the control group has committed at some point."""
         self._leads: dict[NodeId, tuple[str, ...]] = {}
 
     def follow(self, committed: Mapping[NodeId, str]) -> None:
-        """Takes the list of nodes from the control group or, until that exists, from what this node last knew."""
+        """Sets the committed addresses. Until the control group is available, pass the last known ones."""
         self._committed = dict(committed)
         for node, hint in list(self._hints.items()):
-            told = committed.get(node)
-            if told == hint.address:
+            committed_address = committed.get(node)
+            if committed_address == hint.address:
                 self._confirmed.add(node)
-            elif told is None or node in self._confirmed:
+            elif committed_address is None or node in self._confirmed:
                 del self._hints[node]
                 self._confirmed.discard(node)
         self._leads = {node: leads for node, leads in self._leads.items() if node in committed}
@@ -109,14 +109,14 @@ class Hints:
         return tuple(sorted(self._committed.keys() - {self._own}))
 
     def address(self, node: NodeId) -> str | None:
-        """Where to call `node`."""
+        """Returns the node's announced address, or else its committed one."""
         hint = self._hints.get(node)
         return self._committed.get(node) if hint is None else hint.address
 
     def places(self, node: NodeId) -> tuple[str, ...]:
         """Returns all possible addresses of the node, the likeliest first."""
-        found = (self.address(node), self._committed.get(node), *self._leads.get(node, ()))
-        return tuple(dict.fromkeys(place for place in found if place is not None))
+        addresses = (self.address(node), self._committed.get(node), *self._leads.get(node, ()))
+        return tuple(dict.fromkeys(place for place in addresses if place is not None))
 
     def disputed(self) -> tuple[NodeId, ...]:
         """Returns the nodes that have more than one possible address."""
@@ -126,11 +126,11 @@ class Hints:
         return self._committed.get(node)
 
     def heard(self) -> tuple[Hint, ...]:
-        """All hints, by node: what to tell others."""
+        """Returns all hints for gossiping, sorted by node."""
         return tuple(self._hints[node] for node in sorted(self._hints))
 
     def uncommitted(self) -> tuple[Hint, ...]:
-        """The hints that the control group does not confirm: what a restart must not forget."""
+        """Returns the hints that differ from the committed addresses. They must survive a restart."""
         return tuple(hint for hint in self.heard() if self._committed.get(hint.node) != hint.address)
 
 
@@ -140,8 +140,8 @@ def next_own(previous: Hint | None, node: NodeId, address: str, now_unix_ms: int
     """
     if previous is not None and previous.address == address:
         return previous
-    told = 0 if previous is None else previous.incarnation
-    return Hint(node=node, address=address, incarnation=_bounded(max(told + 1, now_unix_ms)))
+    last_incarnation = 0 if previous is None else previous.incarnation
+    return Hint(node=node, address=address, incarnation=_clamp_incarnation(max(last_incarnation + 1, now_unix_ms)))
 
 
 def outbid(own: Hint, heard: Hint) -> Hint:
@@ -149,10 +149,10 @@ def outbid(own: Hint, heard: Hint) -> Hint:
     ahead = heard.incarnation - own.incarnation
     if heard.node != own.node or heard.address == own.address or not 0 <= ahead <= OUTBID_MAX:
         return own
-    return Hint(node=own.node, address=own.address, incarnation=_bounded(heard.incarnation + 1))
+    return Hint(node=own.node, address=own.address, incarnation=_clamp_incarnation(heard.incarnation + 1))
 
 
-def _bounded(incarnation: int) -> int:
+def _clamp_incarnation(incarnation: int) -> int:
     return min(max(incarnation, 1), INCARNATION_MAX)
 
 
@@ -166,10 +166,10 @@ class Candidate:
 
 def places(hints: Hints, nodes: Iterable[NodeId], seeds: Sequence[str]) -> tuple[Candidate, ...]:
     """Returns every address where one of `nodes` may be, then the seeds that are not among them."""
-    found = [Candidate(address=address, node=node) for node in nodes for address in hints.places(node)]
-    taken = {place.address for place in found}
-    found += [Candidate(address=seed, node=None) for seed in dict.fromkeys(seeds) if seed not in taken]
-    return tuple(found)
+    candidates = [Candidate(address=address, node=node) for node in nodes for address in hints.places(node)]
+    taken = {place.address for place in candidates}
+    candidates += [Candidate(address=seed, node=None) for seed in dict.fromkeys(seeds) if seed not in taken]
+    return tuple(candidates)
 
 
 def turn(found: Sequence[Candidate], number: int) -> tuple[Candidate, ...]:
