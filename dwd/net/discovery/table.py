@@ -1,6 +1,6 @@
 """Holds the known addresses of the cluster's nodes, including this one, and keeps them across restarts.
 
-A file keeps what this node told of itself, and hints that the control group does not confirm.
+A file stores this node's announced address, and those announced by others that are not yet committed.
 
     identity_dir/addresses.json   {"own": {"address": "host:port", "incarnation": 3}, "hints": {node: {...}, ...}}
 
@@ -26,7 +26,7 @@ from dwd.net.discovery.ports import GossipReply
 from dwd.runtime.files import Files
 
 HINTS_MAX = 1_000
-"""As many nodes as a cluster may have."""
+"""The maximum number of nodes in a cluster."""
 HEARD_MAX = 256
 """The most hints in one reply. If there are more, each reply continues where the last one ended."""
 _log = structlog.get_logger("dwd.addresses")
@@ -104,15 +104,15 @@ class Remembered:
 
 
 def load(files: Files, path: Path, own: NodeId) -> Remembered:
-    """Reads what was remembered; nothing where there is no file, or none that can be read."""
+    """Reads the saved addresses. Returns none if the file is missing or unreadable."""
     try:
         document = json.loads(files.read(path)) if files.exists(path) else {}
-        told = document.get("own")
+        own_entry = document.get("own")
         return Remembered(
-            own=None if told is None else _hint(own, told),
+            own=None if own_entry is None else _decode_hint(own, own_entry),
             hints=tuple(
-                _hint(NodeId(parse_hex_id(node)), one)
-                for node, one in list(document.get("hints", {}).items())[:HINTS_MAX]
+                _decode_hint(NodeId(parse_hex_id(node)), entry)
+                for node, entry in list(document.get("hints", {}).items())[:HINTS_MAX]
             ),
         )
     except (ValueError, KeyError, TypeError, AttributeError, DwError):
@@ -120,7 +120,7 @@ def load(files: Files, path: Path, own: NodeId) -> Remembered:
 
 
 def save(files: Files, path: Path, own: Hint | None, hints: Iterable[Hint]) -> None:
-    """Durable when this returns. Raises StorageFailed."""
+    """Writes the addresses durably. Raises StorageFailed."""
     content = {
         "own": None if own is None else _document(own),
         "hints": {hex_id(hint.node): _document(hint) for hint in hints},
@@ -133,7 +133,7 @@ def _document(hint: Hint) -> dict[str, Any]:
     return {"address": hint.address, "incarnation": hint.incarnation}
 
 
-def _hint(node: NodeId, document: Any) -> Hint:
+def _decode_hint(node: NodeId, document: Any) -> Hint:
     incarnation = int(document["incarnation"])
     if not 0 < incarnation <= INCARNATION_MAX:
         raise ValueError("no incarnation")

@@ -1,4 +1,4 @@
-"""Guards the connections that dwd opens to addresses which people typed: webhooks, channels, remotes.
+"""Guards outgoing connections to user-supplied addresses, such as webhooks and remote servers, against SSRF.
 
 Invariants:
 * A name is resolved once for a request, and only addresses that passed the check are dialled. So a name that answers
@@ -41,21 +41,21 @@ HTTP_FAILURES = (aiohttp.ClientError, HttpProcessingError, OSError, ValueError)
 Network = IPv4Network | IPv6Network
 
 
-def _networks(*texts: str) -> tuple[Network, ...]:
+def _parse_networks(*texts: str) -> tuple[Network, ...]:
     return tuple(map(ip_network, texts))
 
 
-PRIVATE = _networks(
+PRIVATE = _parse_networks(
     "10.0.0.0/8", "100.64.0.0/10", "127.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "::1/128", "fc00::/7"
 )
 """The ranges in which a site keeps its own servers."""
-_NEVER = (
-    *_networks("0.0.0.0/8", "169.254.0.0/16", "224.0.0.0/3", "::/128", "fe80::/10", "ff00::/8"),
+_ALWAYS_BLOCKED = (
+    *_parse_networks("0.0.0.0/8", "169.254.0.0/16", "224.0.0.0/3", "::/128", "fe80::/10", "ff00::/8"),
     # The metadata services of clouds hand out the machine's credentials. These are not link-local.
-    *_networks("100.100.100.200/32", "168.63.129.16/32", "192.0.0.192/32", "fd00:ec2::/32", "fd20:ce::254/128"),
+    *_parse_networks("100.100.100.200/32", "168.63.129.16/32", "192.0.0.192/32", "fd00:ec2::/32", "fd20:ce::254/128"),
 )
 _GLOBAL_UNICAST = IPv6Network("2000::/3")
-_RESERVED = _networks("192.0.0.0/24", "2001::/23", "3fff::/20")
+_RESERVED = _parse_networks("192.0.0.0/24", "2001::/23", "3fff::/20")
 """Python's releases disagree on whether these are global."""
 _NAT64 = IPv6Network("64:ff9b::/96")
 
@@ -69,8 +69,8 @@ class EgressPolicy:
 
     def permits(self, address: str) -> bool:
         """Never permits link-local and multicast addresses, nor a cloud's metadata service."""
-        target = _target(ip_address(address))
-        if any(target in network for network in _NEVER):
+        target = _unwrap_ipv4(ip_address(address))
+        if any(target in network for network in _ALWAYS_BLOCKED):
             return False
         is_public = target.is_global and (target.version == 4 or target in _GLOBAL_UNICAST)
         is_public = is_public and not any(target in network for network in _RESERVED)
@@ -84,12 +84,12 @@ class EgressPolicy:
         return socket.socket(family, kind, protocol)
 
 
-ANYWHERE = EgressPolicy(networks=_networks("0.0.0.0/0", "::/0"))
-"""Permits whatever a site may route, and so refuses only what no `EgressPolicy` permits."""
+ANYWHERE = EgressPolicy(networks=_parse_networks("0.0.0.0/0", "::/0"))
+"""Permits every address except those that are always blocked."""
 
 
 class AddressRefused(PermissionError):
-    """Is an OSError, so that aiohttp goes on to the next address of the name."""
+    """The policy forbids an address. It is an OSError, so that aiohttp tries the host's next address."""
 
 
 async def permitted_addresses(host: str, port: int, reach: EgressPolicy) -> tuple[str, ...]:
@@ -98,10 +98,10 @@ async def permitted_addresses(host: str, port: int, reach: EgressPolicy) -> tupl
     Raises PermissionDenied outgoing.address_refused where there is none, and Unavailable outgoing.failed.
     """
     try:
-        found = await asyncio.get_running_loop().getaddrinfo(host, port, type=socket.SOCK_STREAM)
+        resolved = await asyncio.get_running_loop().getaddrinfo(host, port, type=socket.SOCK_STREAM)
     except (OSError, UnicodeError):
         raise Unavailable("outgoing.failed", f"cannot resolve {host}") from None
-    addresses = tuple(dict.fromkeys(str(place[0]) for *_, place in found))
+    addresses = tuple(dict.fromkeys(str(place[0]) for *_, place in resolved))
     if permitted := tuple(filter(reach.permits, addresses)):
         return permitted
     named = host if host in addresses else f"{host} ({addresses[0]})"
@@ -109,7 +109,7 @@ async def permitted_addresses(host: str, port: int, reach: EgressPolicy) -> tupl
 
 
 async def connected(host: str, port: int, reach: EgressPolicy) -> socket.socket:
-    """Returns a connection to the first permitted address that takes one. The caller sets the deadline.
+    """Connects to the first permitted address that accepts. The caller sets the deadline.
 
     Raises OSError, and as `permitted_addresses` does.
     """
@@ -132,9 +132,9 @@ async def requested(
     authority: bytes = b"",
     seconds: float,
 ) -> AsyncIterator[aiohttp.ClientResponse]:
-    """Sends a request on a connection of its own. `seconds` bounds everything, also the reading of the answer.
+    """Sends a request on a new connection and yields the response. `seconds` also covers reading the body.
 
-    `authority` (PEM) replaces the system's. Raises as `permitted_addresses` does.
+    `authority` (PEM) replaces the system's CA certificates. Raises what `permitted_addresses` raises.
     """
     sent = {"Accept-Encoding": "identity", **(headers or {})}
     try:
@@ -142,7 +142,7 @@ async def requested(
             target = URL(url)
             tls = await asyncio.to_thread(client_context, authority) if target.scheme == "https" else True
             addresses = await permitted_addresses(target.raw_host or "", target.port or 0, reach)
-            connector = aiohttp.TCPConnector(resolver=_Pinned(addresses), use_dns_cache=False, ssl=tls)
+            connector = aiohttp.TCPConnector(resolver=_PinnedResolver(addresses), use_dns_cache=False, ssl=tls)
             async with (
                 aiohttp.ClientSession(connector=connector, auto_decompress=False) as session,
                 session.request(method, target, data=body, headers=sent, allow_redirects=False) as answer,
@@ -168,8 +168,10 @@ async def fetch_json(
 ) -> tuple[int, dict[str, Any] | None]:
     """Sends GET, or POST with a body. Returns the status, and the response if it is a JSON object within the limit."""
     method = "GET" if body is None else "POST"
-    async with requested(method, url, body, headers=headers, reach=reach, authority=authority, seconds=seconds) as got:
-        return got.status, await receive_json(got, bytes_max)
+    async with requested(
+        method, url, body, headers=headers, reach=reach, authority=authority, seconds=seconds
+    ) as reply:
+        return reply.status, await receive_json(reply, bytes_max)
 
 
 async def receive_json(response: aiohttp.ClientResponse, bytes_max: int) -> dict[str, Any] | None:
@@ -186,7 +188,7 @@ async def receive_json(response: aiohttp.ClientResponse, bytes_max: int) -> dict
 
 
 def is_secure(url: str) -> bool:
-    """Returns whether nobody on the way can change what is fetched from there."""
+    """Returns whether the URL is safe from tampering in transit: HTTPS, or HTTP to this machine."""
     with suppress(ValueError):
         parsed = URL(url)
         is_local = parsed.host == "localhost" or is_loopback(parsed.host or "")
@@ -195,7 +197,7 @@ def is_secure(url: str) -> bool:
 
 
 def failure_of(error: Exception, seconds: float) -> str:
-    """Says in a clause why an exchange failed. It quotes neither the request nor the answer."""
+    """Describes why a request failed, without quoting the request or the response."""
     if isinstance(error, aiohttp.ClientConnectorCertificateError):
         error = error.certificate_error
     if isinstance(error, TimeoutError):
@@ -212,7 +214,7 @@ def failure_of(error: Exception, seconds: float) -> str:
     return "the response is invalid" if is_unreadable else "the address is malformed"
 
 
-class _Pinned(AbstractResolver):
+class _PinnedResolver(AbstractResolver):
     """Gives aiohttp the addresses that were checked. The certificate is still verified against the host name."""
 
     def __init__(self, addresses: tuple[str, ...]) -> None:
@@ -224,7 +226,7 @@ class _Pinned(AbstractResolver):
                 hostname=host,
                 host=address,
                 port=port,
-                family=_family(address),
+                family=_get_family(address),
                 proto=0,
                 flags=socket.AI_NUMERICHOST,
             )
@@ -232,23 +234,23 @@ class _Pinned(AbstractResolver):
         ]
 
     async def close(self) -> None:
-        """Holds nothing."""
+        """Does nothing, because there are no resources to release."""
 
 
 async def _dial(address: str, port: int) -> socket.socket:
     with ExitStack() as unless_connected:
-        connection = unless_connected.enter_context(socket.socket(_family(address)))
+        connection = unless_connected.enter_context(socket.socket(_get_family(address)))
         connection.setblocking(False)
         await asyncio.get_running_loop().sock_connect(connection, (address, port))
         unless_connected.pop_all()
         return connection
 
 
-def _family(address: str) -> socket.AddressFamily:
+def _get_family(address: str) -> socket.AddressFamily:
     return socket.AF_INET6 if ":" in address else socket.AF_INET
 
 
-def _target(address: IPv4Address | IPv6Address) -> IPv4Address | IPv6Address:
+def _unwrap_ipv4(address: IPv4Address | IPv6Address) -> IPv4Address | IPv6Address:
     """Returns the IPv4 address that an IPv6 one stands for, or else the address itself."""
     if isinstance(address, IPv4Address):
         return address

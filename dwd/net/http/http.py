@@ -1,5 +1,7 @@
-"""Configures aiohttp's low-level HTTP server for every listener of this node: the raw request target, bodies as they
-came, one handler for all requests, and a connection that is kept only when the next request can be found on it.
+"""Configures aiohttp's low-level HTTP server for this node's listeners.
+
+One handler receives all requests, with their raw targets and unmodified bodies. A connection is reused only if the
+start of the next request can be found.
 
 Hazard: aiohttp would by default unpack bodies sent with Content-Encoding: gzip (auto_decompress).
 """
@@ -24,11 +26,12 @@ from dwd.net.http.protocol import GuardedProtocol, announced
 from dwd.net.http.proxies import Sender
 
 DRAIN_BYTES_MAX = 256 * KIB
-"""A refused body up to this size is read and dropped to keep the connection; a larger one costs the connection."""
+"""A rejected body up to this size is discarded so that the connection stays open. A larger one closes it."""
 
 KEPT_HEAD_BYTES_MAX = 8 * KIB
-"""A connection holds its last head, about twice, until the next one comes; one with a larger head is not kept. AWS
-allows no larger ones.
+"""A connection is closed after a request head larger than this, which is also AWS's limit.
+
+An idle connection keeps about two copies of its last head in memory.
 """
 
 _BYTES_ACKED = struct.Struct("=120xQ")
@@ -47,8 +50,10 @@ class HttpLimits:
 
 
 class HttpServer(web.Server):
-    """Makes the protocol of each connection. `malformed` answers what is not HTTP, or whose head is over the limits.
-    `cancels`: a request is given up as soon as its client is gone.
+    """Creates the protocol for each connection.
+
+    `malformed` builds the response to invalid HTTP or oversized headers. If `cancels` is set, a request is canceled
+    when its client disconnects.
     """
 
     def __init__(
@@ -66,8 +71,10 @@ class HttpServer(web.Server):
         self.request_factory = partial(announced, self.request_factory)
 
     def has_unsent_bytes(self) -> bool:
-        """Returns whether the end of some answer still waits in this process for a slow client."""
-        return any(one.transport is not None and one.transport.get_write_buffer_size() for one in self.connections)
+        """Returns whether any response is still buffered in this process for a slow client."""
+        return any(
+            client.transport is not None and client.transport.get_write_buffer_size() for client in self.connections
+        )
 
     def protocol(self, place: Permit) -> GuardedProtocol:
         limits = self._limits
@@ -127,10 +134,10 @@ def sender_of(request: web.BaseRequest) -> Sender:
 
 
 def acknowledged_bytes(connection: socket.socket) -> int:
-    """How much of what was ever sent on a TCP connection the other end has acknowledged; 0 once the connection is gone.
+    """Returns the total bytes that the TCP peer has acknowledged, or 0 if the connection is gone.
 
-    A transport's own count of what waits says less. Over TLS, bytes leave it for the transport below, which nobody can
-    ask, a whole buffer at a time.
+    The transport's buffer size is a poor measure of progress. With TLS, whole buffers move to an underlying transport
+    that cannot be queried.
 
     Source: `struct tcp_info` in linux/tcp.h, `tcpi_bytes_acked`.
     """
@@ -150,7 +157,7 @@ def counts_acknowledged_bytes(connection: socket.socket) -> bool:
 
 
 def joined_headers(request: web.BaseRequest) -> dict[str, str]:
-    """Values by lower-case name; those of a repeated header are joined by commas."""
+    """Returns the headers by lowercase name, with repeated values joined by commas."""
     headers: dict[str, str] = {}
     for raw_name, raw_value in request.raw_headers:
         name = _header_name(raw_name)

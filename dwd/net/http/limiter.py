@@ -1,11 +1,11 @@
 """Limits connections in total and per address, and bounds the time and memory of unfinished request heads.
 
 A connection is *waiting* until its first head is complete, and again between requests. Otherwise it is *busy*. At a
-limit, a new connection evicts a busy one that moves next to nothing, or else a waiting one: from its own address if
+limit, a new connection evicts a busy one that has nearly stalled, or else a waiting one: from its own address if
 that is at its limit, else from the address with most connections. The oldest that never finished a head goes first,
 then the one idle longest. So a client with thousands of half-open connections loses only its own. If none can go, the
 new connection is refused. While most connections are busy, one that has only just begun to wait is not evicted, or
-the newcomers of a crowd would evict each other unanswered. One that has had its last response has no such grace.
+a burst of connections would evict each other unanswered. One that has had its last response has no such grace.
 With TLS, handshakes alone can fill the listener, so there is always a grace, except for an address that holds many.
 
 A head must be complete within `head_seconds`, counted from the accept, or from its first byte on a reused connection.
@@ -77,10 +77,10 @@ class ConnectionLimits:
 class Permit:
     """One connection's permit. Eviction releases it at once, and every method may still be called afterwards."""
 
-    __slots__ = ("_gate", "address", "busy", "cut", "finished", "held", "is_closing", "left", "proxied", "since")
+    __slots__ = ("_limiter", "address", "busy", "cut", "finished", "held", "is_closing", "left", "proxied", "since")
 
     def __init__(self, gate: ConnectionLimiter, address: str, cut: Callable[[str], None], since: float) -> None:
-        self._gate = gate
+        self._limiter = gate
         self.address = address
         self.cut = cut
         self.since = since
@@ -99,30 +99,30 @@ class Permit:
     def received(self, size: int) -> None:
         """Counts bytes of heads that no request has consumed yet."""
         if not self.left:
-            self._gate.received(self, size)
+            self._limiter.received(self, size)
 
     def taken(self) -> None:
         """Notes that a request has consumed all received bytes."""
-        self._gate.forget_bytes(self)
+        self._limiter.forget_bytes(self)
 
     def began(self) -> None:
         """Marks the connection as busy."""
         if not self.left:
-            self._gate.began(self)
+            self._limiter.began(self)
 
     def ended(self) -> None:
         """Marks the connection as idle after a response."""
         if not self.left:
-            self._gate.ended(self)
+            self._limiter.ended(self)
 
     def shed(self) -> None:
         """Releases the permit of a busy connection that is closed for being too slow."""
-        _CUT.add(1, listener=self._gate.name, reason=TOO_SLOW)
+        _CUT.add(1, listener=self._limiter.name, reason=TOO_SLOW)
         self.leave()
 
     def leave(self) -> None:
         if not self.left:
-            self._gate.leave(self)
+            self._limiter.leave(self)
 
 
 @dataclass(slots=True)
@@ -148,7 +148,7 @@ class ConnectionLimiter:
         self.has_tls = False
         self._search_at = float("-inf")
         self.shed_slowest: Callable[[str], bool] = lambda _address: False
-        """Closes a connection that moves next to nothing, of any address if that is empty. Returns whether it did."""
+        """Closes a nearly stalled connection from the address, or from any if it is empty. Returns whether it did."""
         self._clock = clock
         self._addresses: dict[str, _Address] = {}
         self._heads: OrderedDict[int, Permit] = OrderedDict()
@@ -160,20 +160,20 @@ class ConnectionLimiter:
         A proxy stands for many clients, so only the total limits it.
         """
         key = grouped(address)
-        found = self._addresses.get(key)
-        if found is not None and not is_proxy and found.count >= self.limits.per_address:
-            if not (self.shed_slowest(key) or self._make_room(found)):
+        existing = self._addresses.get(key)
+        if existing is not None and not is_proxy and existing.count >= self.limits.per_address:
+            if not (self.shed_slowest(key) or self._make_room(existing)):
                 self.count_refusal()
                 return None
         elif self.count >= self.limits.connections and not (self.shed_slowest("") or self._make_room_anywhere()):
             self.count_refusal()
             return None
-        place = Permit(self, key, cut, self._clock.monotonic())
-        mine = self._addresses.setdefault(key, _Address())
-        mine.count += 1
-        mine.fresh[id(place)] = self._heads[id(place)] = place
+        permit = Permit(self, key, cut, self._clock.monotonic())
+        peer = self._addresses.setdefault(key, _Address())
+        peer.count += 1
+        peer.fresh[id(permit)] = self._heads[id(permit)] = permit
         self.count += 1
-        return place
+        return permit
 
     def count_refusal(self) -> None:
         _REFUSED.add(1, listener=self.name)
@@ -188,16 +188,18 @@ class ConnectionLimiter:
             self._cut(oldest, TIMED_OUT)
 
     def cut_quiet(self, seconds: float) -> None:
-        """Cuts the connections that have waited for so long, and have not begun a request."""
-        latest = self._clock.monotonic() - seconds
-        waiting = [place for one in self._addresses.values() for place in (*one.fresh.values(), *one.resting.values())]
-        for place in waiting:
-            if place.since <= latest and not place.held:
-                self._cut(place, STOPPING)
+        """Closes the connections that have been idle for `seconds` and have not begun a request."""
+        cutoff = self._clock.monotonic() - seconds
+        waiting = [
+            permit for peer in self._addresses.values() for permit in (*peer.fresh.values(), *peer.resting.values())
+        ]
+        for permit in waiting:
+            if permit.since <= cutoff and not permit.held:
+                self._cut(permit, STOPPING)
 
     def has_resting(self) -> bool:
         """Returns whether a connection is between two requests."""
-        return any(one.resting for one in self._addresses.values())
+        return any(peer.resting for peer in self._addresses.values())
 
     def received(self, place: Permit, size: int) -> None:
         if not place.busy and id(place) not in self._heads:
@@ -208,7 +210,7 @@ class ConnectionLimiter:
         if place.held > self.limits.head_bytes_max:
             self._cut(place, TOO_LARGE)
         while self.head_bytes > self.limits.head_bytes_total and self._heads:
-            holding = (each for each in self._heads.values() if each.held)
+            holding = (permit for permit in self._heads.values() if permit.held)
             self._cut(next(holding, place), TOO_MANY_BYTES)
 
     def forget_bytes(self, place: Permit) -> None:
@@ -218,7 +220,7 @@ class ConnectionLimiter:
     def began(self, place: Permit) -> None:
         self.busy += not place.busy
         place.busy = place.finished = True
-        self._set_aside(place)
+        self._remove_from_waiting(place)
 
     def ended(self, place: Permit) -> None:
         self.busy -= place.busy
@@ -232,23 +234,23 @@ class ConnectionLimiter:
 
     def leave(self, place: Permit) -> None:
         place.left = True
-        place.cut = _nothing  # it refers to the connection, which refers to its permit
-        self._set_aside(place)
+        place.cut = _ignore_cut  # it refers to the connection, which refers to its permit
+        self._remove_from_waiting(place)
         self.forget_bytes(place)
         self.count -= 1
         self.busy -= place.busy
-        mine = self._addresses[place.address]
-        mine.count -= 1
-        if not mine.count:
+        peer = self._addresses[place.address]
+        peer.count -= 1
+        if not peer.count:
             del self._addresses[place.address]
 
-    def _set_aside(self, place: Permit) -> None:
+    def _remove_from_waiting(self, permit: Permit) -> None:
         """Removes the connection from those that are waiting."""
-        mine = self._addresses[place.address]
-        mine.fresh.pop(id(place), None)
-        mine.resting.pop(id(place), None)
-        mine.closing.pop(id(place), None)
-        self._heads.pop(id(place), None)
+        peer = self._addresses[permit.address]
+        peer.fresh.pop(id(permit), None)
+        peer.resting.pop(id(permit), None)
+        peer.closing.pop(id(permit), None)
+        self._heads.pop(id(permit), None)
 
     def _make_room_anywhere(self) -> bool:
         now = self._clock.monotonic()
@@ -276,14 +278,14 @@ class ConnectionLimiter:
             return TLS_GRACE_SECONDS
         return GRACE_SECONDS if 2 * self.busy > self.count else 0.0
 
-    def _cut(self, place: Permit, reason: str) -> None:
+    def _cut(self, permit: Permit, reason: str) -> None:
         _CUT.add(1, listener=self.name, reason=reason)
-        place.cut(reason)
-        place.leave()
+        permit.cut(reason)
+        permit.leave()
 
 
-def _nothing(_reason: str) -> None:
-    """Cuts a connection that is gone."""
+def _ignore_cut(_reason: str) -> None:
+    """Does nothing. It replaces the `cut` callback of a released permit."""
 
 
 def grouped(address: str) -> str:

@@ -1,12 +1,14 @@
-"""A listening TCP socket whose connections go through a limiter before anything is allocated for them.
+"""Accepts TCP connections and passes them through a limiter before allocating anything for them.
 
-asyncio accepts whatever comes and knows a connection only after its TLS handshake; here each is counted from the
-moment it is accepted, so that silent ones take no descriptor that the store needs. A refused client is told so. With
-TLS that takes a handshake, so only a few are answered at a time, and the others wait in the kernel's backlog. Only
-the excess of an address at its own limit is closed, because waiting for it would keep everyone else out.
+asyncio accepts every connection and reports it only after the TLS handshake. Here each one counts from its accept, so
+idle clients cannot exhaust the descriptors that storage needs.
 
-When there is no descriptor left for a new connection the reserve is spent on turning it away: it would stay in the
-backlog, and the loop would be woken for it again and again.
+A rejected client gets an error response. With TLS that needs a handshake, so only a few are answered at a time while
+the others wait in the backlog. Only the excess from an address at its own limit is closed unanswered, because waiting
+would block everyone else.
+
+When descriptors run out, a reserved one is used to reject the connection. Otherwise it would stay in the backlog and
+keep waking the loop.
 """
 
 from __future__ import annotations
@@ -46,7 +48,7 @@ REFUSAL_BATCH_MAX = 64
 SLOT_WAIT_SECONDS = 0.01
 REFUSAL_SECONDS = HANDSHAKE_SECONDS
 FLOOD_SHARE, FLOOD_KEPT_SHARE = 0.75, 0.05
-"""A backlog this full is a flood. The backlog is then kept at the second share, so that every answer is quick."""
+"""A backlog fuller than FLOOD_SHARE is a flood. It is then trimmed to FLOOD_KEPT_SHARE to keep responses quick."""
 FLOOD_SECONDS = 1.0
 """A flood is over when nobody was refused for this long."""
 FLOOD_OPEN_MIN = 256
@@ -76,11 +78,11 @@ _no_descriptor = counter(
 _log = structlog.get_logger("dwd.connections")
 
 MakeProtocol = Callable[[Permit], asyncio.BaseProtocol]
-"""The protocol defines how its permit cuts the connection, and releases the permit when the connection is lost."""
+"""Creates a protocol, which must set the permit's `cut` callback and release the permit on disconnect."""
 
 
 class Listener:
-    """`start` and `close` are called once each, on the same event loop. `refusal` is written to who is turned away.
+    """Accepts connections, and sends `refusal` to rejected ones. Call `start` and `close` once each, on one loop.
 
     Only `start` uses `host` and `port`.
     With `plain_too`, the first byte of each connection decides whether `tls` is used for it.
@@ -103,15 +105,15 @@ class Listener:
         health_checkers: TrustedProxies | None = None,
     ) -> None:
         self._proxies, self._health_checkers = proxies, health_checkers
-        self._gate, self._make, self._clock = gate, make, clock
+        self._limiter, self._make, self._clock = gate, make, clock
         self._host, self._port, self._backlog = host, port, backlog
         self._tls, self._plain_too, self._refusal = tls, plain_too, refusal
         self._sockets: list[socket.socket] = []
-        self._tasks = Tasks(f"{gate.name} connections", self._failed)
+        self._tasks = Tasks(f"{gate.name} connections", self._log_failure)
         self._sweep: asyncio.TimerHandle | None = None
         self._unwatch: list[Callable[[], None]] = []
-        self._said_at = self._flooded_at = float("-inf")
-        self._unsaid = 0
+        self._warned_at = self._flooded_at = float("-inf")
+        self._unlogged = 0
         self._slots, self._refuses_with_tls = RefusalSlots(gate), tls is not None and bool(refusal)
         gate.has_tls = self._refuses_with_tls
         self._batch_max = min(BATCH_MAX, max(1, gate.limits.connections // BATCH_SHARE))
@@ -123,34 +125,34 @@ class Listener:
         return int(bound[0].getsockname()[1])
 
     def start_on(self, sockets: Sequence[socket.socket]) -> None:
-        """Start on sockets that listen already, in the place of `start`."""
+        """Starts on sockets that are already listening. Use it instead of `start`."""
         self.take(sockets)
-        labels = {"listener": self._gate.name}
+        labels = {"listener": self._limiter.name}
         self._unwatch = [
-            _open.watch(lambda: [(self._gate.count, labels)]),
-            _head_bytes.watch(lambda: [(self._gate.head_bytes, labels)]),
+            _open.watch(lambda: [(self._limiter.count, labels)]),
+            _head_bytes.watch(lambda: [(self._limiter.head_bytes, labels)]),
         ]
 
     def take(self, sockets: Sequence[socket.socket]) -> None:
         """Accept on these listening sockets too. `close` closes them."""
-        for made in sockets:
-            if made not in self._sockets:
-                made.setblocking(False)
-                self._sockets.append(made)
-                asyncio.get_running_loop().add_reader(made, self._accept_batch, made)
+        for listening in sockets:
+            if listening not in self._sockets:
+                listening.setblocking(False)
+                self._sockets.append(listening)
+                asyncio.get_running_loop().add_reader(listening, self._accept_batch, listening)
 
     def give_back(self, sockets: Sequence[socket.socket]) -> None:
-        """Accept on these sockets no longer, and leave them open."""
-        for made in sockets:
-            if made in self._sockets:
-                self._sockets.remove(made)
-                asyncio.get_running_loop().remove_reader(made)
+        """Stops accepting on these sockets, but leaves them open."""
+        for listening in sockets:
+            if listening in self._sockets:
+                self._sockets.remove(listening)
+                asyncio.get_running_loop().remove_reader(listening)
 
     def stop_accepting(self) -> None:
         """Closes the port. Connections in the backlog are accepted first, since the kernel would reset them."""
-        for made in self._sockets:
+        for listening in self._sockets:
             for _ in range(self._backlog):
-                if not self._accept(made):
+                if not self._accept(listening):
                     break
         self._close_sockets()
 
@@ -164,9 +166,9 @@ class Listener:
         await self._tasks.close()
 
     def _close_sockets(self) -> None:
-        for made in self._sockets:
-            asyncio.get_running_loop().remove_reader(made)
-            made.close()
+        for listening in self._sockets:
+            asyncio.get_running_loop().remove_reader(listening)
+            listening.close()
         self._sockets.clear()
 
     def _sweep_later(self) -> None:
@@ -174,16 +176,16 @@ class Listener:
             self._sweep = asyncio.get_running_loop().call_later(SWEEP_SECONDS, self._sweep_now)
 
     def _sweep_now(self) -> None:
-        """Repeats only while there are connections."""
+        """Closes overdue connections, and reschedules itself while any connections remain."""
         self._sweep = None
-        self._gate.sweep()
+        self._limiter.sweep()
         self._slots.evict_silent()
-        if self._gate.count or self._slots.connections:
+        if self._limiter.count or self._slots.connections:
             self._sweep_later()
 
     def _accept_batch(self, listening: socket.socket) -> None:
-        """Accepts few connections a turn of the loop, since each brings work, and requests take a dozen turns."""
-        is_flooded = self._gate.count >= FLOOD_OPEN_MIN and self._refuse_flood(listening)
+        """Accepts only a few connections per loop iteration, because each request needs a dozen iterations of work."""
+        is_flooded = self._limiter.count >= FLOOD_OPEN_MIN and self._refuse_flood(listening)
         for _ in range(1 if is_flooded else self._choose_batch(listening)):
             if self._slots.is_listener_full():
                 self._slots.evict_silent()
@@ -193,11 +195,11 @@ class Listener:
                 break
 
     def _choose_batch(self, listening: socket.socket) -> int:
-        """With many open connections the turns are long, so batches grow, or the backlog would wait for seconds.
+        """Returns how many connections to accept. Batches grow under load, or the backlog would wait for seconds.
 
-        A batch takes only part of the backlog. If it took all that arrived in a long turn, the next would be long too.
+        A batch takes only part of the backlog, so that one long loop iteration does not cause another.
         """
-        batch = min(self._batch_max, 1 + self._gate.count // BATCH_MAX)
+        batch = min(self._batch_max, 1 + self._limiter.count // BATCH_MAX)
         waiting, limit = measure_backlog(listening) if batch > 1 else (0, 0)
         return min(batch, 1 + waiting // BACKLOG_SHARE) if limit else batch
 
@@ -218,8 +220,8 @@ class Listener:
                 accepted.setblocking(False)
                 self._start_refusal(accepted, str(address[0]))
                 self._flooded_at = now
-                self._gate.count_refusal()
-                self._say("rejecting connections: they arrive too fast", address=str(address[0]))
+                self._limiter.count_refusal()
+                self._warn("rejecting connections: they arrive too fast", address=str(address[0]))
         return True
 
     def _accept(self, listening: socket.socket) -> bool:
@@ -229,8 +231,8 @@ class Listener:
         except (BlockingIOError, InterruptedError, ConnectionAbortedError):
             return False
         except OSError as error:
-            if meaning(error.errno) is not Meaning.SHORT or not self._turn_away(listening):
-                self._say("briefly not accepting connections", error=errno.errorcode.get(error.errno or 0, str(error)))
+            if meaning(error.errno) is not Meaning.SHORT or not self._reject_with_reserve(listening):
+                self._warn("briefly not accepting connections", error=errno.errorcode.get(error.errno or 0, str(error)))
                 self._pause(listening, PAUSE_SECONDS)
             return False
         self._admit(accepted, str(address[0]))
@@ -241,18 +243,18 @@ class Listener:
         accepted.setblocking(False)
         connecting = _Connecting(accepted)
         proxies = self._proxies if self._proxies is not None and self._proxies.trusts(address) else None
-        place = self._gate.enter(address, connecting.cut, is_proxy=proxies is not None)
+        permit = self._limiter.enter(address, connecting.cut, is_proxy=proxies is not None)
         has_header = proxies is not None and proxies.proxy_protocol
-        if place is not None:
-            connecting.task = self._tasks.spawn(self._connect(accepted, place, has_header=has_header), name="connect")
+        if permit is not None:
+            connecting.task = self._tasks.spawn(self._connect(accepted, permit, has_header=has_header), name="connect")
             connecting.task.add_done_callback(connecting.close_if_unstarted)
             return
-        self._say("rejecting connections: the limit is reached", address=address, open=self._gate.count)
+        self._warn("rejecting connections: the limit is reached", address=address, open=self._limiter.count)
         self._start_refusal(accepted, address)
 
     def _start_refusal(self, accepted: socket.socket, address: str) -> None:
         if not self._refuses_with_tls or self._slots.count_free() <= 0:
-            self._close_in_order(accepted)
+            self._close_gracefully(accepted)
             return
         has_header = self._proxies is not None and self._proxies.proxy_protocol and self._proxies.trusts(address)
         self._slots.connections.add(accepted)
@@ -265,7 +267,7 @@ class Listener:
             await self._attach(accepted, partial(self._make, place))
         except (OSError, asyncio.CancelledError) as error:  # the handshake failed, or its time was over
             if has_header and isinstance(error, OSError) and error.errno == errno.EPROTO:
-                self._say("rejecting a trusted proxy that sends no PROXY header", address=place.address)
+                self._warn("rejecting a trusted proxy that sends no PROXY header", address=place.address)
             place.leave()
             accepted.close()
 
@@ -303,7 +305,7 @@ class Listener:
                 make(), accepted, tls, ssl_handshake_timeout=HANDSHAKE_SECONDS, ssl_shutdown_timeout=SHUTDOWN_SECONDS
             )
 
-    def _turn_away(self, listening: socket.socket) -> bool:
+    def _reject_with_reserve(self, listening: socket.socket) -> bool:
         """Uses the reserve descriptor to accept one connection and close it."""
         try:
             accepted, address = RESERVED.spend(listening.accept)
@@ -311,10 +313,10 @@ class Listener:
             return True
         except OSError:
             return False
-        _no_descriptor.add(1, listener=self._gate.name)
-        self._say("rejecting connections: out of file descriptors", address=str(address[0]))
+        _no_descriptor.add(1, listener=self._limiter.name)
+        self._warn("rejecting connections: out of file descriptors", address=str(address[0]))
         accepted.setblocking(False)
-        self._close_in_order(accepted)
+        self._close_gracefully(accepted)
         RESERVED.refill()
         return True
 
@@ -328,8 +330,8 @@ class Listener:
 
         loop.call_later(seconds, resume)
 
-    def _close_in_order(self, accepted: socket.socket) -> None:
-        """Answer and close. What the client sent by now is taken first: else it might see a reset, and no answer."""
+    def _close_gracefully(self, accepted: socket.socket) -> None:
+        """Sends the refusal and closes. Pending input is read first, or a reset could hide the response."""
         with contextlib.suppress(OSError):
             if self._refusal and self._tls is None:
                 _ = accepted.send(self._refusal)
@@ -337,15 +339,15 @@ class Listener:
                 _ = accepted.recv(1 << 16)
         accepted.close()
 
-    def _say(self, what: str, **facts: str | int) -> None:
+    def _warn(self, what: str, **facts: str | int) -> None:
         now = self._clock.monotonic()
-        self._unsaid += 1
-        if now - self._said_at >= SAY_SECONDS:
-            self._said_at = now
-            _log.warning(what, listener=self._gate.name, count=self._unsaid, **facts)
-            self._unsaid = 0
+        self._unlogged += 1
+        if now - self._warned_at >= SAY_SECONDS:
+            self._warned_at = now
+            _log.warning(what, listener=self._limiter.name, count=self._unlogged, **facts)
+            self._unlogged = 0
 
-    def _failed(self, name: str, error: BaseException) -> None:
+    def _log_failure(self, name: str, error: BaseException) -> None:
         _log.error("cannot set up a connection", task=name, error=repr(error))
 
 
@@ -370,7 +372,7 @@ async def _peek(accepted: socket.socket, count: int) -> bytes:
 
 
 class _Connecting:
-    """A connection between its acceptance and its protocol: a TLS handshake, mostly."""
+    """An accepted connection that has no protocol yet, usually during its TLS handshake."""
 
     def __init__(self, accepted: socket.socket) -> None:
         self._accepted = accepted

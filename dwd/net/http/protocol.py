@@ -1,4 +1,4 @@
-"""aiohttp's HTTP protocol with a limiter's permit: what its connection waits for and holds is counted and bounded.
+"""Extends aiohttp's HTTP protocol to report each connection's state and buffered bytes to the limiter.
 
 Hazard: aiohttp has no hook for a head that is begun; it is seen from outside, between two calls into its parser. Its
 parser limits lines and their number, not the whole; and it would take 32 requests in advance. It also keeps what a
@@ -35,7 +35,7 @@ BUSY_RESPONSE = f"HTTP/1.1 503 Slow Down\r\nRetry-After: 1{_EMPTY}".encode()
 
 
 class _Answered(web.StreamResponse):
-    """Stands for an answer that was sent: says only whether its connection is kept."""
+    """A placeholder for a sent response, which records only whether to keep the connection alive."""
 
     def __init__(self, *, keep_alive: bool) -> None:
         super().__init__()
@@ -72,8 +72,8 @@ class GuardedProtocol(RequestHandler):
     def cut(self, reason: str) -> None:
         """Closes a waiting connection, with an error response if it has sent anything."""
         transport = self.transport
-        told = self._place.held > 0 and not self._place.busy
-        if told and transport is not None and not transport.is_closing():
+        has_partial_head = self._place.held > 0 and not self._place.busy
+        if has_partial_head and transport is not None and not transport.is_closing():
             transport.write(_ANSWERS.get(reason, BUSY_RESPONSE))
         self.force_close()
 

@@ -1,4 +1,4 @@
-"""Answers a connection that has no permit, where a TLS handshake must come first."""
+"""Sends an error response over TLS to connections that the limiter has rejected."""
 
 from __future__ import annotations
 

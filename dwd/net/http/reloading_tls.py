@@ -1,4 +1,4 @@
-"""TLS of the listeners for clients: a context whose certificate is read again when its files change."""
+"""Reloads a client listener's TLS certificate when its files change."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ class ReloadingTls:
         self._certificate = certificate
         self._key = key
         self.context = server_context()
-        self._seen = self._stamps()
+        self._seen = self._stat_files()
         try:
             self.chain = self._load()
         except OSError as error:
@@ -37,7 +37,7 @@ class ReloadingTls:
             ) from error
 
     async def work(self) -> Progress:
-        stamps = self._stamps()
+        stamps = self._stat_files()
         if stamps != self._seen:
             try:
                 self.chain = self._load()
@@ -54,17 +54,17 @@ class ReloadingTls:
         load_pair(self.context, chain, read_keys(self._key))
         return chain
 
-    def _stamps(self) -> tuple[tuple[int, int], ...]:
-        found = []
+    def _stat_files(self) -> tuple[tuple[int, int], ...]:
+        stamps = []
         for path in (self._certificate, self._key):
             try:
                 stat = path.stat()
-                found.append((stat.st_mtime_ns, stat.st_ino))
+                stamps.append((stat.st_mtime_ns, stat.st_ino))
             except OSError:
-                found.append((0, 0))
-        return tuple(found)
+                stamps.append((0, 0))
+        return tuple(stamps)
 
 
 def tls_for(listener: str, certificate: Path | None, key: Path | None) -> ReloadingTls | None:
-    """Load the certificate of a listener; None when the settings name none: plain HTTP."""
+    """Loads a listener's certificate. Returns None, meaning plain HTTP, if none is configured."""
     return ReloadingTls(listener, certificate, key) if certificate is not None and key is not None else None

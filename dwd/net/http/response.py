@@ -38,30 +38,30 @@ class ResponseWriter:
         reason: str = "",
     ) -> None:
         """Prepares the head, adding the date and the framing. Raises InvariantViolation for a control character."""
-        modern, keep = request.version >= HttpVersion11, request.keep_alive and not close
+        is_http_11, keep_alive = request.version >= HttpVersion11, request.keep_alive and not close
         self._request = request
         self.has_body = status not in _BODILESS and request.method != "HEAD"
         self.left = length if self.has_body else 0
         """The bytes of the body still to be written, or None if no length was declared."""
-        self._chunked = modern and self.left is None
+        self._chunked = is_http_11 and self.left is None
         lines = [
-            f"{'HTTP/1.1' if modern else 'HTTP/1.0'} {status} {reason or _REASONS.get(status, '')}",
+            f"{'HTTP/1.1' if is_http_11 else 'HTTP/1.0'} {status} {reason or _REASONS.get(status, '')}",
             *map(": ".join, headers.items()),
             f"Date: {rfc822_formatted_time()}",
         ]
         if self._chunked:
             lines.append("Transfer-Encoding: chunked")
         elif self.left is None:
-            keep = False
+            keep_alive = False
         elif length is not None and status not in _BODILESS:
             lines.append(f"Content-Length: {length}")
-        if keep != modern:
-            lines.append("Connection: keep-alive" if keep else "Connection: close")
+        if keep_alive != is_http_11:
+            lines.append("Connection: keep-alive" if keep_alive else "Connection: close")
         lines.append("\r\n")
         self._head = head = "\r\n".join(lines).encode()
         if len(head) - len(head.translate(None, _CONTROLS)) != 2 * len(lines):
             raise InvariantViolation("a response header contains a control character")
-        self.outcome = KEPT if keep else CLOSED
+        self.outcome = KEPT if keep_alive else CLOSED
         """What the handler returns to aiohttp."""
 
     def write(self, pieces: Sequence[Buffer]) -> int:

@@ -44,15 +44,20 @@ class GrpcGossip:
         server.add(lambda grpc_server: wire.add_AddressesServicer_to_server(self._servicer, grpc_server))
 
     async def tell(self, own: Hint, node: NodeId | None, address: str, *, seconds: float) -> GossipReply:
-        """Raises DwError if nobody or the wrong node answers, or if it does not know this method or this node."""
+        """Announces this node's address.
+
+        Raises DwError if nobody or the wrong node answers, or if the peer does not know this method or this node.
+        """
         async with self._open(node, address) as channel:
             request = pb.TellRequest(address=own.address, incarnation=own.incarnation)
             reply = await call(wire.AddressesStub(channel).Tell, request, seconds=seconds, mutation=False)
         answered = None
         if reply.address:
-            found = node if node is not None else NodeId(reply.node)
-            answered = _hint(found, reply.address, reply.incarnation)
-        heard = tuple(_hint(NodeId(one.node), one.address, one.incarnation) for one in reply.heard[:HEARD_MAX])
+            responder = node if node is not None else NodeId(reply.node)
+            answered = _validate_hint(responder, reply.address, reply.incarnation)
+        heard = tuple(
+            _validate_hint(NodeId(hint.node), hint.address, hint.incarnation) for hint in reply.heard[:HEARD_MAX]
+        )
         return GossipReply(answered=answered, heard=heard)
 
     @asynccontextmanager
@@ -77,16 +82,16 @@ class _Servicer(wire.AddressesServicer):
         if caller is None:
             raise PermissionDenied("addresses.nodes_only", "only cluster nodes can announce their addresses")
         self._admit(caller)
-        told = self._table.told(_hint(caller, request.address, request.incarnation))
+        gossip = self._table.told(_validate_hint(caller, request.address, request.incarnation))
         reply = pb.TellReply(node=self._table.node)
-        if told.answered is not None:
-            reply.address, reply.incarnation = told.answered.address, told.answered.incarnation
-        for hint in told.heard:
+        if gossip.answered is not None:
+            reply.address, reply.incarnation = gossip.answered.address, gossip.answered.incarnation
+        for hint in gossip.heard:
             reply.heard.add(node=hint.node, address=hint.address, incarnation=hint.incarnation)
         return reply
 
     def _admit(self, caller: NodeId) -> None:
-        """Raises Busy when a node speaks too often."""
+        """Raises Busy if the node announces too often."""
         now = self._clock.monotonic()
         if now - self._last.get(caller, -TELL_SECONDS_MIN) < TELL_SECONDS_MIN:
             raise Busy(
@@ -99,7 +104,7 @@ class _Servicer(wire.AddressesServicer):
         self._last[caller] = now
 
 
-def _hint(node: NodeId, address: str, incarnation: int) -> Hint:
+def _validate_hint(node: NodeId, address: str, incarnation: int) -> Hint:
     """Raises InvalidArgument for values that no correct node sends."""
     if not (0 < node < 1 << ID_BITS and is_address(address) and 0 < incarnation <= INCARNATION_MAX):
         raise InvalidArgument("addresses.malformed", f"invalid node address: {address[:ADDRESS_CHARS_MAX]!r}")
