@@ -1,4 +1,4 @@
-"""Watches the kernel's send queue of a connection, so that a slow client is awaited with no bytes in this process.
+"""Watches the kernel's send queue, so that waiting for a slow client buffers no data in this process.
 
 A transport reports only on bytes that it holds, and the event loop lets nobody else watch a transport's socket.
 So these sockets are watched by a second epoll instance.
@@ -39,7 +39,7 @@ def unsent_bytes(connection: socket.socket) -> int:
 
 
 def room_bytes(connection: socket.socket) -> int:
-    """Estimates what a socket with a low queue accepts at once. The kernel sizes its buffer for the line."""
+    """Estimates how many bytes a nearly drained socket accepts at once. The kernel sizes its buffer for the link."""
     try:
         return connection.getsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF) // 2
     except OSError:

@@ -20,21 +20,23 @@ async def listening_sockets(host: str, port: int, backlog: int, *, copies: int =
     The kernel spreads connections over the copies. The first is bound before it gets SO_REUSEPORT, so a port that
     another process listens at is refused even where that process would share it.
     """
-    found = await asyncio.get_running_loop().getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
+    addresses = await asyncio.get_running_loop().getaddrinfo(
+        host, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE
+    )
     sockets: list[socket.socket] = []
-    with ExitStack() as failed:
-        for family, kind, protocol, _, address in dict.fromkeys(found):
+    with ExitStack() as cleanup:
+        for family, kind, protocol, _, address in dict.fromkeys(addresses):
             for copy in range(copies):
-                made = failed.enter_context(socket.socket(family, kind, protocol))
-                made.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+                sock = cleanup.enter_context(socket.socket(family, kind, protocol))
+                sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
                 if family == socket.AF_INET6:
-                    made.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
-                made.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, copy > 0)
-                made.bind(sockets[-1].getsockname() if copy else address)
-                made.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, copies > 1)
-                made.listen(backlog)
-                sockets.append(made)
-        _ = failed.pop_all()
+                    sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
+                sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, copy > 0)
+                sock.bind(sockets[-1].getsockname() if copy else address)
+                sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, copies > 1)
+                sock.listen(backlog)
+                sockets.append(sock)
+        _ = cleanup.pop_all()
     return sockets
 
 
@@ -59,8 +61,8 @@ def has_sent_nothing(connection: socket.socket, seconds: float) -> bool:
 def is_loopback(address: str) -> bool:
     """Returns whether a caller at this address is on this machine."""
     try:
-        found = ipaddress.ip_address(address.partition("%")[0])
+        parsed = ipaddress.ip_address(address.partition("%")[0])
     except ValueError:
         return False
-    mapped = found.ipv4_mapped if isinstance(found, ipaddress.IPv6Address) else None
-    return (mapped or found).is_loopback
+    mapped = parsed.ipv4_mapped if isinstance(parsed, ipaddress.IPv6Address) else None
+    return (mapped or parsed).is_loopback

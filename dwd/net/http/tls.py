@@ -18,7 +18,7 @@ CONTEXTS_KEPT_MAX = 16
 
 def server_context() -> ssl.SSLContext:
     """Returns a new context, which has no certificate yet."""
-    context = _restricted(ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER))
+    context = _apply_crypto_policy(ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER))
     prefer_aes_128(context)
     return context
 
@@ -34,7 +34,7 @@ def new_client_context(authority: bytes = b"", *, system_too: bool = False) -> s
 
     Reading the system's takes tens of milliseconds. Raises ssl.SSLError, ValueError.
     """
-    context = _restricted(ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT))
+    context = _apply_crypto_policy(ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT))
     if authority:
         context.load_verify_locations(cadata=authority.decode("ascii", "ignore"))
         context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # it may be an issuing CA, without its root
@@ -45,18 +45,18 @@ def new_client_context(authority: bytes = b"", *, system_too: bool = False) -> s
 
 def load_pair(context: ssl.SSLContext, chain: bytes, key: bytes) -> None:
     """Gives the context a certificate chain and its key, both in PEM. Raises ssl.SSLError, OSError."""
-    with _in_memory(chain) as chain_path, _in_memory(key) as key_path:
-        context.load_cert_chain(chain_path, key_path, password=_no_password)
+    with _open_memory_file(chain) as chain_path, _open_memory_file(key) as key_path:
+        context.load_cert_chain(chain_path, key_path, password=_reject_password_prompt)
 
 
 def shakes_hands(server: ssl.SSLContext, suites: str) -> bool:
-    """Returns whether the server takes a client of TLS 1.2 that offers these suites. All of it happens in memory."""
+    """Returns whether the server accepts a TLS 1.2 client that offers these suites, using an in-memory handshake."""
     offering = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     offering.check_hostname, offering.verify_mode = False, ssl.CERT_NONE  # nosemgrep: tls-off - it reaches nobody
     offering.maximum_version = ssl.TLSVersion.TLSv1_2
     offering.set_ciphers(suites)
-    there, back = ssl.MemoryBIO(), ssl.MemoryBIO()
-    client, served = offering.wrap_bio(back, there), server.wrap_bio(there, back, server_side=True)
+    to_server, to_client = ssl.MemoryBIO(), ssl.MemoryBIO()
+    client, served = offering.wrap_bio(to_client, to_server), server.wrap_bio(to_server, to_client, server_side=True)
     try:
         for end in (client, served, client):
             with suppress(ssl.SSLWantReadError):
@@ -67,14 +67,14 @@ def shakes_hands(server: ssl.SSLContext, suites: str) -> bool:
     return True
 
 
-def _restricted(context: ssl.SSLContext) -> ssl.SSLContext:
+def _apply_crypto_policy(context: ssl.SSLContext) -> ssl.SSLContext:
     context.minimum_version = ssl.TLSVersion[f"TLSv{TLS_VERSION_MIN.replace('.', '_')}"]
     context.set_ciphers(TLS_SUITES)
     return context
 
 
 @contextmanager
-def _in_memory(content: bytes) -> Iterator[str]:
+def _open_memory_file(content: bytes) -> Iterator[str]:
     """Yields a path, because OpenSSL wants one. The content reaches no disk."""
     with os.fdopen(portable.memory_file("dwd-tls"), "wb") as memory:
         memory.write(content)
@@ -82,7 +82,7 @@ def _in_memory(content: bytes) -> Iterator[str]:
         yield f"/proc/self/fd/{memory.fileno()}"
 
 
-def _no_password() -> str:
+def _reject_password_prompt() -> str:
     raise ssl.SSLError(ssl.SSL_ERROR_SSL, "the key is encrypted, and dwd cannot prompt for a password")
 
 

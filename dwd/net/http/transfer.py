@@ -1,4 +1,4 @@
-"""Tells the time that a request waits for its client from the time that the node works on it."""
+"""Measures how long a request waits for its client, as opposed to how long the node works on it."""
 
 from __future__ import annotations
 
@@ -67,7 +67,7 @@ class RateCredit:
         return waited_seconds - self._waited_seconds > self.seconds
 
     def update(self, moved_bytes: int, waited_seconds: float, bytes_per_second_min: int) -> None:
-        """Takes running totals. A client that is back at the minimum rate is forgiven its debt."""
+        """Updates the credit from running totals. A client that regains the minimum rate has its deficit cleared."""
         gain = (moved_bytes - self._moved_bytes) / bytes_per_second_min - (waited_seconds - self._waited_seconds)
         self.seconds = min(CREDIT_SECONDS, gain + (max(0.0, self.seconds) if gain > 0 else self.seconds))
         self._moved_bytes, self._waited_seconds = moved_bytes, waited_seconds

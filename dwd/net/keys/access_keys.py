@@ -1,4 +1,4 @@
-"""S3 access keys: what a client signs its requests with."""
+"""Generates S3 access keys and encrypts their secrets."""
 
 from __future__ import annotations
 
@@ -17,12 +17,12 @@ SECRET_CHARS = 40
 
 _ID_ALPHABET = string.ascii_uppercase + "234567"
 _SECRET_ALPHABET = string.ascii_letters + string.digits
-"""No `/` and `+`, which AWS has: tools that put a secret in a URL or a shell line trip over them. 238 bits remain."""
+"""Unlike AWS, omits `/` and `+`, which break tools that put secrets in URLs or commands. 238 bits remain."""
 
 
 @frozen
 class AccessKey:
-    """The id names the key in the open; the secret never leaves in a repr, a log or an error."""
+    """An S3 key pair. The ID is public. The secret never appears in a repr, a log or an error."""
 
     id: str
     secret: str = field(repr=False)
@@ -40,9 +40,7 @@ def encrypt_secret(ring: Keyring, key: AccessKey) -> bytes:
 
 
 def decrypt_secret(ring: Keyring, access_key: str, sealed: bytes) -> str:
-    """The inverse of `encrypt_secret`, with `ring` a view for PURPOSE (whoever opens often keeps it). Raises
-    Corrupt.
-    """
+    """Reverses `encrypt_secret`. `ring` must be a view for PURPOSE, which callers can cache. Raises Corrupt."""
     return ring.open(sealed, context=context_of(access_key)).decode()
 
 

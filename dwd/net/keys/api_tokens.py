@@ -1,4 +1,4 @@
-"""Tokens of the REST API: one word that whoever has it may call with.
+"""Generates and verifies bearer tokens for the REST API.
 
     dwt_<id, 16 of a-z2-7>_<secret, 43 of A-Za-z0-9>
 
@@ -26,7 +26,7 @@ _TOKEN = re.compile(rf"({PREFIX}[a-z2-7]{{{_ID_CHARS}}})_[A-Za-z0-9]{{{_SECRET_C
 
 @frozen
 class ApiToken:
-    """`word` is what the bearer sends, and a secret."""
+    """A bearer token. `word` is the full secret string that a client sends."""
 
     id: str
     word: str = field(repr=False)
@@ -40,7 +40,7 @@ def new_api_token() -> ApiToken:
 
 
 def id_of(word: str) -> str | None:
-    """The id in what a caller sent; None when it is no token."""
+    """Returns the token's ID, or None if the text is not a token."""
     match = _TOKEN.fullmatch(word)
     return None if match is None else match[1]
 
@@ -51,7 +51,7 @@ def id_in_header(authorization: str) -> str:
 
 
 def is_word_of(word: str, digest: bytes) -> bool:
-    """Whether `digest` was made of this very word; takes as long whatever differs."""
+    """Returns whether the token matches `digest`, comparing in constant time."""
     return hmac.compare_digest(_digest(word), digest)
 
 

@@ -1,4 +1,4 @@
-"""The header of an encrypted box, which metadata looks at without being able to open it.
+"""Defines the header of a box, an encrypted value. The metadata layer reads it without having the key.
 
 box: [1 format = 1][4 key version][16 salt][12 nonce][ciphertext][16 tag]      big-endian
 """
@@ -18,11 +18,11 @@ HEADER = struct.Struct(f">BI{SALT_BYTES}s")
 OVERHEAD_BYTES = HEADER.size + NONCE_BYTES + TAG_BYTES
 """How much longer a box is than its plaintext."""
 LOCAL_BOX_BYTES_MAX = 128
-"""A named key's box that is longer holds a key in Vault."""
+"""A named key with a longer box is protected by Vault."""
 
 
 def box_version(box: bytes) -> int:
-    """The version of the key a box was encrypted with. Raises Corrupt."""
+    """Returns the version of the key that encrypted the box. Raises Corrupt."""
     if len(box) < OVERHEAD_BYTES:
         raise Corrupt("security.box_damaged", f"encrypted data of {len(box)} bytes is too short")
     version: int = HEADER.unpack_from(box)[1]

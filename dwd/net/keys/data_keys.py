@@ -1,4 +1,4 @@
-"""The keys below the cluster's: of buckets, named keys, customers' keys, data keys of objects, streams.
+"""Implements the key hierarchy below the cluster keyring: bucket, named, customer, data and stream keys.
 
     cluster keyring > bucket key > inline bytes
     cluster keyring > bucket key > blocks in remote tiers, each under a key of its own
@@ -108,7 +108,7 @@ class WrappingKey:
         return self._wrap.seal(data_key, context=owner)
 
     def unwrap(self, box: bytes, owner: bytes) -> bytes:
-        """Raises Corrupt: damaged, of another owner, or wrapped by another key."""
+        """Decrypts a data key. Raises Corrupt if it is damaged, has another owner, or was wrapped by another key."""
         return self._wrap.open(box, context=owner)
 
     def block_cipher(self, block: bytes) -> AESGCM:
@@ -130,24 +130,24 @@ def stream_cipher(data_key: bytes, salt: bytes) -> AESGCM:
 
 
 def new_named_key(ring: Keyring, name: str) -> bytes:
-    """A fresh key in its box. `ring` is the cluster's."""
+    """Generates a named key and returns it encrypted with the cluster keyring `ring`."""
     return ring.for_purpose(NAMED_PURPOSE).seal(new_key(), context=name.encode())
 
 
 class OpenedKeys:
-    """Keys of buckets, or named ones, as this node has opened them: kept while their boxes stay the same."""
+    """Caches decrypted bucket keys or named keys until their ciphertext changes."""
 
     def __init__(self, ring: Keyring, *, purpose: str) -> None:
-        """`ring` is the cluster's."""
+        """`ring` is the cluster keyring."""
         self._ring = ring.for_purpose(purpose)
         self._opened: dict[str, tuple[bytes, WrappingKey]] = {}
 
     def seal(self, name: str, key: bytes) -> bytes:
-        """A box of the key for its row."""
+        """Encrypts the key for storage under this name."""
         return self._ring.seal(key, context=name.encode())
 
     def open(self, name: str, box: bytes) -> WrappingKey:
-        """Raises Corrupt, VersionRefused security.key_missing while this node has not got the newest keyring."""
+        """Decrypts a key. Raises Corrupt, or VersionRefused security.key_missing if this node's keyring is outdated."""
         known = self._opened.get(name)
         if known is not None and known[0] == box:
             return known[1]

@@ -36,7 +36,7 @@ _AES_GCM_OF_ZEROS = "cea7403d4d606b6e074ec5d3baf39d18d0d1c8a799996bf0265b98b5d48
 
 @frozen
 class Provider:
-    """The FIPS provider of Python's OpenSSL. `passed_by` are algorithms that another provider carries out."""
+    """The FIPS provider of Python's OpenSSL. `passed_by` lists the algorithms that bypass it."""
 
     name: str
     version: str
@@ -64,27 +64,29 @@ class OpenSsl:
             return None
         handle = c_void_p(self._call("OSSL_PROVIDER_try_load", c_void_p, None, PROVIDER, 1))
         name, version = c_char_p(), c_char_p()
-        asked = (_Parameter * 3)(
+        parameters = (_Parameter * 3)(
             _Parameter(b"name", _UTF8_POINTER, ctypes.addressof(name)),
             _Parameter(b"version", _UTF8_POINTER, ctypes.addressof(version)),
         )
-        self._call("OSSL_PROVIDER_get_params", c_int, handle, asked)
-        found = Provider(
+        self._call("OSSL_PROVIDER_get_params", c_int, handle, parameters)
+        provider = Provider(
             name=(name.value or PROVIDER).decode(),
             version=(version.value or b"").decode(),
-            passed_by=tuple(one.decode() for kind, one in _FETCHED if self._provider_of(kind, one) != PROVIDER),
+            passed_by=tuple(
+                algorithm.decode() for kind, algorithm in _FETCHED if self._find_provider(kind, algorithm) != PROVIDER
+            ),
         )
         self._call("OSSL_PROVIDER_unload", c_int, handle)
-        return found
+        return provider
 
     def self_test(self) -> bool:
-        """Has the active provider check its own code and known answers. It serves nobody meanwhile."""
+        """Runs the provider's integrity and known-answer tests. The provider is unavailable meanwhile."""
         handle = c_void_p(self._call("OSSL_PROVIDER_try_load", c_void_p, None, PROVIDER, 1))
         passed = bool(self._call("OSSL_PROVIDER_self_test", c_int, handle))
         self._call("OSSL_PROVIDER_unload", c_int, handle)
         return passed
 
-    def _provider_of(self, kind: str, algorithm: bytes) -> bytes:
+    def _find_provider(self, kind: str, algorithm: bytes) -> bytes:
         fetched = c_void_p(self._call(f"EVP_{kind}_fetch", c_void_p, None, algorithm, None))
         if fetched.value is None:
             self._call("ERR_clear_error", None)
@@ -107,8 +109,8 @@ def failed_answers() -> list[str]:
         "SHA-256": lambda: hashlib.sha256(b"abc").hexdigest() == _SHA_256_OF_ABC,
         "HMAC": lambda: hmac.digest(b"Jefe", b"what do ya want for nothing?", "sha256").hex() == _HMAC_OF_JEFE,
         "AES-GCM": lambda: AESGCM(bytes(32)).encrypt(bytes(12), bytes(16), None).hex() == _AES_GCM_OF_ZEROS,
-        "Ed25519": _signs,
-        "X25519": _agrees,
+        "Ed25519": _test_ed25519,
+        "X25519": _test_x25519,
     }
     return [name for name, test in tests.items() if not _passes(test)]
 
@@ -117,17 +119,17 @@ def require_fips(library: OpenSsl) -> Provider:
     """Runs the self-tests of FIPS mode. Call it before other threads use OpenSSL. Raises SafetyRefused."""
     provider = library.provider()
     if provider is None:
-        raise _refusal("no_provider", f"{ssl.OPENSSL_VERSION} has no active FIPS provider")
+        raise _fips_error("no_provider", f"{ssl.OPENSSL_VERSION} has no active FIPS provider")
     if provider.passed_by:
-        raise _refusal("bypassed", f"a non-FIPS provider implements {', '.join(provider.passed_by)}")
+        raise _fips_error("bypassed", f"a non-FIPS provider implements {', '.join(provider.passed_by)}")
     if not library.self_test():
-        raise _refusal("self_test", f"the self-test of {provider.name} {provider.version} failed")
+        raise _fips_error("self_test", f"the self-test of {provider.name} {provider.version} failed")
     if failed := failed_answers():
-        raise _refusal("known_answers", f"{', '.join(failed)} cannot be used with this OpenSSL configuration")
+        raise _fips_error("known_answers", f"{', '.join(failed)} cannot be used with this OpenSSL configuration")
     return provider
 
 
-def _refusal(code: str, why: str) -> SafetyRefused:
+def _fips_error(code: str, why: str) -> SafetyRefused:
     return SafetyRefused(f"fips.{code}", f"FIPS mode is enabled, but {why}", hint=HOW_TO)
 
 
@@ -138,12 +140,12 @@ def _passes(test: Callable[[], bool]) -> bool:
         return False
 
 
-def _signs() -> bool:
+def _test_ed25519() -> bool:
     key = Ed25519PrivateKey.generate()
     key.public_key().verify(key.sign(b"self-test"), b"self-test")
     return True
 
 
-def _agrees() -> bool:
-    one, other = X25519PrivateKey.generate(), X25519PrivateKey.generate()
-    return one.exchange(other.public_key()) == other.exchange(one.public_key())
+def _test_x25519() -> bool:
+    alice, bob = X25519PrivateKey.generate(), X25519PrivateKey.generate()
+    return alice.exchange(bob.public_key()) == bob.exchange(alice.public_key())

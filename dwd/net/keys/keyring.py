@@ -1,4 +1,6 @@
-"""Keys for data at rest, in versions: the cluster's (for S3 secrets, the authority's key, keys of buckets), a bucket's.
+"""Encrypts data at rest with the versioned keys of the cluster or of a bucket.
+
+The cluster keyring protects S3 secrets, the CA's key and bucket keys.
 
     keyring: [1 format = 1][4 active version][2 count] then count x [4 version][32 key]      big-endian
 
@@ -51,7 +53,7 @@ class _Keys:
 
 @dataclass(slots=True)
 class _Shared:
-    """What a ring and its views look at: replaced as a whole, so no thread sees half of it."""
+    """The state that a keyring shares with its views. `keys` is replaced atomically, for thread safety."""
 
     keys: _Keys
     refresh: Callable[[], None] | None = None
@@ -67,7 +69,7 @@ class _Sealing:
     count: int = 0
 
 
-def _checked(keys: Mapping[int, bytes], active: int) -> _Keys:
+def _validate_keys(keys: Mapping[int, bytes], active: int) -> _Keys:
     if active not in keys:
         raise InvalidArgument("security.bad_keyring", f"the keyring has no key for its active version {active}")
     if len(keys) > VERSIONS_MAX or any(len(key) != KEY_BYTES for key in keys.values()):
@@ -78,14 +80,14 @@ def _checked(keys: Mapping[int, bytes], active: int) -> _Keys:
 
 
 class Keyring:
-    """Versioned keys, the newest of which encrypts. Safe to share between threads; never shows a key.
+    """A set of versioned keys, of which the active one encrypts. It is thread-safe and never prints a key.
 
-    `for_purpose` gives a view with subkeys of its own, which follows when the ring adopts another one's keys; keep that
-    view, its caches are what makes encrypting fast.
+    `for_purpose` returns a view with its own subkeys, which sees later calls of `adopt`. Reuse views, because their
+    caches make encryption fast.
     """
 
     def __init__(self, keys: Mapping[int, bytes], *, active: int, purpose: str = DEFAULT_PURPOSE) -> None:
-        self._shared = _Shared(_checked(keys, active))
+        self._shared = _Shared(_validate_keys(keys, active))
         self._purpose = purpose
         self._opening: dict[bytes, AESGCM] = {}
         self._sealing: _Sealing | None = None
@@ -99,7 +101,7 @@ class Keyring:
 
     @property
     def versions(self) -> tuple[int, ...]:
-        """Ascending."""
+        """The key versions in ascending order."""
         return tuple(sorted(self._shared.keys.of_version))
 
     def for_purpose(self, purpose: str) -> Keyring:
@@ -109,13 +111,13 @@ class Keyring:
         return view
 
     def rotated(self) -> Keyring:
-        """A ring with one more key, which is the active one."""
+        """Returns a copy with a new active key added."""
         keys = self._shared.keys
         newest = max(keys.of_version) + 1
         return Keyring({**keys.of_version, newest: os.urandom(KEY_BYTES)}, active=newest, purpose=self._purpose)
 
     def retired(self) -> Keyring:
-        """A ring with the active key alone."""
+        """Returns a copy that contains only the active key."""
         keys = self._shared.keys
         return Keyring({keys.active: keys.of_version[keys.active]}, active=keys.active, purpose=self._purpose)
 
@@ -124,11 +126,11 @@ class Keyring:
         self._shared.keys = other._shared.keys
 
     def when_missing(self, refresh: Callable[[], None]) -> None:
-        """Before a key is said to be missing, `refresh` may have this ring adopt a newer one."""
+        """Sets a callback that can load a newer keyring before a key is reported missing."""
         self._shared.refresh = refresh
 
     def refresh(self) -> None:
-        """Have the newest keys adopted, where somebody knows of newer ones."""
+        """Loads the newest keys through the `when_missing` callback, if one is set."""
         if self._shared.refresh is not None:
             self._shared.refresh()
 
@@ -137,7 +139,7 @@ class Keyring:
         return self._shared.keys == other._shared.keys
 
     def seal(self, plaintext: bytes | bytearray | memoryview, *, context: bytes) -> bytes:
-        """A box of `plaintext` that opens only with the same context."""
+        """Encrypts `plaintext`. Decryption requires the same context."""
         keys, sealing = self._shared.keys, self._sealing
         if sealing is None or sealing.keys is not keys or sealing.count >= SEALS_PER_SALT_MAX:
             sealing = self._sealing = self._draw_salt(keys)
@@ -146,15 +148,17 @@ class Keyring:
         return b"".join((sealing.header, nonce, sealing.cipher.encrypt(nonce, plaintext, context)))
 
     def open(self, box: bytes | memoryview, *, context: bytes) -> bytes:
-        """The plaintext. Raises Corrupt (damaged, or of another context or purpose) and VersionRefused (a key or
-        format this ring does not have).
+        """Decrypts a box.
+
+        Raises Corrupt if it is damaged or has another context or purpose. Raises VersionRefused for an unknown key or
+        format.
         """
         if len(box) < OVERHEAD_BYTES:
             raise Corrupt("security.box_damaged", f"encrypted data of {len(box)} bytes is too short")
         header = bytes(box[: HEADER.size])
         cipher = self._opening.get(header)
         if cipher is None:
-            cipher = self._opening_cipher(header)
+            cipher = self._load_decryption_cipher(header)
         view = memoryview(box)
         nonce = view[HEADER.size : HEADER.size + NONCE_BYTES]
         try:
@@ -165,7 +169,7 @@ class Keyring:
             ) from error
 
     def encode(self) -> bytes:
-        """All keys in plain bytes: only ever to be put in a box encrypted for a node."""
+        """Serializes all keys in plaintext. Use the result only to encrypt it for a node."""
         keys = self._shared.keys
         rows = [_RING_KEY.pack(version, key) for version, key in sorted(keys.of_version.items())]
         return _RING.pack(FORMAT, keys.active, len(rows)) + b"".join(rows)
@@ -173,11 +177,11 @@ class Keyring:
     def _draw_salt(self, keys: _Keys) -> _Sealing:
         salt = os.urandom(SALT_BYTES)
         header = HEADER.pack(FORMAT, keys.active, salt)
-        cipher = self._subkey(keys.of_version[keys.active], salt)
-        self._remember(header, cipher)
+        cipher = self._derive_subkey(keys.of_version[keys.active], salt)
+        self._cache_cipher(header, cipher)
         return _Sealing(keys=keys, header=header, cipher=cipher)
 
-    def _opening_cipher(self, header: bytes) -> AESGCM:
+    def _load_decryption_cipher(self, header: bytes) -> AESGCM:
         form, version, salt = HEADER.unpack(header)
         if form != FORMAT:
             raise VersionRefused("security.box_format", f"the encrypted data has unknown format {form}")
@@ -190,23 +194,23 @@ class Keyring:
                 "security.key_missing",
                 f"the data is encrypted with key version {version}, which this node does not have",
             )
-        cipher = self._subkey(key, salt)
-        self._remember(header, cipher)
+        cipher = self._derive_subkey(key, salt)
+        self._cache_cipher(header, cipher)
         return cipher
 
-    def _remember(self, header: bytes, cipher: AESGCM) -> None:
+    def _cache_cipher(self, header: bytes, cipher: AESGCM) -> None:
         if len(self._opening) >= SUBKEYS_CACHED_MAX:
             self._opening.clear()
         self._opening[header] = cipher
 
-    def _subkey(self, key: bytes, salt: bytes) -> AESGCM:
+    def _derive_subkey(self, key: bytes, salt: bytes) -> AESGCM:
         info = b"dwd keyring 1\0" + self._purpose.encode()
         derived = HKDF(algorithm=hashes.SHA256(), length=KEY_BYTES, salt=salt, info=info)
         return AESGCM(derived.derive(key))
 
 
 def new_keyring() -> Keyring:
-    """One fresh key, version 1."""
+    """Creates a keyring with one random key, as version 1."""
     return Keyring({1: os.urandom(KEY_BYTES)}, active=1)
 
 

@@ -56,9 +56,9 @@ def encrypt_for(public_key: bytes, plaintext: bytes, *, context: bytes = b"") ->
         shared = ephemeral.exchange(X25519PublicKey.from_public_bytes(public_key))
     except ValueError as error:
         raise InvalidArgument("security.bad_key", "invalid public encryption key") from error
-    own = ephemeral.public_key().public_bytes_raw()
-    header = bytes([FORMAT]) + own
-    return header + AESGCM(_derive(shared, own, public_key, context)).encrypt(_NONCE, plaintext, header)
+    sender_key = ephemeral.public_key().public_bytes_raw()
+    header = bytes([FORMAT]) + sender_key
+    return header + AESGCM(_derive(shared, sender_key, public_key, context)).encrypt(_NONCE, plaintext, header)
 
 
 def decrypt_box(key: NodeKeyPair, box: bytes, *, context: bytes = b"") -> bytes:

@@ -1,4 +1,4 @@
-"""Keys for other S3 servers, as the control group keeps them."""
+"""Encrypts the credentials of remote S3 servers for storage in the control group."""
 
 from __future__ import annotations
 
@@ -11,22 +11,22 @@ PURPOSE = "remote keys"
 
 
 def encrypt_remote_keys(ring: Keyring, remote: str, *, secret_key: str, session_token: str) -> bytes:
-    """A box that opens only for this remote."""
+    """Encrypts credentials, bound to this remote's name."""
     plain = encode_remote_keys(secret_key, session_token)
     return ring.for_purpose(PURPOSE).seal(plain, context=context_of(remote))
 
 
 def encode_remote_keys(secret_key: str, session_token: str) -> bytes:
-    """Returns what such a box holds."""
+    """Serializes credentials for encryption."""
     return json.dumps([secret_key, session_token]).encode()
 
 
 def decrypt_remote_keys(ring: Keyring, remote: str, sealed: bytes) -> tuple[str, str]:
-    """(secret key, session token), with `ring` a view for PURPOSE. Raises Corrupt, VersionRefused."""
+    """Returns (secret key, session token). `ring` must be a view for PURPOSE. Raises Corrupt or VersionRefused."""
     secret_key, session_token = json.loads(ring.open(sealed, context=context_of(remote)))
     return secret_key, session_token
 
 
 def context_of(remote: str) -> bytes:
-    """What the keys of a remote are bound to."""
+    """Returns the encryption context for a remote's credentials."""
     return b"remote\0" + remote.encode()

@@ -1,4 +1,4 @@
-"""Ed25519 keys in files, with which people sign what they publish: artefacts, and databases of advisories."""
+"""Reads and writes the Ed25519 key files that sign release artifacts and advisory databases."""
 
 from __future__ import annotations
 

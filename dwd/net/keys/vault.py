@@ -45,7 +45,7 @@ RETRY_SECONDS = 2.0
 LAG_SECONDS = (0.1, 0.4, 1.5)
 """The waits for a standby that has not yet seen a new token."""
 WANTED_SECONDS = 900.0
-"""Background work cannot wait for a key, and may try again later than it is cached. So it is kept fresh this long."""
+"""How long a key is refreshed after a cache miss. Background work may retry only after the cache would expire."""
 ANSWER_BYTES_MAX = 64 * KIB
 _REACH = EgressPolicy(networks=PRIVATE)
 _FETCHES = metrics.counter(
@@ -97,25 +97,29 @@ def is_in_vault(box: bytes) -> bool:
 
 
 def open_vault_key(ring: Keyring, name: str, box: bytes) -> VaultKey:
-    """Raises Corrupt, VersionRefused."""
+    """Decrypts a stored `VaultKey`. Raises Corrupt or VersionRefused."""
     return from_json(VaultKey, ring.for_purpose(NAMED_PURPOSE).open(box, context=name.encode()))
 
 
 async def wrap(transit: Transit, key: bytes, *, cache_seconds: int, tokens: TokenSource | None = None) -> VaultKey:
     """Encrypts a key, and proves that Vault gives it back. Raises Unavailable."""
-    ciphertext = await _transit(transit, "encrypt", {"plaintext": base64.b64encode(key).decode()}, "ciphertext", tokens)
-    made = VaultKey(transit=transit, ciphertext=ciphertext, fingerprint=_fingerprint(key), cache_seconds=cache_seconds)
-    _ = await unwrap(made, tokens)
-    return made
+    ciphertext = await _call_transit(
+        transit, "encrypt", {"plaintext": base64.b64encode(key).decode()}, "ciphertext", tokens
+    )
+    wrapped = VaultKey(
+        transit=transit, ciphertext=ciphertext, fingerprint=_fingerprint(key), cache_seconds=cache_seconds
+    )
+    _ = await unwrap(wrapped, tokens)
+    return wrapped
 
 
 async def unwrap(wrapped: VaultKey, tokens: TokenSource | None = None) -> bytes:
-    """Raises Unavailable."""
-    plaintext = await _transit(wrapped.transit, "decrypt", {"ciphertext": wrapped.ciphertext}, "plaintext", tokens)
+    """Decrypts a key in Vault and verifies its fingerprint. Raises Unavailable."""
+    plaintext = await _call_transit(wrapped.transit, "decrypt", {"ciphertext": wrapped.ciphertext}, "plaintext", tokens)
     with suppress(ValueError):
         if len(key := base64.b64decode(plaintext)) == KEY_BYTES and _fingerprint(key) == wrapped.fingerprint:
             return key
-    raise _failure(wrapped.transit, "it returned a different key")
+    raise _vault_error(wrapped.transit, "it returned a different key")
 
 
 async def check_reachable(transit: Transit) -> None:
@@ -128,7 +132,7 @@ async def check_reachable(transit: Transit) -> None:
     status, _, _ = await _send(transit, f"{transit.address}/v1/{path}", {}, token)
     expected = HTTPStatus.BAD_REQUEST, HTTPStatus.TEMPORARY_REDIRECT, HTTPStatus.PRECONDITION_FAILED
     if status not in expected and (token or status != HTTPStatus.FORBIDDEN):
-        raise _failure(transit, f"it returned status {status} for {path}{_MEANINGS.get(status, '')}", status)
+        raise _vault_error(transit, f"it returned status {status} for {path}{_MEANINGS.get(status, '')}", status)
 
 
 async def log_in(transit: Transit) -> tuple[str, int]:
@@ -140,7 +144,7 @@ async def log_in(transit: Transit) -> tuple[str, int]:
 
 
 def is_refusal(error: Unavailable) -> bool:
-    """Tells a login that Vault has refused from one that it could not answer."""
+    """Returns whether Vault rejected the login, as opposed to failing to answer."""
     return error.fields.get("status") in _LOGIN_MEANINGS
 
 
@@ -185,9 +189,12 @@ class VaultKeys:
         self._cached: dict[str, _Cached] = {}
 
     def get(self, name: str, box: bytes) -> WrappingKey:
-        """Never waits, and may run in a thread. Raises Unavailable until the key has arrived, and VersionRefused."""
-        cached = self._entry(name, box)
-        if (key := self._current(cached)) is None or self._age(cached) > cached.wrapped.cache_seconds / 2:
+        """Returns the cached key without waiting, from any thread.
+
+        Raises Unavailable until the key has been fetched, or VersionRefused.
+        """
+        cached = self._get_entry(name, box)
+        if (key := self._get_unexpired(cached)) is None or self._age(cached) > cached.wrapped.cache_seconds / 2:
             _ = self._loop.call_soon_threadsafe(self._start_fetch, cached)
         if key is None:
             cached.wanted_until = self._clock.monotonic() + WANTED_SECONDS
@@ -197,12 +204,12 @@ class VaultKeys:
 
     async def load(self, name: str, box: bytes) -> None:
         """Waits for one attempt to fetch the key, unless it is cached. `get` then tells the outcome."""
-        if self._current(cached := self._entry(name, box)) is None:
+        if self._get_unexpired(cached := self._get_entry(name, box)) is None:
             self._start_fetch(cached)
             if cached.fetching is not None:
                 _ = await asyncio.wait([cached.fetching])
 
-    def _entry(self, name: str, box: bytes) -> _Cached:
+    def _get_entry(self, name: str, box: bytes) -> _Cached:
         if (cached := self._cached.get(name)) is None or cached.box != box:
             wrapped = open_vault_key(self._ring, name, box)
             if cached is None or cached.wrapped != wrapped:
@@ -213,7 +220,7 @@ class VaultKeys:
     def _age(self, cached: _Cached) -> float:
         return self._clock.monotonic() - cached.fetched_at
 
-    def _current(self, cached: _Cached) -> WrappingKey | None:
+    def _get_unexpired(self, cached: _Cached) -> WrappingKey | None:
         return cached.key if self._age(cached) < cached.wrapped.cache_seconds else None
 
     def _start_fetch(self, cached: _Cached) -> None:
@@ -238,11 +245,11 @@ class VaultKeys:
         cached.renewal = self._loop.call_later(cached.wrapped.cache_seconds / 2, self._renew, cached)
 
     def _renew(self, cached: _Cached) -> None:
-        if self._clock.monotonic() < cached.wanted_until and any(one is cached for one in self._cached.values()):
+        if self._clock.monotonic() < cached.wanted_until and any(entry is cached for entry in self._cached.values()):
             self._start_fetch(cached)
 
 
-async def _transit(
+async def _call_transit(
     transit: Transit, operation: str, body: Mapping[str, str], wanted: str, tokens: TokenSource | None
 ) -> str:
     path, tokens = f"{transit.mount}/{operation}/{transit.key}", tokens or _get_unshared_token
@@ -275,7 +282,7 @@ async def _call(
             status, _, document = await _send(transit, url, body, token)
     if status not in {HTTPStatus.OK, HTTPStatus.NO_CONTENT}:
         meanings = _MEANINGS if token else _MEANINGS | _LOGIN_MEANINGS
-        raise _failure(transit, f"it returned status {status} for {path}{meanings.get(status, '')}", status)
+        raise _vault_error(transit, f"it returned status {status} for {path}{meanings.get(status, '')}", status)
     return section if isinstance(section := document.get(wanted), dict) else {}
 
 
@@ -297,11 +304,11 @@ async def _send(
             document = await receive_json(response, ANSWER_BYTES_MAX)
             return response.status, response.headers.get("Location", ""), document or {}
     except DwError as error:
-        raise _failure(transit, error.message) from None
+        raise _vault_error(transit, error.message) from None
 
 
 def _may_follow(url: str, location: str) -> bool:
-    """The credentials go only to the same path, and never from HTTPS to HTTP."""
+    """Returns whether a redirect is safe for credentials: the same path, and no downgrade from HTTPS."""
     if not is_secure(location):
         return False
     origin, target = URL(url), URL(location)
@@ -310,7 +317,7 @@ def _may_follow(url: str, location: str) -> bool:
 
 def _read_text(transit: Transit, path: str, section: Mapping[str, Any], name: str) -> str:
     if not isinstance(text := section.get(name), str) or not text or not text.isprintable():
-        raise _failure(transit, f"its response to {path} has no {name}")
+        raise _vault_error(transit, f"its response to {path} has no {name}")
     return text
 
 
@@ -337,5 +344,5 @@ def _fingerprint(key: bytes) -> str:
     return hmac.digest(key, b"dwd vault key 1", "sha256").hex()
 
 
-def _failure(transit: Transit, why: str, status: int = 0) -> Unavailable:
+def _vault_error(transit: Transit, why: str, status: int = 0) -> Unavailable:
     return Unavailable(KMS_UNAVAILABLE, f"Vault at {transit.address} cannot be used: {why}", status=status)

@@ -19,12 +19,12 @@ from dwd.base.errors import Busy, DwError, PermissionDenied
 from dwd.net.middleware.request import ALWAYS_RECORDED, CHANGES, Audit, Effect, Request
 
 BROKEN_OFF = "doors.broken_off"
-"""The code of a request that was cancelled, or that met a bug."""
+"""The error code of a request that was canceled or failed with an unexpected exception."""
 
 Check = Callable[[Request], Awaitable[None] | None]
-"""Raises a DwError to refuse. What it returns is awaited, which is how it delays a request or asks somebody."""
+"""Raises DwError to reject a request. It may return an awaitable to delay the request or make a remote call."""
 Demand = Callable[[Request], Audit]
-"""Says how much of the access to the request's bucket and key is recorded. The highest answer counts."""
+"""Returns the audit level required for the request's bucket and key. The highest level applies."""
 Observer = Callable[[Request], None]
 """Receives a finished request. It must not block, and should not keep the request."""
 
@@ -38,11 +38,11 @@ class AuditHook(Protocol):
     """Writes the audit records that requests must wait for."""
 
     async def begin(self, request: Request) -> None:
-        """Returns once it is durable that the change is about to be made. Raises Unavailable."""
+        """Durably records the intent to make a change. Raises Unavailable."""
         ...
 
     async def conclude(self, request: Request) -> None:
-        """Records the outcome. Raises Unavailable where the request must not be answered without that."""
+        """Records the outcome. Raises Unavailable if that fails and the record must precede the response."""
         ...
 
 
@@ -69,7 +69,7 @@ class Middleware:
         self.checks: list[Check] = []
         """They run after authentication and before the work, for a request and for each of its parts."""
         self.masks: list[Callable[[Request], DwError | None]] = []
-        """They run when authentication has failed. What one returns is answered instead, to hide the reason."""
+        """They run after failed authentication, and may return a substitute error that hides the reason."""
         self.demands: list[Demand] = []
         self.quotas: list[Check] = []
         """They run last, and only for requests that may leave a record in the audit log."""
@@ -78,42 +78,45 @@ class Middleware:
         self.observers: list[Observer] = []
         """They see each request and each part once, also those that were refused. See `Request.count` for sums."""
         self.sampling_secret = b""
-        """Selects the objects that gateway workers name in their sums. Without it they report each request."""
+        """Selects the objects that gateway workers name in aggregated reports. Without it they report each request."""
         self.suspects = Suspects()
         self.witness: AuditHook | None = None
 
     async def screen(self, request: Request) -> None:
-        """Raises what a screen raises."""
+        """Runs the checks that precede authentication, and propagates their errors."""
         if self.screens:
-            await _run(self.screens, request)
+            await _run_checks(self.screens, request)
 
     async def admit(self, request: Request) -> None:
-        """Raises what a check raises, and Unavailable where a record is demanded that cannot be made."""
-        await _run(self.checks, request)
+        """Runs the checks that follow authentication, and propagates their errors.
+
+        Raises Unavailable if a required audit record cannot be written.
+        """
+        await _run_checks(self.checks, request)
         if request.effect is _ADMIN:  # no demand may keep operators from repairing the audit log
-            await _run(self.admin_checks, request)
+            await _run_checks(self.admin_checks, request)
         elif request.bucket:
             for demand in self.demands:
                 if (audit := demand(request)) > request.audit:
                     request.audit = audit
         if request.audit or request.effect in _UNDER_QUOTA:
-            await _run(self.quotas, request)
-            if request.audit is _STRICT and self.witness is not None and _changes(request):
+            await _run_checks(self.quotas, request)
+            if request.audit is _STRICT and self.witness is not None and _is_mutation(request):
                 await self.witness.begin(request)
 
     async def check_again(self, request: Request) -> None:
-        """Raises what a check would raise now for a request that is still at work. It records nothing."""
+        """Reruns the checks for a request in progress, and propagates their errors. Records nothing."""
         for check in self.checks:
             with suppress(Busy):  # a rate limit withdraws no right
-                await _run([check], replace(request))
+                await _run_checks([check], replace(request))
 
     async def release(self, request: Request) -> None:
-        """Waits for the record of the outcome, where one is due before the answer. Raises Unavailable."""
+        """Waits for the outcome's audit record if it must precede the response. Raises Unavailable."""
         if self.witness is not None and (request.audit is _STRICT or request.effect in ALWAYS_RECORDED):
             await self.witness.conclude(request)
 
     def masked(self, request: Request) -> DwError | None:
-        """Returns what to answer instead of the true reason, if authentication has failed and a mask hides why."""
+        """Returns a substitute error that hides why authentication failed, if a mask supplies one."""
         hidden = (mask(request) for mask in self.masks if request.unproven)
         return next((instead for instead in hidden if instead is not None), None)
 
@@ -141,7 +144,7 @@ class Middleware:
 
     @asynccontextmanager
     async def passing(self, request: Request) -> AsyncIterator[None]:
-        """Admits, releases and finishes a request whose work is done inside, and whose answer leaves afterwards."""
+        """Wraps a request's work with `admit`, `release` and `finish`. Send the response after the block."""
         try:
             await self.admit(request)
             try:
@@ -161,12 +164,12 @@ class Middleware:
             self.finish(request)
 
 
-def _changes(request: Request) -> bool:
-    """The source of a copy counts too, because its content is elsewhere before any answer leaves."""
+def _is_mutation(request: Request) -> bool:
+    """Returns whether the request changes data. A copy's source counts, because it is copied before the response."""
     return request.effect in CHANGES or (request.whole is not None and request.whole.effect in CHANGES)
 
 
-async def _run(checks: list[Check], request: Request) -> None:
+async def _run_checks(checks: list[Check], request: Request) -> None:
     try:
         for check in checks:
             if (waiting := check(request)) is not None:

@@ -11,7 +11,7 @@ from dwd.net.middleware.chain import Middleware
 from dwd.net.middleware.request import Effect, Request
 
 CHANGES_CHARACTERS_MAX = 512 * 1024
-"""A task that a request starts may outlive it, and must not fill it for ever."""
+"""Bounds the recorded changes, because a task may outlive its request and keep adding to them."""
 
 _current: ContextVar[tuple[Middleware, Request]] = ContextVar("dwd_request")
 WRITING: ContextVar[Request] = ContextVar("dwd_writing")
@@ -57,9 +57,7 @@ def changed(name: str, before: object, after: object) -> None:
 
 
 def part(effect: Effect, bucket: str, key: str) -> AbstractAsyncContextManager[None]:
-    """Has the work inside checked and recorded as the access to one more object. Raises as `Middleware.passing`
-    does.
-    """
+    """Checks and audits the enclosed work as access to another object. Raises what `Middleware.passing` raises."""
     if (current := _current.get(None)) is None:
         return nullcontext()
     middleware, request = current

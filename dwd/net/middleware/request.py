@@ -27,7 +27,7 @@ class Effect(StrEnum):
     """What a request does if it succeeds."""
 
     LOOK = "look"
-    """It looks at the state of the cluster or at a bucket's settings, or it is not understood yet."""
+    """It reads cluster state or bucket settings, or is not yet classified."""
     LIST = "list"
     """It returns the names of objects."""
     READ = "read"
@@ -62,7 +62,7 @@ class Audit(IntEnum):
 
 @dataclass(slots=True, kw_only=True, eq=False)
 class Request:
-    """The API fills it in as it learns more. Checks may set `purpose`, `notes` and `canary`, and nothing else.
+    """A request, filled in gradually by its API. Checks may set only `purpose`, `notes` and `canary`.
 
     Hazard: `headers` and `query` hold secrets. A stranger chooses every text but `who`, `role` and `certificate`.
     """
@@ -72,7 +72,7 @@ class Request:
     address: str = ""
     """The client's address, without its port."""
     tls_version: str = ""
-    """Such as "1.3". It is empty for plain HTTP, and "1.2" for gRPC, which takes nothing older and tells no more."""
+    """Such as "1.3", or empty for plain HTTP. gRPC hides its version, so it has its minimum, "1.2"."""
     proxied: bool = False
     """The settings say that a proxy in front of this listener does TLS."""
     headers: Mapping[str, str] = field(default_factory=dict, repr=False)
@@ -88,7 +88,7 @@ class Request:
     target: str = ""
     """The name of the user, key, job or whatever else an administrative call is about."""
     credential: str = ""
-    """The access key, or the id of the token. While `who` is empty it is only claimed."""
+    """The access key or token ID. It is unverified while `who` is empty."""
     who: str = ""
     """"user/NAME", "operator/NAME", or "token/ID" for an operator's token. It is empty for a stranger."""
     role: str = ""
@@ -122,17 +122,17 @@ class Request:
     code: str = ""
     """The code of the error that ended it; empty for a success."""
     refused: bool = False
-    """The error says that the caller is not known or may not do this. Whatever a check raises counts as that."""
+    """Whether authentication or authorization failed. Any error from a check counts."""
     unproven: bool = False
-    """The error says that the key, the signature, the token or the certificate was not accepted."""
+    """Whether the key, signature, token or certificate was rejected."""
     begun: bool = False
-    """It is durable that this change was about to be made."""
+    """Whether the intent to make this change is durable in the audit log."""
     recorded: bool = False
     """Its outcome has been passed to the audit log."""
     count: int = 1
-    """A gateway worker sums requests that differ only in their objects. `size` is then their total."""
+    """The number of requests, differing only in object, that a gateway worker has merged. `size` is their total."""
     followed: Mapping[str, bytes] | None = field(default=None, repr=False)
-    """In a sum, this replaces `key` and `sample`. It has only the objects that intrusion detection follows."""
+    """Replaces `key` and `sample` in a merged request. It has only the objects that intrusion detection tracks."""
 
     def fail(self, error: DwError) -> None:
         """Notes how the request ended."""
@@ -141,13 +141,13 @@ class Request:
         self.refused = self.refused or self.unproven or isinstance(error, PermissionDenied)
 
     def part(self, effect: Effect, bucket: str, key: str, version: str = "") -> Request:
-        """Returns the request of the same caller for one more object."""
+        """Returns a subrequest for another object, with the same caller."""
         part = self.next(self.action, effect)
         part.bucket, part.key, part.version, part.whole = bucket, key, version, self
         return part
 
     def next(self, action: str, effect: Effect) -> Request:
-        """Returns another request of the same caller, which came the same way."""
+        """Returns a new request with the same caller and connection details."""
         return Request(
             door=self.door,
             id=self.id,
