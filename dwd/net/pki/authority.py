@@ -1,4 +1,4 @@
-"""The cluster's certificate authority: one EC P-256 key that says who is a node, an operator or a joiner.
+"""Issues certificates to nodes, operators and joining machines, using the cluster CA's P-256 key.
 
 Invariants: the signer decides every name (a request only proves possession of a key); operators and joiners can
 never pass for a server (no server usage, no node name); a join certificate lives for minutes.
@@ -44,8 +44,7 @@ from dwd.net.pki.renewal import BACKDATE
 
 AUTHORITY_DAYS = 7300
 NODE_LIFE = timedelta(days=90)
-"""How long a node's certificate lasts where its settings say nothing; the node renews it by itself
-(dwd.node.identity.certificate)."""
+"""The default lifetime of a node's certificate. The node renews it itself (dwd.node.identity.certificate)."""
 OPERATOR_LIFE = timedelta(days=30)
 """How long an operator's certificate lasts; dwctl renews it by itself."""
 JOIN_MINUTES_MAX = 7 * 24 * 60
@@ -57,7 +56,7 @@ CONTEXT = b"cluster authority key"
 
 @frozen
 class Authority:
-    """`certificate` and `key` are PEM, and are all that must be stored."""
+    """The cluster's CA. `certificate` and `key` are PEM, and are all that must be stored."""
 
     cluster_id: ClusterId
     certificate: bytes
@@ -73,26 +72,27 @@ class Authority:
         lasting: timedelta = NODE_LIFE,
         since: datetime | None = None,
     ) -> bytes:
-        """A node's certificate in PEM. `names` are further DNS names or IP addresses it is reached by; `since` is when
-        it begins, where that is earlier than BACKDATE before now.
+        """Signs a node's request and returns the certificate in PEM.
+
+        `names` are additional DNS names or IP addresses. `since` can start the validity more than BACKDATE before now.
         """
         if len(names) > NODE_NAMES_MAX:
             raise InvalidArgument("security.too_many_names", f"a node can have at most {NODE_NAMES_MAX} names")
-        general = [x509.DNSName(node_server_name(node_id)), x509.DNSName(NODE_DOMAIN), *map(_general_name, names)]
-        key = _requested_key(request)
+        general = [x509.DNSName(node_server_name(node_id)), x509.DNSName(NODE_DOMAIN), *map(_parse_alt_name, names)]
+        key = _verify_request(request)
         return self._certify(key, PeerKind.NODE, hex_id(node_id), general, clock=clock, lasting=lasting, since=since)
 
     def sign_operator(self, request: bytes, name: str, *, clock: Clock, lasting: timedelta = OPERATOR_LIFE) -> bytes:
         """Returns an operator's certificate in PEM."""
-        key = _requested_key(request)
+        key = _verify_request(request)
         return self._certify(key, PeerKind.OPERATOR, name, [], clock=clock, lasting=lasting)
 
     def issue_operator(self, name: str, *, clock: Clock, lasting: timedelta = OPERATOR_LIFE) -> Credential:
-        """An operator's certificate with a key made here."""
+        """Generates a key and a certificate for an operator."""
         return self._issue(PeerKind.OPERATOR, name, clock=clock, lasting=lasting)
 
     def issue_join(self, token_id: str, *, clock: Clock, minutes: int) -> Credential:
-        """The certificate and key inside a join token."""
+        """Generates the key and the certificate for a join token."""
         if not 1 <= minutes <= JOIN_MINUTES_MAX:
             raise InvalidArgument(
                 "security.bad_lifetime",
@@ -130,7 +130,7 @@ class Authority:
         uri = x509.UniformResourceIdentifier(identity_uri(self.cluster_id, kind, name))
         builder = (
             x509.CertificateBuilder()
-            .subject_name(_subject(f"{kind.value} {name}"))
+            .subject_name(_build_subject(f"{kind.value} {name}"))
             .issuer_name(issuer.subject)
             .public_key(key)
             .serial_number(x509.random_serial_number())
@@ -138,7 +138,7 @@ class Authority:
             .not_valid_after(min(now + lasting, issuer.not_valid_after_utc))
             .add_extension(x509.SubjectAlternativeName([uri, *general]), critical=False)
             .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
-            .add_extension(_key_usage(signs_certificates=False), critical=True)
+            .add_extension(_build_key_usage(signs_certificates=False), critical=True)
             .add_extension(x509.ExtendedKeyUsage(usages), critical=False)
             .add_extension(_authority_key_identifier(issuer), critical=False)
         )
@@ -148,7 +148,7 @@ class Authority:
 def create_authority(cluster_id: ClusterId, *, clock: Clock, days: int = AUTHORITY_DAYS) -> Authority:
     check_cluster_id(cluster_id)
     key = new_private_key()
-    subject = _subject(f"dwd cluster {cluster_id}")
+    subject = _build_subject(f"dwd cluster {cluster_id}")
     now = _now(clock)
     certificate = (
         x509.CertificateBuilder()
@@ -159,14 +159,14 @@ def create_authority(cluster_id: ClusterId, *, clock: Clock, days: int = AUTHORI
         .not_valid_before(now - BACKDATE)
         .not_valid_after(now + timedelta(days=days))
         .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
-        .add_extension(_key_usage(signs_certificates=True), critical=True)
+        .add_extension(_build_key_usage(signs_certificates=True), critical=True)
         .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
         .sign(key, hashes.SHA256())
     )
     return Authority(cluster_id=cluster_id, certificate=certificate_pem(certificate), key=private_key_pem(key))
 
 
-def _requested_key(request: bytes) -> ec.EllipticCurvePublicKey:
+def _verify_request(request: bytes) -> ec.EllipticCurvePublicKey:
     try:
         parsed = x509.load_pem_x509_csr(request)
         proven = parsed.is_signature_valid
@@ -180,7 +180,7 @@ def _requested_key(request: bytes) -> ec.EllipticCurvePublicKey:
     return key
 
 
-def _general_name(name: str) -> x509.GeneralName:
+def _parse_alt_name(name: str) -> x509.GeneralName:
     try:
         return x509.IPAddress(ipaddress.ip_address(name))
     except ValueError:
@@ -196,14 +196,14 @@ def _general_name(name: str) -> x509.GeneralName:
     return general
 
 
-def _subject(name: str) -> x509.Name:
+def _build_subject(name: str) -> x509.Name:
     common = name[:COMMON_NAME_CHARS_MAX]
     return x509.Name(
         [x509.NameAttribute(NameOID.ORGANIZATION_NAME, "dwd"), x509.NameAttribute(NameOID.COMMON_NAME, common)]
     )
 
 
-def _key_usage(*, signs_certificates: bool) -> x509.KeyUsage:
+def _build_key_usage(*, signs_certificates: bool) -> x509.KeyUsage:
     return x509.KeyUsage(
         digital_signature=not signs_certificates,
         content_commitment=False,
@@ -227,7 +227,7 @@ def _now(clock: Clock) -> datetime:
 
 
 def encrypt_authority_key(ring: Keyring, authority: Authority) -> bytes:
-    """The authority's key as the control group keeps it."""
+    """Encrypts the CA's key for storage in the control group."""
     return ring.for_purpose(PURPOSE).seal(authority.key, context=CONTEXT)
 
 

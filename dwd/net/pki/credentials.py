@@ -1,4 +1,4 @@
-"""What one side of a mutual TLS connection brings: a certificate, its key, and the authority it trusts."""
+"""Defines the credentials for mutual TLS: a certificate, its key and the trusted CAs."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ CURVE: type[ec.EllipticCurve] = getattr(ec, crypto_policy.CURVE)
 
 @frozen
 class Credential:
-    """All three in PEM. The key is never part of a repr."""
+    """A certificate, its key and the trusted CAs, all in PEM. The key never appears in a repr."""
 
     cluster_id: ClusterId
     authority: bytes
@@ -62,13 +62,13 @@ def certificate_pem(certificate: x509.Certificate) -> bytes:
 
 
 def request_certificate() -> KeyRequest:
-    """A new key and a request to sign it."""
+    """Generates a private key and a certificate signing request."""
     key = private_key_pem(new_private_key())
     return KeyRequest(key=key, request=request_for(key))
 
 
 def request_for(key: bytes) -> bytes:
-    """A request (PEM) to sign the key in `key` (PEM). The signer decides every name, so the request names nothing.
+    """Returns a signing request for `key`, both in PEM. It requests no names, because the CA chooses them.
 
     Raises Corrupt for anything but an EC P-256 key.
     """

@@ -1,4 +1,4 @@
-"""The identity directory: who this node is, apart from its data, so that a wiped data directory keeps its node.
+"""Stores this node's identity apart from its data, so that it survives a wiped data directory.
 
     identity.json   format, cluster id, node id, node name; written last: without it there is no identity
     authority.pem   the certificates of the cluster's authorities: one, two while one takes over from another
@@ -91,16 +91,16 @@ def create(directory: Path, identity: Identity) -> None:
     except OSError as error:
         raise StorageFailed("identity.not_written", f"cannot write {directory}: {error.strerror}") from error
     write_private(directory / AUTHORITY_FILE, identity.credential.authority, mode=0o644)
-    write_private(directory / NODE_FILE, _node_file(identity.credential))
+    write_private(directory / NODE_FILE, _encode_node_file(identity.credential))
     write_private(directory / SEALING_FILE, identity.sealing.private.hex().encode() + b"\n")
     write_private(directory / IDENTITY_FILE, _describe(identity), mode=0o644)
 
 
 def renew(directory: Path, identity: Identity, *, certificate: bytes, key: bytes, clock: Clock) -> Identity:
-    """Replace the node's certificate and key by new ones (PEM), at once and durably."""
+    """Replaces the node's certificate and key (PEM) atomically and durably."""
     renewed = replace(identity, credential=replace(identity.credential, certificate=certificate, key=key))
     _check(directory, renewed, clock)
-    write_private(directory / NODE_FILE, _node_file(renewed.credential))
+    write_private(directory / NODE_FILE, _encode_node_file(renewed.credential))
     return renewed
 
 
@@ -127,7 +127,7 @@ def mark_finalized(directory: Path, series: str) -> None:
 def load(
     directory: Path, *, clock: Clock, cluster_id: ClusterId | None = None, although_expired: bool = False
 ) -> Identity:
-    """This node's identity; of cluster `cluster_id`, when the caller knows it. `although_expired`: whatever its dates.
+    """Loads and validates the identity, against `cluster_id` if given. `although_expired` skips the date checks.
 
     Raises NotFound (no identity), PermissionDenied (a key others can read), VersionRefused (another cluster, a later
     format), Corrupt (damaged or not belonging together), Unauthenticated (certificate expired or not yet valid).
@@ -155,14 +155,14 @@ def load(
             certificate=mark + certificate,
             key=key,
         ),
-        sealing=_load_sealing(directory / SEALING_FILE),
+        sealing=_load_encryption_key(directory / SEALING_FILE),
     )
     _check(directory, identity, None if although_expired else clock)
     return identity
 
 
 def _check(directory: Path, identity: Identity, clock: Clock | None) -> None:
-    """Skips the validity dates if there is no clock."""
+    """Verifies that the key, certificate, CA and node ID match. Checks the dates only if given a clock."""
     credential = identity.credential
     try:
         check_pair(credential.certificate, credential.key)
@@ -170,9 +170,9 @@ def _check(directory: Path, identity: Identity, clock: Clock | None) -> None:
         authority = issuer_in(certificate, credential.authority)
         peer = parse_identity(certificate, credential.cluster_id)
     except DwError as error:
-        raise _apart(directory, error.message) from error
+        raise _inconsistency_error(directory, error.message) from error
     if authority is None:
-        raise _apart(directory, "the certificate was not signed by the CA")
+        raise _inconsistency_error(directory, "the certificate was not signed by the CA")
     if peer.node_id != identity.node_id:
         raise Corrupt(
             "identity.damaged",
@@ -184,23 +184,23 @@ def _check(directory: Path, identity: Identity, clock: Clock | None) -> None:
         check_validity(certificate, clock, what="this node's certificate", expired=RECOVER)
 
 
-def _apart(directory: Path, reason: str) -> Corrupt:
+def _inconsistency_error(directory: Path, reason: str) -> Corrupt:
     return Corrupt("identity.damaged", f"the identity in {directory} is inconsistent: {reason}", hint=RESTORE)
 
 
 def certificate_life(identity: Identity) -> Life:
-    """Returns from when until when this node's certificate is valid."""
+    """Returns the validity period of this node's certificate."""
     return life_of(load_certificate(identity.credential.certificate))
 
 
 def authority_lives(identity: Identity) -> dict[str, Life]:
     """Returns the validity period of every trusted authority, by name."""
-    return dict(_parse_lives(identity.credential.authority))
+    return dict(_parse_validity_periods(identity.credential.authority))
 
 
 @lru_cache(maxsize=1)
-def _parse_lives(bundle: bytes) -> tuple[tuple[str, Life], ...]:
-    """Alerts and the metrics history ask about the same bundle every few seconds."""
+def _parse_validity_periods(bundle: bytes) -> tuple[tuple[str, Life], ...]:
+    """Parses each CA's validity period. It is cached, because alerts and metrics ask every few seconds."""
     return tuple((authority_name(authority), life_of(authority)) for authority in authorities_of(bundle))
 
 
@@ -238,14 +238,14 @@ def _parse_description(path: Path) -> tuple[NodeId, str, ClusterId]:
     return node_id, name, cluster_id
 
 
-def _load_sealing(path: Path) -> NodeKeyPair:
+def _load_encryption_key(path: Path) -> NodeKeyPair:
     try:
         return key_pair_of(bytes.fromhex(_read(path, secret=True).decode("ascii")))
     except ValueError as error:
         raise Corrupt("identity.damaged", f"{path} is damaged", hint=RESTORE) from error
 
 
-def _node_file(credential: Credential) -> bytes:
+def _encode_node_file(credential: Credential) -> bytes:
     return credential.key.rstrip() + b"\n" + credential.certificate
 
 

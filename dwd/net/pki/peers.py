@@ -1,4 +1,4 @@
-"""Who is at the other end: the identity that a certificate of the cluster's authority carries.
+"""Identifies a peer from its cluster certificate.
 
 An identity is one URI in the certificate (a SPIFFE id whose trust domain is the cluster):
 
@@ -31,9 +31,9 @@ from dwd.base.validation.names import NAME_FORM
 from dwd.base.validation.rules import length
 
 NODE_DOMAIN = "node.dwd"
+"""The DNS name every node's certificate carries: for callers who accept any node of the cluster."""
 NAMES_KEPT_MAX = 4_096
 """The most server names of nodes that are cached, to avoid building one for each message."""
-"""The DNS name every node's certificate carries: for callers who accept any node of the cluster."""
 
 NAME = declare(
     TextField(
@@ -43,20 +43,20 @@ NAME = declare(
         refusal=Refusal(code="security.bad_name"),
     )
 )
-"""Nodes and those who join have such names too."""
+"""The same rules apply to the names of nodes and joining machines."""
 _CLUSTER_ID = re.compile(r"[0-9a-f]{32}")
 _URI = re.compile(r"spiffe://([^/]+)/([a-z]+)/([^/]+)")
 
 
 class PeerKind(Enum):
-    """What a certificate, or the token of a request, allows its bearer to be."""
+    """The kind of caller that a certificate or token identifies."""
 
     NODE = "node"
     OPERATOR = "operator"
     JOIN = "join"
     """Whoever holds a join token: may ask to become a node, nothing else."""
     BEARER = "token"
-    """Whoever sends a token of the REST API. No certificate says so."""
+    """A caller with a REST API token. This kind never appears in a certificate."""
     REGION = "region"
     """A node of another region, on the listener for regions. Its certificate says that it is a node."""
 
@@ -66,9 +66,7 @@ CERTIFIED = (PeerKind.NODE, PeerKind.OPERATOR, PeerKind.JOIN)
 
 @frozen
 class Peer:
-    """A caller whose certificate is signed by this cluster's authority, or whose token control knows. `node_id` is set
-    for nodes only.
-    """
+    """A caller authenticated by a cluster certificate or an API token. `node_id` is set only for nodes."""
 
     kind: PeerKind
     name: str
@@ -85,7 +83,7 @@ class Peer:
 
 @lru_cache(maxsize=NAMES_KEPT_MAX)
 def node_server_name(node_id: NodeId) -> str:
-    """The DNS name in that node's certificate, and in no other: the TLS name to expect when calling it."""
+    """Returns the node's unique DNS name, which callers verify in its certificate."""
     return f"{hex_id(node_id)}.{NODE_DOMAIN}"
 
 
@@ -105,7 +103,7 @@ def check_cluster_id(cluster_id: str) -> ClusterId:
 
 
 def parse_identity(certificate: bytes | x509.Certificate, cluster_id: ClusterId) -> Peer:
-    """The peer a certificate (DER, PEM or parsed) names.
+    """Returns the peer that a certificate identifies. Accepts DER, PEM or a parsed certificate.
 
     Raises VersionRefused for another cluster's certificate, Unauthenticated for one that names nobody.
     """
@@ -143,14 +141,14 @@ def parse_identity(certificate: bytes | x509.Certificate, cluster_id: ClusterId)
 
 
 def key_name(certificate: x509.Certificate) -> bytes:
-    """SHA-256 of the certificate's public key: what stays when the certificate is renewed."""
+    """Returns the SHA-256 of the certificate's public key, which stays the same on renewal."""
     digest = hashes.Hash(hashes.SHA256())
     digest.update(certificate.public_key().public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo))
     return digest.finalize()
 
 
 def load_certificate(content: bytes) -> x509.Certificate:
-    """A certificate from DER or PEM. Raises Unauthenticated."""
+    """Parses a DER or PEM certificate. Raises Unauthenticated."""
     try:
         if content.lstrip().startswith(b"-----"):
             return x509.load_pem_x509_certificate(content)
@@ -166,23 +164,24 @@ def check_validity(
     what: str,
     expired: str = "renew the certificate; if the time shown is wrong, correct this machine's clock",
 ) -> None:
-    """Raises Unauthenticated when `certificate` (called `what` in the message) is not valid at this moment; `expired`
-    is the hint for one that is so no longer.
+    """Raises Unauthenticated if the certificate is expired or not yet valid.
+
+    `what` names it in the message, and `expired` is the hint for an expired one.
     """
     now = datetime.fromtimestamp(clock.unix_ms() / 1000, UTC)
     if now >= certificate.not_valid_after_utc:
         raise Unauthenticated(
             "security.certificate_expired",
-            f"{what} expired at {_readable(certificate.not_valid_after_utc)}; it is now {_readable(now)}",
+            f"{what} expired at {_format_time(certificate.not_valid_after_utc)}; it is now {_format_time(now)}",
             hint=expired,
         )
     if now < certificate.not_valid_before_utc:
         raise Unauthenticated(
             "security.certificate_not_yet_valid",
-            f"{what} is not valid before {_readable(certificate.not_valid_before_utc)}; it is now {_readable(now)}",
+            f"{what} is not valid before {_format_time(certificate.not_valid_before_utc)}; it is now {_format_time(now)}",
             hint="check this machine's clock, which is probably behind",
         )
 
 
-def _readable(moment: datetime) -> str:
+def _format_time(moment: datetime) -> str:
     return moment.strftime("%Y-%m-%d %H:%M:%S UTC")

@@ -1,7 +1,7 @@
-"""When a certificate is renewed, and when somebody has to be told that it was not.
+"""Decides when to renew a certificate, and when to alert that renewal is failing.
 
-A node renews its certificate once a third of its life is left. So an alarm means that renewing has been failing: of 90
-days 30 are left when it begins, the first alarm comes at 21, the urgent one at 7. Shorter lives have shorter alarms.
+A node renews when a third of the lifetime remains. For a 90-day certificate, renewal starts with 30 days left, the
+warning at 21 and the urgent alert at 7. The thresholds scale down for shorter lifetimes.
 """
 
 from __future__ import annotations
@@ -53,10 +53,10 @@ def life_of(certificate: x509.Certificate) -> Life:
 
 
 def is_due(certificate: Life, authority: Life, lasting: timedelta, now_ms: int) -> bool:
-    """Whether a node's certificate is to be renewed now, when one made now would last `lasting`.
+    """Returns whether to renew a node's certificate now, given the configured lifetime `lasting`.
 
-    Also when it lasts longer than it should: the setting was shortened, or it predates short lifetimes. Not
-    when a new one would expire with its authority as this one does.
+    A certificate that lasts longer than that is also renewed, for example after the setting was shortened. Renewal is
+    skipped if the CA's expiry would keep a new certificate from lasting longer.
     """
     left = timedelta(seconds=certificate.seconds_left(now_ms))
     reachable = min(lasting, timedelta(seconds=authority.seconds_left(now_ms)))

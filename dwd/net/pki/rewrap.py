@@ -29,7 +29,7 @@ class Rewrapper:
         }
 
     def is_current(self, box: bytes) -> bool:
-        """Raises Corrupt."""
+        """Returns whether the box is encrypted with the active key. Raises Corrupt."""
         return box_version(box) == self._ring.active_version
 
     def authority_key(self, box: bytes) -> bytes:

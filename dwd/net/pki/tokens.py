@@ -1,4 +1,4 @@
-"""The join token: one printable string that lets a machine become a node, for a while.
+"""Encodes and decodes join tokens, the short-lived strings that let a machine join the cluster.
 
     "dwd1." + base64url, unpadded, of
     [16 cluster id][8 expiry, Unix ms][1 count] count x [1 length][address]
@@ -54,7 +54,7 @@ class JoinToken:
 
 
 def encode_token(credential: Credential, addresses: tuple[str, ...]) -> str:
-    """The printable token. Raises InvalidArgument for no or too many addresses."""
+    """Returns the token as text. Raises InvalidArgument for no or too many addresses."""
     if not 1 <= len(addresses) <= ADDRESSES_MAX or any(not 1 <= len(a.encode()) <= 255 for a in addresses):
         raise InvalidArgument("token.addresses", f"a join token must contain 1 to {ADDRESSES_MAX} addresses")
     peer = parse_identity(credential.certificate, credential.cluster_id)
@@ -73,8 +73,8 @@ def encode_token(credential: Credential, addresses: tuple[str, ...]) -> str:
 
 
 def decode_token(text: str, *, clock: Clock) -> JoinToken:
-    """Raises InvalidArgument: not a token, of another version, cut off or mistyped, expired."""
-    token = _parse(_payload("".join(text.split())))
+    """Parses a token. Raises InvalidArgument if it is malformed, damaged, expired or of another version."""
+    token = _parse(_decode_payload("".join(text.split())))
     late_seconds = (clock.unix_ms() - token.expires_unix_ms) / 1000
     if late_seconds >= 0:
         raise InvalidArgument(
@@ -87,10 +87,10 @@ def decode_token(text: str, *, clock: Clock) -> JoinToken:
 
 def cluster_of_token(text: str) -> ClusterId:
     """Returns the token's cluster, even if expired. Raises InvalidArgument unless it is whole and of this version."""
-    return _parse(_payload("".join(text.split()))).cluster_id
+    return _parse(_decode_payload("".join(text.split()))).cluster_id
 
 
-def _payload(text: str) -> bytes:
+def _decode_payload(text: str) -> bytes:
     match = _ANY_PREFIX.match(text)
     if match is None or len(text) > TOKEN_CHARS_MAX:
         raise InvalidArgument(
@@ -106,31 +106,31 @@ def _payload(text: str) -> bytes:
     try:
         content = base64.b64decode(body + "=" * (-len(body) % 4), altchars=b"-_", validate=True)
     except binascii.Error as error:
-        raise _cut_off() from error
+        raise _damaged_token_error() from error
     payload, checksum = content[: -_CHECKSUM.size], content[-_CHECKSUM.size :]
     if len(content) <= _CHECKSUM.size or _CHECKSUM.unpack(checksum)[0] != google_crc32c.value(payload):
-        raise _cut_off()
+        raise _damaged_token_error()
     return payload
 
 
 def _parse(payload: bytes) -> JoinToken:
     try:
         cluster, expires, count = _FIXED.unpack_from(payload)
-        at = _FIXED.size
+        offset = _FIXED.size
         addresses = []
         for _ in range(count):
-            length = payload[at]
-            addresses.append(payload[at + 1 : at + 1 + length].decode())
-            at += 1 + length
+            length = payload[offset]
+            addresses.append(payload[offset + 1 : offset + 1 + length].decode())
+            offset += 1 + length
         certificates = []
         for _ in range(2):
-            (length,) = _LENGTH.unpack_from(payload, at)
-            at += _LENGTH.size
-            certificates.append(certificate_pem(load_certificate(payload[at : at + length])))
-            at += length
-        key = ec.derive_private_key(int.from_bytes(payload[at:], "big"), CURVE())
+            (length,) = _LENGTH.unpack_from(payload, offset)
+            offset += _LENGTH.size
+            certificates.append(certificate_pem(load_certificate(payload[offset : offset + length])))
+            offset += length
+        key = ec.derive_private_key(int.from_bytes(payload[offset:], "big"), CURVE())
     except (struct.error, IndexError, ValueError) as error:
-        raise _cut_off() from error
+        raise _damaged_token_error() from error
     cluster_id = ClusterId(cluster.hex())
     if parse_identity(certificates[1], cluster_id).kind is not PeerKind.JOIN:
         raise InvalidArgument("token.malformed", "the token's certificate is not a join certificate")
@@ -140,7 +140,7 @@ def _parse(payload: bytes) -> JoinToken:
     return JoinToken(addresses=tuple(addresses), expires_unix_ms=expires, credential=credential)
 
 
-def _cut_off() -> InvalidArgument:
+def _damaged_token_error() -> InvalidArgument:
     return InvalidArgument(
         "token.damaged", "the join token is truncated or mistyped", hint="copy the whole token; it contains no spaces"
     )

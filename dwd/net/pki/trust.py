@@ -1,7 +1,7 @@
-"""Which authorities are trusted: one PEM file that holds them all, the one that signs first.
+"""Handles the PEM bundle of trusted CAs, in which the signing CA comes first.
 
-While an authority is being replaced there are two, and whoever is asked trusts certificates of either. An authority is
-named by the first 16 hex digits of the SHA-256 of its certificate.
+During a rotation it has two CAs, and certificates from either are trusted. A CA's name is the first 16 hex digits of
+its certificate's SHA-256.
 """
 
 from __future__ import annotations
@@ -23,17 +23,19 @@ AUTHORITIES_MAX = 8
 def authorities_of(bundle: bytes) -> tuple[x509.Certificate, ...]:
     """Returns the authorities in a PEM bundle. Raises Unauthenticated if it is malformed, empty or has too many."""
     try:
-        found = x509.load_pem_x509_certificates(bundle)
+        authorities = x509.load_pem_x509_certificates(bundle)
     except ValueError as error:
         raise Unauthenticated("security.bad_certificate", f"invalid PEM certificates: {error}") from error
-    if not 1 <= len(found) <= AUTHORITIES_MAX:
-        raise Unauthenticated("security.bad_certificate", f"found {len(found)} CAs, expected 1 to {AUTHORITIES_MAX}")
-    return tuple(found)
+    if not 1 <= len(authorities) <= AUTHORITIES_MAX:
+        raise Unauthenticated(
+            "security.bad_certificate", f"found {len(authorities)} CAs, expected 1 to {AUTHORITIES_MAX}"
+        )
+    return tuple(authorities)
 
 
 def bundle_of(certificates: Iterable[bytes]) -> bytes:
-    """One bundle of these certificates (PEM), in their order and each once."""
-    return b"".join(dict.fromkeys(certificate_pem(load_certificate(one)) for one in certificates))
+    """Joins certificates into a PEM bundle, in order and without duplicates."""
+    return b"".join(dict.fromkeys(certificate_pem(load_certificate(pem)) for pem in certificates))
 
 
 def authority_name(certificate: bytes | x509.Certificate) -> str:
@@ -43,7 +45,7 @@ def authority_name(certificate: bytes | x509.Certificate) -> str:
 
 def authority_names(bundle: bytes) -> tuple[str, ...]:
     """The names of all authorities in a bundle, in its order."""
-    return tuple(authority_name(one) for one in authorities_of(bundle))
+    return tuple(authority_name(authority) for authority in authorities_of(bundle))
 
 
 def issuer_in(certificate: bytes | x509.Certificate, bundle: bytes) -> x509.Certificate | None:

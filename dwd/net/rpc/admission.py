@@ -14,17 +14,19 @@ Behaviour = Callable[[Any, Any], Any]
 
 
 class Admission(Protocol):
-    """Decided by the composition of the node, from membership and the method's service."""
+    """Authorizes calls, based on cluster membership and the method's service."""
 
     def check(self, peer: Peer, method: str) -> None:
-        """`method` is gRPC's full name, "/dwd.raft.v1.Raft/Stream". Raises PermissionDenied, and Unavailable where it
-        cannot be told now. Must not block: it is asked again every second for each stream that is open.
+        """Raises PermissionDenied if the peer may not call `method`, or Unavailable if that cannot be determined now.
+
+        `method` is a full name such as "/dwd.raft.v1.Raft/Stream". The check must not block, because it repeats every
+        second for each open stream.
         """
         ...
 
 
 class Bearers(Protocol):
-    """Tells callers by their tokens, for a server that asks for no certificates. Must not block."""
+    """Authenticates callers by bearer token, for a server without client certificates. Must not block."""
 
     def identify(self, authorization: str) -> Peer:
         """Returns who sent this header. Raises Unauthenticated, Unavailable."""
@@ -39,19 +41,19 @@ class CallInterceptor(Protocol):
     """Passes the calls of operators through the middleware's checks and observers."""
 
     def wrap(self, method: str, behaviour: Behaviour, *, takes_stream: bool) -> Behaviour:
-        """Returns what is to run for each admitted call. It is asked once for a method."""
+        """Returns the handler for admitted calls. It is called once per method."""
         ...
 
     async def refuse(
         self, method: str, context: Any, peer: Peer | None, error: DwError, message: Any = None
     ) -> DwError:
-        """Is told of a call that was not admitted, with its message if read. Returns the error for its caller."""
+        """Reports a rejected call, with its message if that was read. Returns the error to send."""
         ...
 
 
 @frozen
 class Limits:
-    """Over these, a call is refused with Busy before anything is done for it."""
+    """The server's limits. A call beyond them fails with Busy before any work is done."""
 
     calls_max: int = 2_000
     """Calls of all peers at once, streams included."""

@@ -1,4 +1,4 @@
-"""Calling: a deadline on every call, DwError instead of gRPC's errors."""
+"""Makes gRPC calls with a deadline, and converts their errors to DwError."""
 
 from __future__ import annotations
 
@@ -27,9 +27,9 @@ async def call(
     mutation: bool,
     metadata: tuple[tuple[str, str], ...] | None = None,
 ) -> Answer:
-    """One unary call. Raises DwError; with `mutation`, OutcomeUnknown when the peer may have acted on it.
+    """Makes a unary call. Raises DwError, or OutcomeUnknown if the peer may have applied a `mutation`.
 
-    `seconds` is what is left of the caller's deadline; when nothing is, DeadlineExceeded, and nothing is sent.
+    `seconds` is the time remaining. If none remains, it raises DeadlineExceeded without sending.
     """
     if seconds <= 0:
         raise DeadlineExceeded("rpc.deadline", "the deadline expired before another node was called")
@@ -45,7 +45,7 @@ async def call(
 
 @contextmanager
 def translated(*, sent: bool) -> Iterator[None]:
-    """Errors of gRPC inside become DwErrors: for streams, which a caller reads and writes step by step."""
+    """Converts gRPC errors in the block to DwError. Use it around reads and writes of a stream."""
     try:
         yield
     except grpc.RpcError as error:

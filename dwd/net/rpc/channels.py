@@ -37,7 +37,7 @@ CHANNELS_MAX = 10_000
 CLOSE_GRACE_SECONDS = 1.0
 TUNING_PAUSE_SECONDS = 1.0
 TUNNEL = "unix-abstract:"
-"""How the address of a node begins while it is not reached directly (`dwd.net.rpc.routes`)."""
+"""The address prefix of a node that is reached through a tunnel (`dwd.net.rpc.routes`)."""
 
 _log = structlog.get_logger("dwd.rpc")
 
@@ -52,7 +52,7 @@ class ChannelKind(Enum):
 
 
 class Directory(Protocol):
-    """Where nodes are."""
+    """Looks up the addresses of nodes."""
 
     def address(self, node_id: NodeId) -> str:
         """`host:port` of the node's gRPC listener. Raises NotFound. Must not block."""
@@ -60,13 +60,13 @@ class Directory(Protocol):
 
 
 @frozen
-class _Kept:
+class _CachedChannel:
     address: str
     channel: grpc.aio.Channel
 
 
 class Channels:
-    """Owned by one event loop. `on_silence` hears what `suspect` is told."""
+    """The channel cache of one event loop. `suspect` forwards its reports to `on_silence`."""
 
     def __init__(
         self,
@@ -78,7 +78,7 @@ class Channels:
         self._on_silence = on_silence
         self.credential, self._credentials = credential, channel_credentials(credential)
         self._directory = directory
-        self._kept: dict[tuple[str, ChannelKind], _Kept] = {}
+        self._kept: dict[tuple[str, ChannelKind], _CachedChannel] = {}
         self._tasks = Tasks("rpc.channels", _task_failed)
         self._closed = False
         self._to_tune: set[str] = set()
@@ -86,28 +86,28 @@ class Channels:
 
     def to(self, node_id: NodeId, lane: ChannelKind = ChannelKind.URGENT) -> grpc.aio.Channel:
         """The channel to a node. Raises NotFound for a node the directory does not know."""
-        return self._channel(node_server_name(node_id), self._directory.address(node_id), lane)
+        return self._get_or_open(node_server_name(node_id), self._directory.address(node_id), lane)
 
     def to_address(self, address: str) -> grpc.aio.Channel:
         """The channel to whichever node of the cluster listens at `address`: for bootstrap."""
-        return self._channel(NODE_DOMAIN, address, ChannelKind.URGENT, key=f"any@{address}")
+        return self._get_or_open(NODE_DOMAIN, address, ChannelKind.URGENT, key=f"any@{address}")
 
     def suspect(self, node_id: NodeId, *, suddenly: bool = False) -> None:
-        """Says that a node does not answer, so that another route is looked for. Saying it often costs nothing."""
+        """Reports that a node is unresponsive, which starts a search for another route. Repeated calls are cheap."""
         self._on_silence(node_id, suddenly)
 
     def expect_loss(self, *addresses: str) -> None:
-        """Has TCP retransmit sooner on the connections to these listeners (`dwd.net.rpc.channels`)."""
+        """Makes TCP retransmit sooner on connections to these addresses. See `retransmit_sooner`."""
         self._to_tune.update(addresses)
         if self._to_tune and not self._closed and (self._tuning is None or self._tuning.done()):
             self._tuning = self._tasks.spawn(self._tune(), name="tune")
 
     def address(self, node_id: NodeId) -> str:
-        """Where `to` would call the node. Raises NotFound."""
+        """Returns the address used to call the node. Raises NotFound."""
         return self._directory.address(node_id)
 
     def leads_to(self, node_id: NodeId) -> str | None:
-        """Where `to` would call the node; None for one the directory does not know."""
+        """Returns the address used to call the node, or None if the node is unknown."""
         try:
             return self._directory.address(node_id)
         except NotFound:
@@ -115,8 +115,9 @@ class Channels:
 
     @asynccontextmanager
     async def once(self, address: str, node_id: NodeId | None = None) -> AsyncIterator[grpc.aio.Channel]:
-        """A connection that is closed after use, to that node at `address`, or to whichever node of the cluster is
-        there. Its host name is resolved again.
+        """Yields a temporary channel to `address`, resolving its host name again.
+
+        The peer must be `node_id` if given, or else any node of the cluster.
         """
         if self._closed:
             raise Unavailable("rpc.stopping", "this node is stopping")
@@ -130,47 +131,47 @@ class Channels:
     def forget(self, node_id: NodeId, *, leave_seconds: float = CLOSE_GRACE_SECONDS) -> None:
         """Close the channels to a node that was removed, or is reached by another route now."""
         for lane in ChannelKind:
-            kept = self._kept.pop((node_server_name(node_id), lane), None)
-            if kept is not None:
-                self._close_later(kept, leave_seconds)
+            cached = self._kept.pop((node_server_name(node_id), lane), None)
+            if cached is not None:
+                self._close_later(cached, leave_seconds)
 
     def renew(self, credential: Credential, *, leave_seconds: float = CLOSE_GRACE_SECONDS) -> None:
-        """Use a new certificate for every connection from now on: all channels are replaced.
+        """Replaces all channels so that they use a new certificate.
 
-        Calls and streams on the old channels go on, for at most `leave_seconds`: whoever keeps a stream for long asks
-        `moved` before it uses it again.
+        Calls on old channels continue for up to `leave_seconds`. Owners of long-lived streams must check `moved` before
+        each use.
         """
         self.credential, self._credentials = credential, channel_credentials(credential)
-        for kept in self._kept.values():
-            self._close_later(kept, leave_seconds)
+        for cached in self._kept.values():
+            self._close_later(cached, leave_seconds)
         self._kept.clear()
 
     def moved(self, node_id: NodeId, lane: ChannelKind, channel: grpc.aio.Channel) -> bool:
-        """Whether calls to the node go elsewhere now: its address changed, or this node has a new certificate."""
-        kept = self._kept.get((node_server_name(node_id), lane))
-        return kept is None or kept.channel is not channel
+        """Returns whether `channel` was replaced, because the node's address or this node's certificate changed."""
+        cached = self._kept.get((node_server_name(node_id), lane))
+        return cached is None or cached.channel is not channel
 
     async def close(self) -> None:
         """Close all channels; calls in progress are cancelled. Safe to call twice."""
         self._closed = True
-        kept, self._kept = self._kept, {}
-        for one in kept.values():
-            await one.channel.close()
+        cache, self._kept = self._kept, {}
+        for cached in cache.values():
+            await cached.channel.close()
         await self._tasks.close()
 
-    def _channel(self, server_name: str, address: str, lane: ChannelKind, *, key: str = "") -> grpc.aio.Channel:
-        place = (key or server_name, lane)
-        kept = self._kept.get(place)
-        if kept is not None and kept.address == address:
-            return kept.channel
+    def _get_or_open(self, server_name: str, address: str, lane: ChannelKind, *, key: str = "") -> grpc.aio.Channel:
+        cache_key = (key or server_name, lane)
+        cached = self._kept.get(cache_key)
+        if cached is not None and cached.address == address:
+            return cached.channel
         if self._closed:
             raise Unavailable("rpc.stopping", "this node is stopping")
-        if kept is not None:
-            self._close_later(kept)
+        if cached is not None:
+            self._close_later(cached)
         elif len(self._kept) >= CHANNELS_MAX:
             raise Busy("rpc.too_many_channels", f"this node has {CHANNELS_MAX} channels open")
         channel = grpc.aio.secure_channel(address, self._credentials, options=channel_options(server_name))
-        self._kept[place] = _Kept(address=address, channel=channel)
+        self._kept[cache_key] = _CachedChannel(address=address, channel=channel)
         return channel
 
     async def _tune(self) -> None:
@@ -179,8 +180,8 @@ class Channels:
             await asyncio.to_thread(retransmit_sooner, addresses)
             await asyncio.sleep(TUNING_PAUSE_SECONDS)
 
-    def _close_later(self, kept: _Kept, seconds: float = CLOSE_GRACE_SECONDS) -> None:
-        _ = self._tasks.spawn(kept.channel.close(seconds), name=f"close {kept.address}")
+    def _close_later(self, cached: _CachedChannel, seconds: float = CLOSE_GRACE_SECONDS) -> None:
+        _ = self._tasks.spawn(cached.channel.close(seconds), name=f"close {cached.address}")
 
 
 def channel_credentials(credential: Credential) -> grpc.ChannelCredentials:
@@ -211,19 +212,19 @@ def retransmit_sooner(addresses: Iterable[str]) -> None:
     with suppress(OSError):  # no descriptor is left for the listing
         for entry in Path("/proc/self/fd").iterdir():
             with suppress(OSError):  # it is no TCP socket, it was closed, or the kernel lacks the option
-                _change(int(entry.name), ports)
+                _tune_socket(int(entry.name), ports)
 
 
-def _change(descriptor: int, ports: set[int]) -> None:
-    found = socket.socket(fileno=descriptor)
+def _tune_socket(descriptor: int, ports: set[int]) -> None:
+    sock = socket.socket(fileno=descriptor)
     try:
-        if _port(found.getsockname()) in ports or _port(found.getpeername()) in ports:
-            found.setsockopt(socket.IPPROTO_TCP, TCP_THIN_LINEAR_TIMEOUTS, 1)
-            found.setsockopt(socket.IPPROTO_TCP, TCP_RTO_MIN_US, TIMEOUT_MICROSECONDS_MIN)
+        if _get_port(sock.getsockname()) in ports or _get_port(sock.getpeername()) in ports:
+            sock.setsockopt(socket.IPPROTO_TCP, TCP_THIN_LINEAR_TIMEOUTS, 1)
+            sock.setsockopt(socket.IPPROTO_TCP, TCP_RTO_MIN_US, TIMEOUT_MICROSECONDS_MIN)
     finally:
-        _ = found.detach()
+        _ = sock.detach()
 
 
-def _port(address: object) -> int | None:
-    """The address of a Unix socket is a path."""
+def _get_port(address: object) -> int | None:
+    """Returns the port, or None for a Unix socket's address."""
     return address[1] if isinstance(address, tuple) else None

@@ -27,7 +27,7 @@ from dwd.runtime.observability.metrics import Audience
 from dwd.runtime.tasks import Tasks
 
 CONNECT_SECONDS = 1.5
-"""A firewall that drops packets holds a new stream up for so long. A write gives a silent device up after 2 s."""
+"""How long a firewall that drops packets can delay a new stream. Writes abandon a silent device after 2 s."""
 RETRY_SECONDS_MIN = 30.0
 RETRY_SECONDS_MAX = 3_600.0
 """A stream on gRPC keeps trying for a bulk socket. Its pause doubles each time, within these bounds."""
@@ -52,11 +52,11 @@ class BulkDialer:
 
     def __init__(self, channels: Channels, mode: BulkMode = BulkMode.OFF, detour: Detour | None = None) -> None:
         self._channels, self._mode = channels, mode
-        self._place = detour or self._beside_grpc
+        self._place = detour or self._resolve_bulk_address
         self._calls: set[object] = set()
         self.has_parts: set[NodeId] = set()
-        """The nodes on which a stream had better name its `part`, because that has a process of its own."""
-        self._tasks = Tasks("rpc.bulk.dialer", _failed)
+        """The nodes that run a process per device. A stream to them should name its device as `part`."""
+        self._tasks = Tasks("rpc.bulk.dialer", _log_failure)
 
     def open(
         self, node: NodeId, *, lane: str, otherwise: str, retire: Retire | None = None, part: int = 0
@@ -72,7 +72,7 @@ class BulkDialer:
         self, node: NodeId, part: int, methods: tuple[str, str], retire: Retire | None, ending: ExitStack
     ) -> Opened[Buffer]:
         lane, otherwise = methods
-        ask = partial(self._ask_for_lane, node, part, lane)
+        ask = partial(self._request_socket, node, part, lane)
         if (opened := await ask(ending)) is not None:
             _OPENED.add(1, way=self._mode.value)
             return opened
@@ -81,17 +81,17 @@ class BulkDialer:
         call = self._call(node, otherwise)
         ending.callback(call.cancel)
         if retire is not None and self._mode is not BulkMode.OFF:
-            ending.callback(self._tasks.spawn(_try_again(ask, retire), name="retry").cancel)
+            ending.callback(self._tasks.spawn(_retry_bulk_socket(ask, retire), name="retry").cancel)
         _OPENED.add(1, way="grpc")
         return GrpcStream[Buffer](call)
 
     def _call(self, node: NodeId, method: str, part: int = 0) -> Any:
-        """Look the channel up for each call: one that a new certificate has replaced meanwhile takes no more."""
+        """Starts a streaming call. It looks up the channel each time, because certificate renewal replaces channels."""
         return self._channels.to(node, ChannelKind.BULK).stream_stream(method)(
             metadata=[(PART, hex_id(part))] if part else None
         )
 
-    async def _ask_for_lane(self, node: NodeId, part: int, lane: str, ending: ExitStack) -> _BulkSocket | None:
+    async def _request_socket(self, node: NodeId, part: int, lane: str, ending: ExitStack) -> _BulkSocket | None:
         if (
             self._mode is BulkMode.OFF
             or len(self._calls) >= lanes_max()
@@ -131,7 +131,7 @@ class BulkDialer:
             lane.cut()
         return _BulkSocket(lane, GrpcStream(call))
 
-    def _beside_grpc(self, node: NodeId, port: int) -> tuple[str, int]:
+    def _resolve_bulk_address(self, node: NodeId, port: int) -> tuple[str, int]:
         address = self._channels.leads_to(node)
         if address is None:
             raise Unavailable("bulk.no_address", "the node's address is no longer known")
@@ -156,7 +156,7 @@ class _BulkSocket:
 
 
 class LazyStream:
-    """A carrier that connects when it is first used. `connect` notes on a stack what `cut` has to end."""
+    """A carrier that connects on first use. `connect` registers its cleanup on an ExitStack, which `cut` closes."""
 
     def __init__(self, connect: Callable[[ExitStack], Awaitable[Opened[Buffer]]]) -> None:
         self._connect = connect
@@ -166,19 +166,19 @@ class LazyStream:
         self._is_cut = False
 
     async def read(self) -> Buffer | None:
-        return await (self._inner or await self._connected()).read()
+        return await (self._inner or await self._ensure_connected()).read()
 
     async def write(self, message: Buffer | Scattered) -> None:
-        await (self._inner or await self._connected()).write(message)
+        await (self._inner or await self._ensure_connected()).write(message)
 
     async def finish(self) -> None:
-        await (await self._connected()).finish()
+        await (await self._ensure_connected()).finish()
 
     def cut(self) -> None:
         self._is_cut = True
         self._ending.close()
 
-    async def _connected(self) -> Opened[Buffer]:
+    async def _ensure_connected(self) -> Opened[Buffer]:
         async with self._connecting:
             try:
                 if self._inner is None and not self._is_cut:
@@ -191,16 +191,16 @@ class LazyStream:
         return self._inner
 
 
-async def _try_again(ask: Callable[[ExitStack], Awaitable[_BulkSocket | None]], retire: Retire) -> None:
-    """Try beside the stream, so that no request waits for a port that stays barred."""
-    pause, found = RETRY_SECONDS_MIN, False
-    while not found:
+async def _retry_bulk_socket(ask: Callable[[ExitStack], Awaitable[_BulkSocket | None]], retire: Retire) -> None:
+    """Retries for a bulk socket in the background, so that no request waits for a blocked port. Then calls `retire`."""
+    pause, connected = RETRY_SECONDS_MIN, False
+    while not connected:
         await asyncio.sleep(pause)
         pause = backoff.doubled(pause, RETRY_SECONDS_MIN, RETRY_SECONDS_MAX)
         with ExitStack() as trial, suppress(DwError):
-            found = await ask(trial) is not None
+            connected = await ask(trial) is not None
     retire()
 
 
-def _failed(task: str, error: BaseException) -> None:
+def _log_failure(task: str, error: BaseException) -> None:
     _log.error("a bulk connection attempt failed", task=task, exc_info=error)

@@ -41,8 +41,8 @@ async def connect(
     """Returns the carrier and the greeting. The server's certificate must have `name`. Raises OSError, DwError."""
     loop = asyncio.get_running_loop()
     family, *_, address = (await loop.getaddrinfo(host, port, type=socket.SOCK_STREAM))[0]
-    with ExitStack() as failed:
-        connection = failed.enter_context(socket.socket(family, socket.SOCK_STREAM | socket.SOCK_NONBLOCK))
+    with ExitStack() as cleanup:
+        connection = cleanup.enter_context(socket.socket(family, socket.SOCK_STREAM | socket.SOCK_NONBLOCK))
         connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         await loop.sock_connect(connection, address)
         await loop.sock_sendall(connection, SHOWN.pack(TICKET_BYTES, ticket))
@@ -51,42 +51,42 @@ async def connect(
         else:
             carrier = SocketCarrier()
             await tls_transport.connect(carrier, connection, _client_context(credential), name)
-        failed.callback(carrier.cut)
+        cleanup.callback(carrier.cut)
         greeting = bytes(await carrier.read() or b"")
-        _ = failed.pop_all()
+        _ = cleanup.pop_all()
     return carrier if credential else Checksummed(carrier), greeting
 
 
 async def read_ticket(connection: socket.socket) -> bytes:
     """Reads nothing beyond the ticket. Raises OSError."""
-    shown = b""
-    while missing := SHOWN.size - len(shown):
+    received = b""
+    while missing := SHOWN.size - len(received):
         if not (piece := await asyncio.get_running_loop().sock_recv(connection, missing)):
             raise ConnectionResetError("closed before a ticket was presented")
-        shown += piece
-    return shown[-TICKET_BYTES:]
+        received += piece
+    return received[-TICKET_BYTES:]
 
 
 async def accept(
     connection: socket.socket, credential: Credential | None, caller: bytes, *, has_parts: bool = False
 ) -> Opened[Buffer]:
     """Takes over a connection whose ticket was read. `caller` is a certificate in PEM. Raises OSError, DwError."""
-    with ExitStack() as failed:
-        failed.callback(REFUSED.add, 1)
-        own = failed.enter_context(socket.socket(fileno=connection.detach()))
-        own.setblocking(False)
+    with ExitStack() as cleanup:
+        cleanup.callback(REFUSED.add, 1)
+        sock = cleanup.enter_context(socket.socket(fileno=connection.detach()))
+        sock.setblocking(False)
         if credential is None:
-            carrier = await SocketCarrier.over(own)
+            carrier = await SocketCarrier.over(sock)
         else:
             carrier, context = SocketCarrier(), _server_context(credential)
-            await tls_transport.accept(carrier, own, context, ssl_handshake_timeout=TICKET_SECONDS)
-        failed.callback(carrier.cut)
+            await tls_transport.accept(carrier, sock, context, ssl_handshake_timeout=TICKET_SECONDS)
+        cleanup.callback(carrier.cut)
         if credential is not None:
             presented = carrier.transport.get_extra_info("ssl_object")
             if presented is None or presented.getpeercert(True) != ssl.PEM_cert_to_DER_cert(caller.decode()):
                 raise PermissionDenied("bulk.bad_ticket", "the ticket was issued for another certificate")
         await carrier.write(HAS_PARTS if has_parts else b"")
-        _ = failed.pop_all()
+        _ = cleanup.pop_all()
     return carrier if credential else Checksummed(carrier)
 
 

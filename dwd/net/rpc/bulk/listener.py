@@ -1,4 +1,4 @@
-"""The serving end of bulk sockets: a gRPC method that hands out tickets, and the port where they are shown.
+"""Serves bulk sockets: a gRPC method issues tickets, and a port accepts the connections that present them.
 
 Strangers get little: the port closes every connection at once unless a ticket is out, and handshakes are bounded in
 number and time. At worst they make a stream run over gRPC.
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 
 HANDSHAKES_MAX = 64
 PAUSE_SECONDS = 0.2
-"""How long nothing is accepted after the system had no descriptor."""
+"""How long accepting pauses after an error, such as running out of descriptors."""
 
 _log = structlog.get_logger("dwd.rpc")
 
@@ -50,7 +50,7 @@ class BulkListener:
             raise cannot_listen(f"{host}:{port}") from error
         self._socket.setblocking(False)
         self.port: int = self._socket.getsockname()[1]
-        self._tasks = Tasks("rpc.bulk", _failed)
+        self._tasks = Tasks("rpc.bulk", _log_failure)
         _ = self._tasks.spawn(self._accept(), name="accept")
 
     async def serve(
@@ -74,11 +74,11 @@ class BulkListener:
     @asynccontextmanager
     async def admit(self, context: Context) -> AsyncIterator[socket.socket]:
         """Offers the caller a ticket, and yields the connection that presents it. Raises Busy, Unavailable."""
-        with self._tickets.issue(_host_of(context)) as (ticket, shown):
+        with self._tickets.issue(_get_peer_host(context)) as (ticket, redeemed):
             try:
                 async with asyncio.timeout(TICKET_SECONDS):
                     await context.write(OFFER.pack(self.port, ticket))
-                    connection = await shown
+                    connection = await redeemed
             except TimeoutError:
                 raise Unavailable("bulk.ticket_expired", "the ticket was not presented in time") from None
             yield connection
@@ -119,10 +119,10 @@ class BulkListener:
             _log.debug("a connection to the bulk port was refused", error=str(error))
 
 
-def _host_of(context: Context) -> str:
+def _get_peer_host(context: Context) -> str:
     """Return the caller's IP address. gRPC writes it as `ipv4:10.0.0.1:7` or `ipv6:%5B::1%5D:7`."""
     return unquote(context.peer()).partition(":")[2].rpartition(":")[0].strip("[]")
 
 
-def _failed(task: str, error: BaseException) -> None:
+def _log_failure(task: str, error: BaseException) -> None:
     _log.error("the bulk port failed", task=task, exc_info=error)

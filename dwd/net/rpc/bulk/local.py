@@ -13,11 +13,11 @@ from dwd.net.rpc.exchange.socket_carrier import SocketCarrier
 async def local_stream(pass_on: Callable[[socket.socket], object], ending: ExitStack) -> SocketCarrier:
     """Returns one end of a socket pair, after `pass_on` has sent a copy of the other. Raises Unavailable."""
     try:
-        with ExitStack() as failed:
-            near, far = map(failed.enter_context, socket.socketpair())
+        with ExitStack() as cleanup:
+            near, far = map(cleanup.enter_context, socket.socketpair())
             with far:
                 pass_on(far)
-            _ = failed.pop_all()
+            _ = cleanup.pop_all()
     except OSError as error:
         raise Unavailable("gateway.no_stream", f"cannot open a stream within this node: {error.strerror}") from error
     carrier = await SocketCarrier.over(near)

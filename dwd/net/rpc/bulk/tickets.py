@@ -1,4 +1,4 @@
-"""Tickets: each lets the node that asked for it open one bulk socket, once and soon.
+"""Issues short-lived, single-use tickets, each of which lets the requesting node open one bulk socket.
 
 offer      [port u16][ticket (32)], big-endian
 """
@@ -24,13 +24,13 @@ TICKET_SECONDS = 5.0
 PART = "dwd-part"
 """The metadata with which a call asks for the process of one device."""
 HAS_PARTS = b"\1"
-"""The greeting of a node that has such processes."""
+"""The greeting of a node that runs a process per device."""
 OFFER = struct.Struct(f">H{TICKET_BYTES}s")
 SHOWN = struct.Struct(f">I{TICKET_BYTES}s")
 
 
 def lanes_max(descriptors: int = 0) -> int:
-    """Returns how many bulk sockets a process opens, and how many it serves, under this limit or its present one."""
+    """Returns the most bulk sockets per direction for this descriptor limit, or by default for the current one."""
     return min(LANES_MAX, max(LANES_MIN, (descriptors or resource.getrlimit(resource.RLIMIT_NOFILE)[0]) // 64))
 
 
@@ -42,7 +42,7 @@ class BulkMode(StrEnum):
     """Mutual TLS with the nodes' certificates."""
 
     def method(self, name: str) -> str:
-        """Returns the name of the gRPC method that offers such sockets, so that nodes of two modes use gRPC."""
+        """Returns this mode's gRPC method name. The names differ, so nodes with different modes fall back to gRPC."""
         return f"{name}Tls" if self is BulkMode.TLS else name
 
 
@@ -56,31 +56,31 @@ class Tickets:
     @property
     def outstanding(self) -> bool:
         """Whether any ticket is waiting to be shown."""
-        return any(not shown.done() for _, shown in self._issued.values())
+        return any(not redeemed.done() for _, redeemed in self._issued.values())
 
     @contextmanager
     def issue(self, host: str) -> Iterator[tuple[bytes, asyncio.Future[socket.socket]]]:
-        """Yield a ticket and the future connection that shows it. Both end with the context. Raises Busy.
+        """Yields a ticket and a future of the connection that presents it. Both end with the block. Raises Busy.
 
         `host` is the IP address from which it must be shown.
         """
         if len(self._issued) >= self._limit:
             raise Busy("bulk.too_many_lanes", f"this node has reached its limit of {self._limit} bulk connections")
         ticket = secrets.token_bytes(TICKET_BYTES)
-        shown: asyncio.Future[socket.socket] = asyncio.get_running_loop().create_future()
-        self._issued[ticket] = host, shown
+        redeemed: asyncio.Future[socket.socket] = asyncio.get_running_loop().create_future()
+        self._issued[ticket] = host, redeemed
         try:
-            yield ticket, shown
+            yield ticket, redeemed
         finally:
             del self._issued[ticket]
-            if shown.done() and not shown.cancelled():
-                shown.result().close()
+            if redeemed.done() and not redeemed.cancelled():
+                redeemed.result().close()
 
     def redeem(self, ticket: bytes, host: str, connection: socket.socket) -> None:
         """Hand the connection to the call that waits for it. Raises PermissionDenied."""
-        holder, shown = self._issued.get(ticket, (None, None))
-        if shown is None or shown.done() or holder != host:
+        holder, redeemed = self._issued.get(ticket, (None, None))
+        if redeemed is None or redeemed.done() or holder != host:
             raise PermissionDenied(
                 "bulk.bad_ticket", "the ticket is unknown, already used, expired, or for another host"
             )
-        shown.set_result(connection)
+        redeemed.set_result(connection)
