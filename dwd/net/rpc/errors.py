@@ -1,8 +1,8 @@
-"""Errors to gRPC status and back. One of the three tables that map the error tree outward.
+"""Converts DwError to a gRPC status and back.
 
-The status is for tools that only know gRPC; dwd's own clients read the error itself from the trailing metadata
-(`dwd.base.wire`). Where there is none (the connection broke, the deadline passed), what is left to say depends on
-whether the request may have reached the peer: `sent` is the caller's word for "this call can change state".
+The status is for generic gRPC tools. dwd's clients read the full error from the trailing metadata (`dwd.base.wire`). A
+broken connection or a timeout leaves no metadata. The error then depends on `sent`, which the caller sets if the
+request may have changed the peer's state.
 """
 
 from __future__ import annotations
@@ -50,10 +50,13 @@ _REFUSED: dict[grpc.StatusCode, tuple[type[DwError], str]] = {
 _BROKEN = (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.CANCELLED)
 _TOO_LARGE = "larger than max"
 _ANSWER_TOO_LARGE = ("CLIENT: Received", "SERVER: Sent")
-"""Then the call was carried out, and only its answer did not fit."""
+"""These messages mean that the call ran, and only its response was too large."""
 _NEVER_SENT = ("failed to connect to all addresses", "connections to all backends failing")
-"""How gRPC words that no connection could be made. If a later gRPC words it otherwise, mutations are reported as
-OutcomeUnknown instead of Unavailable: safe, and a test notices."""
+"""gRPC's messages for a failure to connect.
+
+If a later gRPC rewords them, mutations report OutcomeUnknown instead of Unavailable. That is safe, and a test detects
+it.
+"""
 _UNTRUSTED = ("CERTIFICATE", "andshake", "certificate", "Hostname Verification")
 _INTERRUPTED = ("Handshake read failed", "Handshake write failed", "Handshake timed out")
 """These say nothing about certificates. A proxy whose server is down causes them."""
@@ -76,7 +79,7 @@ async def abort(context: grpc.aio.ServicerContext[Any, Any], error: DwError) -> 
 
 
 def translate(error: grpc.RpcError, *, sent: bool) -> DwError:
-    """What a failed call means. `sent`: the request may have reached the peer and can change state there."""
+    """Converts a failed call to a DwError. Set `sent` if the request may have changed the peer's state."""
     status, details, carried = _parts(error)
     if carried is not None:
         if sent and status is grpc.StatusCode.INTERNAL and type(carried) is DwError:
@@ -90,11 +93,11 @@ def translate(error: grpc.RpcError, *, sent: bool) -> DwError:
                 hint="check that both sides belong to the same cluster, and have valid certificates and correct clocks",
             )
         return errors.Unavailable("rpc.unreachable", f"the node is unreachable: {details}")
-    return _without_word(status, details, sent=sent)
+    return _translate_status(status, details, sent=sent)
 
 
-def _without_word(status: grpc.StatusCode, details: str, *, sent: bool) -> DwError:
-    """The peer said nothing of its own: gRPC, or the lack of an answer, speaks."""
+def _translate_status(status: grpc.StatusCode, details: str, *, sent: bool) -> DwError:
+    """Converts a bare gRPC status, for a call that returned no DwError in its metadata."""
     refused = _REFUSED.get(status)
     if refused is not None:
         kind, code = refused

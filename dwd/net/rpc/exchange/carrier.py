@@ -1,4 +1,4 @@
-"""What an exchange needs of the wire, and of the form its messages have on it.
+"""Defines the transport (`Carrier`) and encoding (`Codec`) interfaces of a multiplexed stream.
 
 Implementations of `Carrier`: gRPC streams (`dwd.net.rpc.exchange.grpc_carriers`), a pair in memory and a faulty one
 (`tests/fakes/carriers.py`). `tests/contract/test_carriers.py` holds what all of them keep.
@@ -17,26 +17,25 @@ In_co = TypeVar("In_co", covariant=True)
 
 
 class Carrier(Protocol[Message]):
-    """One stream of messages each way, in order and whole. One reader and one writer use it at a time."""
+    """A bidirectional, ordered stream of messages, for one reader and one writer at a time."""
 
     async def read(self) -> Message | None:
-        """Return the next message; None when the peer has finished. Raises Unavailable, and what the peer ended the
-        stream with.
-        """
+        """Returns the next message, or None once the peer has finished. Raises Unavailable or the peer's error."""
         ...
 
     async def write(self, message: Message | Scattered) -> None:
-        """Return when the carrier takes the next message: a peer that does not read holds this up. Raises Unavailable:
-        the stream is over, and nobody knows whether the message arrived.
+        """Writes a message, waiting if the peer is not reading.
+
+        Raises Unavailable if the stream has ended. The message may or may not have arrived.
         """
         ...
 
 
 class Opened(Carrier[Message], Protocol[Message]):
-    """The end of a carrier that opened it. The other end is over when whoever serves it returns."""
+    """The client end of a carrier. The server end closes when its handler returns."""
 
     async def finish(self) -> None:
-        """Write nothing more: the peer reads what was written, then None. Raises Unavailable."""
+        """Closes the sending side. The peer reads the remaining messages, then None. Raises Unavailable."""
         ...
 
     def cut(self) -> None:
@@ -45,10 +44,10 @@ class Opened(Carrier[Message], Protocol[Message]):
 
 
 class Codec(Protocol[Out_contra, In_co, Message]):
-    """The form of messages: many entries in one, each with its correlation."""
+    """Packs many entries into one message, each with its correlation ID."""
 
     def join(self, entries: Sequence[tuple[int, Out_contra]]) -> Message | Scattered: ...
 
     def split(self, message: Message) -> Sequence[tuple[int, In_co, int]]:
-        """Return (correlation, entry, bytes) of all entries; none where one is cut short. Raises Corrupt."""
+        """Returns (correlation ID, entry, size) for each entry. Raises Corrupt if any is truncated."""
         ...

@@ -55,18 +55,18 @@ class RpcClient(Generic[Q, A, T, Message]):
         self._unanswered, self._heard, self._pause = unanswered, heard, pause
         self._loop = asyncio.get_running_loop()
         self._core: ClientCore[Q, T, asyncio.Future[A]] = ClientCore(limits or ClientLimits())
-        self._over: asyncio.Future[DwError] = self._loop.create_future()
+        self._end_reason: asyncio.Future[DwError] = self._loop.create_future()
         self._wake: asyncio.Future[None] | None = None
         self._sweep: asyncio.TimerHandle | None = None
         self._sweep_at = NEVER
         self._watch = StallWatch(stall_seconds, self.end)
-        self._silent_looks = 0
+        self._silent_polls = 0
         self.has_answered = False
 
     @property
     def ended(self) -> bool:
         """Whether the stream is over."""
-        return self._over.done()
+        return self._end_reason.done()
 
     @property
     def waiting(self) -> Iterable[Request[Q, T, A]]:
@@ -100,9 +100,9 @@ class RpcClient(Generic[Q, A, T, Message]):
         return future
 
     def look(self) -> int:
-        """Returns how many calls in a row have found requests waiting, and no message since the call before."""
-        self._silent_looks = self._silent_looks + 1 if any(True for _ in self._core.waiting) else 0
-        return self._silent_looks
+        """Polls for silence. Returns the number of consecutive polls with requests pending and no message received."""
+        self._silent_polls = self._silent_polls + 1 if any(True for _ in self._core.waiting) else 0
+        return self._silent_polls
 
     def give_up(self, chosen: Callable[[Request[Q, T, A]], bool], why: DwError) -> None:
         """Fails the requests for which `chosen` returns true."""
@@ -116,8 +116,8 @@ class RpcClient(Generic[Q, A, T, Message]):
 
     def end(self, reason: DwError) -> None:
         """Aborts the stream, and fails all pending requests."""
-        if not self._over.done():
-            self._over.set_result(reason)
+        if not self._end_reason.done():
+            self._end_reason.set_result(reason)
         self._fail(self._core.break_off(), reason)
         if self._sweep is not None:
             self._sweep.cancel()
@@ -134,7 +134,7 @@ class RpcClient(Generic[Q, A, T, Message]):
                 tasks.spawn(self._read(carrier), name="read"),
                 tasks.spawn(self._write(carrier), name="write"),
             ]
-            reason = await self._over
+            reason = await self._end_reason
         except DwError as error:
             reason = error
         finally:
@@ -155,13 +155,13 @@ class RpcClient(Generic[Q, A, T, Message]):
             self.end(reason)
 
     def _deliver(self, message: Message) -> None:
-        core, heard, self._silent_looks, self.has_answered = self._core, self._heard, 0, True
+        core, heard, self._silent_polls, self.has_answered = self._core, self._heard, 0, True
         for correlation, answer, size in self._codec.split(message):
-            asked = core.answered(correlation, size)
+            pending = core.answered(correlation, size)
             if heard is not None:
-                heard(asked)
-            if asked is not None and not asked.waiter.done():
-                asked.waiter.set_result(answer)
+                heard(pending)
+            if pending is not None and not pending.waiter.done():
+                pending.waiter.set_result(answer)
         if core.queued:
             self._wake_up()
         self._end_if_finished()
@@ -190,11 +190,11 @@ class RpcClient(Generic[Q, A, T, Message]):
         if wake is not None and not wake.done():
             wake.set_result(None)
 
-    def _sweep_later(self, at: float, now: float) -> None:
+    def _sweep_later(self, deadline: float, now: float) -> None:
         if self._sweep is not None:
             self._sweep.cancel()
-        self._sweep_at = at
-        self._sweep = self._loop.call_later(max(at - now, SWEEP_SECONDS_MIN), self._sweep_now)
+        self._sweep_at = deadline
+        self._sweep = self._loop.call_later(max(deadline - now, SWEEP_SECONDS_MIN), self._sweep_now)
 
     def _sweep_now(self) -> None:
         self._sweep, self._sweep_at = None, NEVER
@@ -208,9 +208,9 @@ class RpcClient(Generic[Q, A, T, Message]):
         self._end_if_finished()
 
     def _fail(self, requests: Iterable[Request[Q, T, A]], why: DwError) -> None:
-        for asked in requests:
-            if not asked.waiter.done():
-                asked.waiter.set_exception(self._unanswered(asked, why))
+        for pending in requests:
+            if not pending.waiter.done():
+                pending.waiter.set_exception(self._unanswered(pending, why))
 
     def _end_if_finished(self) -> None:
         if self._core.finished:

@@ -1,4 +1,4 @@
-"""gRPC streams as carriers: of a call to another node, of a call of another node, and of messages one way only.
+"""Adapts gRPC streams to `Carrier`: outgoing bidirectional calls, outgoing one-way calls and incoming calls.
 
 Messages are whatever the method's serializers take: bytes where it has none.
 
@@ -37,7 +37,7 @@ class _Outgoing(Generic[Message]):
     async def connected(self, seconds: float) -> None:
         """Return once there is a connection. Raises Unavailable when there is none in time."""
         try:
-            await self._connecting(_translated(self._call.wait_for_connection()), seconds)
+            await self._await_connected(_await_translated(self._call.wait_for_connection()), seconds)
         except BaseException:
             self.cut()
             raise
@@ -45,20 +45,20 @@ class _Outgoing(Generic[Message]):
     async def write(self, message: Message | Scattered) -> None:
         try:
             if self._has_written:
-                await self._call.write(_joined(message))
+                await self._call.write(_flatten(message))
             else:
-                await self._connecting(self._call.write(_joined(message)), None)
+                await self._await_connected(self._call.write(_flatten(message)), None)
                 self._has_written = True
         except _ENDS as error:
-            raise _unwritten(error) from error
+            raise _translate_write_error(error) from error
 
     async def finish(self) -> None:
-        await _translated(self._call.done_writing())
+        await _await_translated(self._call.done_writing())
 
     def cut(self) -> None:
         _ = self._call.cancel()
 
-    async def _connecting(self, step: Awaitable[object], seconds: float | None) -> None:
+    async def _await_connected(self, step: Awaitable[object], seconds: float | None) -> None:
         """Awaits a step that needs the connection. gRPC does not wake it when the channel closes in its handshake."""
         limit = asyncio.timeout(seconds)
 
@@ -82,20 +82,20 @@ class GrpcStream(_Outgoing[Message]):
         try:
             message: Any = await self._call.read()
         except _ENDS as error:
-            raise _ended(error) from error
+            raise _translate_end(error) from error
         return None if message is grpc.aio.EOF else message
 
 
 class GrpcOneWay(_Outgoing[Message]):
-    """A call to another node that only says something: the peer answers nothing until it has ended the stream."""
+    """A client-streaming call to another node, which responds only when it ends the stream."""
 
     async def read(self) -> Message | None:
-        _ = await _translated(self._call)
+        _ = await _await_translated(self._call)
         return None
 
 
 class GrpcServed(Generic[Message]):
-    """A call of another node, inside its handler; it is over when the handler returns or raises.
+    """The server side of a call from another node. It ends when the handler returns or raises.
 
     Hazard: gRPC sends the end of a call after what was written before it. A peer that reads nothing at all is not told,
     and the call lingers in gRPC, with one message, as long as the connection lasts.
@@ -108,29 +108,29 @@ class GrpcServed(Generic[Message]):
         try:
             message: Any = await self._context.read()
         except _ENDS as error:
-            raise _ended(error) from error
+            raise _translate_end(error) from error
         return None if message is grpc.aio.EOF else message
 
     async def write(self, message: Message | Scattered) -> None:
         try:
-            await self._context.write(_joined(message))
+            await self._context.write(_flatten(message))
         except _ENDS as error:
-            raise _unwritten(error) from error
+            raise _translate_write_error(error) from error
 
 
-def _joined(message: Message | Scattered) -> Message | bytes:
+def _flatten(message: Message | Scattered) -> Message | bytes:
     return bytes(message) if isinstance(message, Scattered) else message
 
 
-async def _translated(step: Awaitable[Any]) -> Any:
+async def _await_translated(step: Awaitable[Any]) -> Any:
     try:
         return await step
     except _ENDS as error:
-        raise _ended(error) from error
+        raise _translate_end(error) from error
 
 
-def _ended(error: BaseException) -> BaseException:
-    """What the end of a call means to whoever reads or writes; a cancelled task stays cancelled."""
+def _translate_end(error: BaseException) -> BaseException:
+    """Converts the exception that ended a call to a DwError. The current task's own cancellation is unchanged."""
     if isinstance(error, asyncio.CancelledError):
         task = asyncio.current_task()
         if task is not None and task.cancelling():
@@ -141,7 +141,7 @@ def _ended(error: BaseException) -> BaseException:
     return Unavailable("rpc.over", f"the call has ended: {error}")
 
 
-def _unwritten(error: BaseException) -> BaseException:
-    """As `_ended`; a call that ended under a write has no word of its own for that."""
-    ended = _ended(error)
+def _translate_write_error(error: BaseException) -> BaseException:
+    """Converts the exception as `_translate_end` does, but reports an unclassified failure as Unavailable."""
+    ended = _translate_end(error)
     return Unavailable("rpc.over", ended.message) if type(ended) is DwError else ended

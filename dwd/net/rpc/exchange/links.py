@@ -17,7 +17,7 @@ from dwd.runtime.tasks import Tasks
 
 LOOK_SECONDS = 0.25
 SILENT_LOOKS = 3
-"""A node that owes answers and sends nothing for half a second is suspected."""
+"""A node with pending requests is suspected after this many silent polls, which is half a second."""
 FIRST_LOOKS = 9
 """The first stream gets two seconds to open. A node opens many at once, and testing their routes would slow them."""
 
@@ -25,7 +25,7 @@ AskerT = TypeVar("AskerT", bound=RpcClient[Any, Any, Any, Any])
 
 
 class Links(Generic[AskerT]):
-    """`make(node, channel)` makes a client that calls on that channel. A node may have several, by number."""
+    """A pool of streams, keyed by node and stream number. `make(node, channel)` creates each stream's client."""
 
     def __init__(
         self, channels: Channels, lane: ChannelKind, tasks: Tasks, make: Callable[[NodeId, grpc.aio.Channel], AskerT]
@@ -33,14 +33,15 @@ class Links(Generic[AskerT]):
         self._channels, self._lane, self._tasks, self._make = channels, lane, tasks, make
         self._links: dict[tuple[NodeId, int], tuple[AskerT, grpc.aio.Channel]] = {}
         self._reopened: set[NodeId] = set()
-        self._looking: asyncio.TimerHandle | None = None
+        self._poll_timer: asyncio.TimerHandle | None = None
 
     def to(self, node: NodeId, number: int = 0) -> AskerT:
-        """Return a stream that takes requests. One whose peer moved, or that was opened with a certificate since
-        replaced, ends with its last answer. Raises NotFound for a node that the directory does not know.
+        """Returns an open stream to the node. Raises NotFound for an unknown node.
+
+        If the peer moved or the certificate was replaced, a new stream opens. The old one ends after its last response.
         """
-        if self._looking is None:
-            self._looking = asyncio.get_running_loop().call_later(LOOK_SECONDS, self._look)
+        if self._poll_timer is None:
+            self._poll_timer = asyncio.get_running_loop().call_later(LOOK_SECONDS, self._look)
         link = self._links.get((node, number))
         if link is not None and link[0].state is State.OPEN and not self._channels.moved(node, self._lane, link[1]):
             return link[0]
@@ -50,29 +51,29 @@ class Links(Generic[AskerT]):
                 self._channels.suspect(node)
             link[0].retire()
             self._reopened.add(node)
-        asker = self._make(node, channel)
-        self._links[node, number] = asker, channel
-        _ = self._tasks.spawn(asker.run(self._tasks), name=f"stream {node:016x}")
-        return asker
+        client = self._make(node, channel)
+        self._links[node, number] = client, channel
+        _ = self._tasks.spawn(client.run(self._tasks), name=f"stream {node:016x}")
+        return client
 
     def known(self) -> list[tuple[NodeId, AskerT]]:
-        """Return the present streams and whom they lead to."""
-        return [(node, asker) for (node, _), (asker, _) in self._links.items()]
+        """Returns the current streams with their nodes."""
+        return [(node, client) for (node, _), (client, _) in self._links.items()]
 
     async def close(self) -> None:
-        """End all streams: what waits for an answer is told."""
-        if self._looking is not None:
-            self._looking.cancel()
+        """Ends all streams and fails their pending requests."""
+        if self._poll_timer is not None:
+            self._poll_timer.cancel()
         await self._tasks.close()
-        for asker, _ in self._links.values():
-            asker.end(Unavailable("exchange.stopping", "this node is stopping"))
+        for client, _ in self._links.values():
+            client.end(Unavailable("exchange.stopping", "this node is stopping"))
 
     def _look(self) -> None:
-        """Runs while requests wait."""
-        waits = False
-        for node, asker in self.known():
-            silent = asker.look()
-            waits |= silent > 0
-            if silent >= (SILENT_LOOKS if asker.has_answered or node in self._reopened else FIRST_LOOKS):
+        """Reports unresponsive nodes, and reschedules itself while requests are pending."""
+        has_pending = False
+        for node, client in self.known():
+            silent_polls = client.look()
+            has_pending |= silent_polls > 0
+            if silent_polls >= (SILENT_LOOKS if client.has_answered or node in self._reopened else FIRST_LOOKS):
                 self._channels.suspect(node)
-        self._looking = asyncio.get_running_loop().call_later(LOOK_SECONDS, self._look) if waits else None
+        self._poll_timer = asyncio.get_running_loop().call_later(LOOK_SECONDS, self._look) if has_pending else None

@@ -60,10 +60,10 @@ class OneWaySender(Generic[P, Message]):
         self._moved, self._broken, self._pause = moved, broken, pause
         self._limits = limits or SenderLimits()
         self._outbox: Outbox[P] = Outbox(entries_max=self._limits.queued_max, bytes_max=self._limits.queued_bytes_max)
-        self._urged = False
+        self._send_forced = False
         self._wake = asyncio.Event()
         self._carrier: Opened[Message] | None = None
-        self._over: DwError | None = None
+        self._end_reason: DwError | None = None
         """Why the current carrier ended."""
 
     @property
@@ -81,7 +81,7 @@ class OneWaySender(Generic[P, Message]):
 
     def urge(self) -> None:
         """Sends a message even if the queue is empty."""
-        self._urged = True
+        self._send_forced = True
         self._wake.set()
 
     async def run(self, tasks: Tasks) -> None:
@@ -90,15 +90,15 @@ class OneWaySender(Generic[P, Message]):
         while True:
             await self._wake.wait()
             reason: DwError
-            self._carrier, self._over = None, None
+            self._carrier, self._end_reason = None, None
             try:
                 self._carrier = await self._connect()
                 failures = 0
                 if await self._pump(self._carrier, tasks):
                     continue
-                reason = self._over or Unavailable("exchange.lost", "lost the connection to the node")
+                reason = self._end_reason or Unavailable("exchange.lost", "lost the connection to the node")
             except DwError as error:
-                reason = self._over or error
+                reason = self._end_reason or error
             self._drop(reason)
             await asyncio.sleep(BACKOFF_SECONDS[min(failures, len(BACKOFF_SECONDS) - 1)])
             failures += 1
@@ -110,8 +110,8 @@ class OneWaySender(Generic[P, Message]):
         watch = StallWatch(self._limits.stall_seconds, lambda reason: self._end(carrier, reason))
         reading = tasks.spawn(self._read(carrier), name="read")
         try:
-            while self._over is None:
-                if not self._outbox.entries and not self._urged:
+            while self._end_reason is None:
+                if not self._outbox.entries and not self._send_forced:
                     self._wake.clear()
                     await self._wake.wait()
                 elif self._moved():
@@ -139,10 +139,10 @@ class OneWaySender(Generic[P, Message]):
             self._end(carrier, reason)
 
     def _end(self, carrier: Opened[Message], reason: DwError) -> None:
-        """The end of an earlier carrier may be noticed while the next is in use."""
+        """Aborts the carrier, and records the reason unless a newer carrier has replaced it."""
         carrier.cut()
-        if carrier is self._carrier and self._over is None:
-            self._over = reason
+        if carrier is self._carrier and self._end_reason is None:
+            self._end_reason = reason
             self._wake.set()
 
     async def _finish(self, carrier: Opened[Message], reading: asyncio.Task[None]) -> None:
@@ -154,13 +154,13 @@ class OneWaySender(Generic[P, Message]):
 
     def _take(self) -> Message:
         outbox = self._outbox
-        self._urged = False
-        parcels: list[P] = []
+        self._send_forced = False
+        items: list[P] = []
         before = outbox.bytes
         queue = outbox.turn()
         while queue and before - outbox.bytes < self._limits.bundle_bytes:
-            parcels.append(outbox.pop(queue))
-        return self._join(parcels)
+            items.append(outbox.pop(queue))
+        return self._join(items)
 
     def _drop(self, reason: DwError) -> None:
         dropped = self._outbox.clear()

@@ -24,16 +24,16 @@ STALL_SECONDS = 30.0
 
 
 class Rules(Protocol[R_contra, A]):
-    """What a stream has to know of the requests it carries."""
+    """Tells a stream how to size responses and report errors for its kind of request."""
 
     def answer_bytes(self, request: R_contra) -> int:
-        """How many bytes to reserve for the answer. Never raises: what cannot be read will be refused."""
+        """Returns the bytes to reserve for the response. It never raises; a malformed request is rejected later."""
         ...
 
     def size(self, answer: A) -> int: ...
 
     def refusal(self, request: R_contra, error: Exception) -> A:
-        """The answer to a request that failed so."""
+        """Returns the error response for a failed request."""
         ...
 
     def too_many(self) -> DwError:
@@ -63,33 +63,34 @@ class ServerStream(Generic[R, A, Message]):
         self._loop = asyncio.get_running_loop()
         self._limits = limits or ServerLimits()
         self._core: ServerCore[R, A] = ServerCore(self._limits)
-        self._over: asyncio.Future[DwError | None] = self._loop.create_future()
-        self._made: asyncio.Future[None] | None = None
+        self._end_reason: asyncio.Future[DwError | None] = self._loop.create_future()
+        self._response_ready: asyncio.Future[None] | None = None
         self._room: asyncio.Future[None] | None = None
         self._watch = StallWatch(stall_seconds, self._end)
         self._tasks: Tasks | None = None
 
     @property
     def held_bytes(self) -> int:
-        """What the peer makes this node hold now."""
+        """The memory that this peer's requests and responses currently occupy."""
         return self._core.held_bytes
 
     async def run(self, tasks: Tasks) -> None:
-        """Serve until the peer has finished and has all answers. Raises the error the stream broke by. `tasks` belongs
-        to this stream, and is closed by its owner when this returns: requests being carried out end with it.
+        """Serves until the peer has finished and all responses are sent. Raises the error that broke the stream.
+
+        The caller must close `tasks` afterwards, which cancels any running requests.
         """
         self._tasks = tasks
         _ = tasks.spawn(self._read(), name="read")
         _ = tasks.spawn(self._write(), name="write")
         try:
-            reason = await self._over
+            reason = await self._end_reason
         finally:
             self._end(None)
         if reason is not None:
             raise reason
 
     def answer(self, call: Call[R], answer: A) -> None:
-        """Answer a request; another answer to it, and one to a stream that is over, is dropped."""
+        """Queues a response. It is dropped if the request was already answered or the stream has ended."""
         size = self._rules.size(answer)
         if size > self._limits.answer_bytes_max:
             too_large = Unavailable(
@@ -105,7 +106,7 @@ class ServerStream(Generic[R, A, Message]):
         self.answer(call, self._rules.refusal(call.request, error))
 
     def carry_out(self, call: Call[R], work: Callable[[], Awaitable[A]]) -> None:
-        """Answer with what `work` returns, called in a task of its own, or refuse with its error."""
+        """Runs `work` in a new task, and responds with its result or its error."""
         if self._tasks is None:
             return
         try:
@@ -126,7 +127,7 @@ class ServerStream(Generic[R, A, Message]):
         core = self._core
         try:
             while (message := await self._carrier.read()) is not None:
-                for call in core.received(self._weighed(message)):
+                for call in core.received(self._decode_requests(message)):
                     self.fail(call, self._rules.too_many())
                 await self._start()
             core.finish()
@@ -137,7 +138,7 @@ class ServerStream(Generic[R, A, Message]):
             if reason is not None or core.finished:
                 self._end(reason)
 
-    def _weighed(self, message: Message) -> list[tuple[int, R, int, int]]:
+    def _decode_requests(self, message: Message) -> list[tuple[int, R, int, int]]:
         reserve = self._rules.answer_bytes
         return [(number, request, size, reserve(request)) for number, request, size in self._codec.split(message)]
 
@@ -169,8 +170,8 @@ class ServerStream(Generic[R, A, Message]):
                     if seconds := self._pause():
                         await asyncio.sleep(seconds)
                 else:
-                    self._made = self._loop.create_future()
-                    await self._made
+                    self._response_ready = self._loop.create_future()
+                    await self._response_ready
             reason = None
         except DwError as error:
             reason = error
@@ -178,17 +179,17 @@ class ServerStream(Generic[R, A, Message]):
             self._end(reason)
 
     def _wake_writer(self) -> None:
-        made, self._made = self._made, None
-        if made is not None and not made.done():
-            made.set_result(None)
+        waiter, self._response_ready = self._response_ready, None
+        if waiter is not None and not waiter.done():
+            waiter.set_result(None)
 
     def _wake_reader(self) -> None:
-        room, self._room = self._room, None
-        if room is not None and not room.done():
-            room.set_result(None)
+        waiter, self._room = self._room, None
+        if waiter is not None and not waiter.done():
+            waiter.set_result(None)
 
     def _end(self, reason: DwError | None) -> None:
-        if not self._over.done():
-            self._over.set_result(reason)
+        if not self._end_reason.done():
+            self._end_reason.set_result(reason)
         self._core.end()
         self._watch.stop()

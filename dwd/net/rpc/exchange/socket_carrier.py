@@ -1,4 +1,4 @@
-"""A socket as a carrier: TCP or Unix.
+"""Implements `Carrier` on a TCP or Unix socket.
 
     frame      [length u32][message of that length], big-endian
     the end    [0xFFFFFFFF]: a connection that closes without it is broken
@@ -22,11 +22,11 @@ from dwd.runtime.buffers import allocate_write_once
 from dwd.runtime.files import Buffer
 
 INTAKE_BYTES = 80 * KIB
-"""Frames up to this size are received many at once. It holds a page of a fragment with its heads."""
+"""The size of the shared receive buffer for small frames. It fits one page of a fragment with its headers."""
 UNSENT_BYTES_MAX = 512 * KIB
-"""Once so much waits for the socket, the next write waits too."""
+"""Writes wait while this much is buffered."""
 UNREAD_BYTES_MAX = 256 * KIB
-"""Once so much waits for a reader that is busy elsewhere, the socket is not read on."""
+"""Reading from the socket pauses while this much is unread."""
 JOINED_BYTES_MAX = 8 * KIB
 """Each piece costs a TLS record at both ends, so neighbors are joined up to this size."""
 
@@ -117,7 +117,7 @@ class SocketCarrier(asyncio.BufferedProtocol):
             self._filling, self._message, self._filled = self._intake, self._intake, 0
 
     def _split(self) -> None:
-        """Deliver the whole frames of the intake, and prepare for the rest of the last."""
+        """Delivers the complete frames in the receive buffer, and prepares for the rest of a partial one."""
         rest = self._intake[: self._filled]
         while len(rest) >= _LENGTH.size:
             (length,) = _LENGTH.unpack_from(rest)

@@ -1,4 +1,4 @@
-"""Noticing a peer that takes nothing: one timer a stream, not one a message."""
+"""Detects a peer that has stopped reading, with one timer per stream instead of one per message."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ class StallWatch:
         self._timer: asyncio.TimerHandle | None = None
 
     async def write(self, carrier: Carrier[Message], message: Message | Scattered) -> None:
-        """Write as the carrier does, watched."""
+        """Writes to the carrier while timing the write."""
         self._since = self._loop.time()
         if self._timer is None:
             self._timer = self._loop.call_later(self._seconds, self._look)
@@ -34,7 +34,7 @@ class StallWatch:
             self._timer.cancel()
 
     def _look(self) -> None:
-        """Runs once in `seconds` at most; the next write after it asks for another look."""
+        """Reports a stalled write, or reschedules the check. If no write is active, the next one restarts the timer."""
         self._timer = None
         since = self._since
         if since is None:

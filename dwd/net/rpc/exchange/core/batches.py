@@ -43,7 +43,7 @@ def pieces_of(message: Buffer | Scattered) -> Pieces:
 
 
 class BatchCodec:
-    """A `Codec` whose messages are bytes, going out as pieces and coming in as views of the message."""
+    """A `Codec` for binary messages. It encodes lists of buffers, and decodes entries as views of the message."""
 
     def join(self, entries: Sequence[tuple[int, Pieces]]) -> bytes | Scattered:
         pieces: list[Buffer] = []
@@ -55,16 +55,16 @@ class BatchCodec:
         return Scattered(pieces) if total > SCATTERED_BYTES_MIN * len(entries) else b"".join(pieces)
 
     def split(self, message: Buffer) -> list[tuple[int, memoryview, int]]:
-        view, at = memoryview(message), 0
+        view, offset = memoryview(message), 0
         end = len(view)
-        found: list[tuple[int, memoryview, int]] = []
-        while at < end:
-            if at + ENTRY_HEAD_BYTES > end:
+        entries: list[tuple[int, memoryview, int]] = []
+        while offset < end:
+            if offset + ENTRY_HEAD_BYTES > end:
                 raise Corrupt("exchange.cut_short", "a message from another node is truncated")
-            length, correlation = _ENTRY.unpack_from(view, at)
-            at += ENTRY_HEAD_BYTES
-            if at + length > end:
+            length, correlation = _ENTRY.unpack_from(view, offset)
+            offset += ENTRY_HEAD_BYTES
+            if offset + length > end:
                 raise Corrupt("exchange.cut_short", "a message from another node is truncated")
-            found.append((correlation, view[at : at + length], length))
-            at += length
-        return found
+            entries.append((correlation, view[offset : offset + length], length))
+            offset += length
+        return entries

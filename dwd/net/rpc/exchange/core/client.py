@@ -32,7 +32,7 @@ class Waiter(Protocol):
     """Whoever waits for an answer: an asyncio future in the daemon."""
 
     def done(self) -> bool:
-        """Whether nobody waits any more."""
+        """Returns whether the wait has completed or was canceled."""
         ...
 
 
@@ -93,7 +93,7 @@ class ClientCore(Generic[Q, T, W]):
         )
         self._waiting: dict[int, Pending[Q, T, W]] = {}
         self._next = 1
-        self._under_way = 0
+        self._in_flight_bytes = 0
         self.next_deadline = NEVER
         """No request expires before it. Call `expire` then."""
 
@@ -113,7 +113,7 @@ class ClientCore(Generic[Q, T, W]):
     @property
     def under_way_bytes(self) -> int:
         """The bytes of sent requests, plus those reserved for their responses."""
-        return self._under_way
+        return self._in_flight_bytes
 
     @property
     def queued(self) -> int:
@@ -152,11 +152,11 @@ class ClientCore(Generic[Q, T, W]):
             raise InvalidArgument("exchange.too_large", f"a request of {size} bytes exceeds the message size limit")
         correlation = self._next
         self._next = correlation + 1
-        asked = Pending(correlation, request, size, answer_bytes, deadline, tag, waiter)
-        self._waiting[correlation] = asked
-        self._outbox.add(asked, size, purpose)
+        pending = Pending(correlation, request, size, answer_bytes, deadline, tag, waiter)
+        self._waiting[correlation] = pending
+        self._outbox.add(pending, size, purpose)
         self.next_deadline = min(self.next_deadline, deadline)
-        return asked
+        return pending
 
     def take(self, now: float) -> list[tuple[int, Q]]:
         """Returns the next message's requests and marks them sent. Returns none if the window is full or none wait."""
@@ -172,48 +172,48 @@ class ClientCore(Generic[Q, T, W]):
         queue = outbox.turn()
         size = 0
         while queue and size < limits.bundle_bytes:
-            asked = queue[0][0]
-            if asked.correlation not in waiting:
+            pending = queue[0][0]
+            if pending.correlation not in waiting:
                 _ = outbox.pop(queue)
                 continue
-            if asked.waiter.done():
+            if pending.waiter.done():
                 _ = outbox.pop(queue)
-                del waiting[asked.correlation]
+                del waiting[pending.correlation]
                 continue
-            weight = asked.size + asked.answer_bytes
-            if self._under_way and self._under_way + weight > limits.window_bytes:
+            weight = pending.size + pending.answer_bytes
+            if self._in_flight_bytes and self._in_flight_bytes + weight > limits.window_bytes:
                 return True
             _ = outbox.pop(queue)
-            self._under_way += weight
-            asked.sent_at = now
-            size += asked.size
-            taken.append((asked.correlation, asked.request))
+            self._in_flight_bytes += weight
+            pending.sent_at = now
+            size += pending.size
+            taken.append((pending.correlation, pending.request))
         return False
 
     def answered(self, correlation: int, size: int) -> Pending[Q, T, W] | None:
         """Returns the request that a response belongs to, if still pending. Raises Corrupt on a protocol error."""
-        asked = self._waiting.get(correlation)
-        if asked is None:
+        pending = self._waiting.get(correlation)
+        if pending is None:
             if correlation >= self._next:
                 raise Corrupt("exchange.never_asked", "the node responded to an unknown request")
             return None
-        if asked.sent_at == NEVER:
+        if pending.sent_at == NEVER:
             raise Corrupt("exchange.never_sent", "the node responded to a request that was not sent")
         slack = self._limits.answer_slack_bytes
-        if slack is not None and size > asked.answer_bytes + slack:
+        if slack is not None and size > pending.answer_bytes + slack:
             raise Corrupt(
-                "exchange.window_violated", f"the node returned {size} bytes, but {asked.answer_bytes} were requested"
+                "exchange.window_violated", f"the node returned {size} bytes, but {pending.answer_bytes} were requested"
             )
-        self._settle(asked)
-        return asked
+        self._settle(pending)
+        return pending
 
     def expire(self, now: float) -> list[Pending[Q, T, W]]:
         """Removes the requests whose deadline has passed, and returns those that were not cancelled."""
-        return self._drop(lambda asked: asked.deadline <= now or (asked.sent_at == NEVER and asked.waiter.done()))
+        return self._drop(lambda entry: entry.deadline <= now or (entry.sent_at == NEVER and entry.waiter.done()))
 
     def give_up(self, chosen: Callable[[Pending[Q, T, W]], bool]) -> list[Pending[Q, T, W]]:
         """Removes the requests for which `chosen` is true, and returns them as `expire` does."""
-        return self._drop(lambda asked: not asked.waiter.done() and chosen(asked))
+        return self._drop(lambda pending: not pending.waiter.done() and chosen(pending))
 
     def retire(self) -> None:
         """Notes that no more requests follow. `finished` becomes true after the last response."""
@@ -223,21 +223,21 @@ class ClientCore(Generic[Q, T, W]):
     def break_off(self) -> list[Pending[Q, T, W]]:
         """Ends the stream, and returns the requests still awaited. The peer may have seen those that are `sent`."""
         self._state = State.BROKEN
-        left = [asked for asked in self._waiting.values() if not asked.waiter.done()]
+        unanswered = [pending for pending in self._waiting.values() if not pending.waiter.done()]
         self._waiting.clear()
         _ = self._outbox.clear()
-        self._under_way = 0
+        self._in_flight_bytes = 0
         self.next_deadline = NEVER
-        return left
+        return unanswered
 
     def _drop(self, chosen: Callable[[Pending[Q, T, W]], bool]) -> list[Pending[Q, T, W]]:
-        dropped = [asked for asked in self._waiting.values() if chosen(asked)]
-        for asked in dropped:
-            self._settle(asked)
-        self.next_deadline = min((asked.deadline for asked in self._waiting.values()), default=NEVER)
-        return [asked for asked in dropped if not asked.waiter.done()]
+        dropped = [pending for pending in self._waiting.values() if chosen(pending)]
+        for pending in dropped:
+            self._settle(pending)
+        self.next_deadline = min((pending.deadline for pending in self._waiting.values()), default=NEVER)
+        return [pending for pending in dropped if not pending.waiter.done()]
 
     def _settle(self, asked: Pending[Q, T, W]) -> None:
         del self._waiting[asked.correlation]
         if asked.sent_at != NEVER:
-            self._under_way -= asked.size + asked.answer_bytes
+            self._in_flight_bytes -= asked.size + asked.answer_bytes

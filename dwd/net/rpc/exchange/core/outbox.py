@@ -1,7 +1,7 @@
-"""What waits to be sent to one peer: by purpose, in order inside a purpose, bounded in number and bytes.
+"""A bounded send queue for one peer, with a FIFO for each priority. The code calls a priority a purpose.
 
-Invariants: entries of one purpose leave in the order they came; a message carries one purpose; a purpose that has
-something to send is passed over `PASSED_OVER_MAX` times in a row, and once more for each other purpose, at most.
+Invariants: entries of one priority leave in order, and a message carries only one priority. A waiting priority is
+skipped at most `PASSED_OVER_MAX` times in a row, plus once for each other priority.
 """
 
 from __future__ import annotations
@@ -14,11 +14,11 @@ E = TypeVar("E")
 PURPOSES = 3
 """Purposes are numbers from 0, the most urgent, to PURPOSES - 1."""
 PASSED_OVER_MAX = 8
-"""Messages of more urgent purposes that leave before one that waits."""
+"""How many more urgent messages may overtake a waiting one."""
 
 
 class Outbox(Generic[E]):
-    """Holds at most `entries_max` entries of `bytes_max` in all; the first entry of an empty box always fits."""
+    """Holds at most `entries_max` entries and `bytes_max` bytes. An empty outbox accepts an entry of any size."""
 
     def __init__(self, *, entries_max: int, bytes_max: int) -> None:
         self._entries_max, self._bytes_max = entries_max, bytes_max
@@ -31,15 +31,15 @@ class Outbox(Generic[E]):
         return self.entries < self._entries_max and (not self.entries or self.bytes + size <= self._bytes_max)
 
     def add(self, entry: E, size: int, purpose: int = 0) -> None:
-        """Queue an entry. Whoever bounds the box asks `has_room` first."""
+        """Queues an entry without checking the limits. Call `has_room` first."""
         self._queues[purpose].append((entry, size))
         self.entries += 1
         self.bytes += size
 
     def turn(self) -> deque[tuple[E, int]]:
-        """Choose the queue that the next message is filled from, with `pop`; empty when nothing waits.
+        """Returns the queue from which to `pop` the next message's entries. It is empty if nothing is queued.
 
-        Call it once a message: it counts who was passed over.
+        Call it once per message, because it counts how often each queue is skipped.
         """
         if len(self._queues[0]) == self.entries:
             self._passed_over[0] = 0
@@ -61,7 +61,7 @@ class Outbox(Generic[E]):
         return entry
 
     def clear(self) -> int:
-        """Drop everything; how many entries that were."""
+        """Drops all entries and returns their number."""
         dropped = self.entries
         for queue in self._queues:
             queue.clear()

@@ -68,7 +68,7 @@ class ServerCore(Generic[R, A]):
         self._state = State.OPEN
         self._backlog: deque[Call[R]] = deque()
         self._open: dict[int, Call[R]] = {}
-        """Requests without an answer, those of the backlog too."""
+        """The unanswered requests, including the backlog."""
         self._answers: deque[tuple[int, A, int]] = deque()
         self._held = 0
         self._sending: int | None = None
@@ -122,12 +122,12 @@ class ServerCore(Generic[R, A]):
         """Returns the requests to start now: the oldest waiting ones whose responses fit the window."""
         started: list[Call[R]] = []
         backlog, window = self._backlog, self._limits.window_bytes
-        others = bool(self._answers) or self._sending is not None or len(self._open) > len(backlog)
+        has_other_work = bool(self._answers) or self._sending is not None or len(self._open) > len(backlog)
         while backlog:
             call = backlog[0]
-            if others and self._held + call.answer_bytes > window:
+            if has_other_work and self._held + call.answer_bytes > window:
                 break
-            others = True
+            has_other_work = True
             _ = backlog.popleft()
             self._held += call.answer_bytes
             started.append(call)
