@@ -1,7 +1,7 @@
-"""How a bucket keeps versions of its objects, and how one version is named inside the cluster.
+"""Defines bucket versioning modes, Object Lock state and internal version IDs.
 
-A version is named by the stamp it was written with: stamps rise with every command of a shard. Small numbers, which no
-stamp has, name versions by what they are.
+A version's ID, or name, is the timestamp of its write. Timestamps increase with every command of a shard. Small numbers
+are never timestamps, and serve as aliases such as CURRENT.
 """
 
 from __future__ import annotations
@@ -16,11 +16,11 @@ class Versioning(IntEnum):
     """What a write does with the version that was there before."""
 
     OFF = 0
-    """Takes its place. The bucket never kept versions."""
+    """Overwrites the previous version. Versioning was never enabled."""
     ENABLED = 1
-    """Keeps it."""
+    """Keeps the previous version."""
     SUSPENDED = 2
-    """Keeps it, unless it is the version called "null": new ones are called so."""
+    """Writes the "null" version, replacing any earlier "null" version and keeping the others."""
 
 
 CURRENT = 0
@@ -30,9 +30,9 @@ NULL_VERSION = 1
 LATEST = 2
 """The latest version, or the delete marker that stands in its place."""
 DISPLACED = 1 << 62
-"""From here on, names are those of conflict records: writes that lost against another region's."""
+"""IDs from this value up belong to conflict records: writes that lost against another region's."""
 DRAFTED = DISPLACED | 1 << 61
-"""From here on, they are those of drafts instead: writes into a strong bucket that wait for their verdict."""
+"""IDs from this value up belong to drafts: writes to a strongly consistent bucket that await the regions' vote."""
 
 
 def displaced_name(dot: int) -> int:
@@ -46,12 +46,12 @@ def is_displaced(name: int) -> bool:
 
 
 def draft_name(dot: int) -> int:
-    """Returns the name of the draft that was made at this dot."""
+    """Returns the version ID of a draft. `dot` is the write's timestamp and region number."""
     return DRAFTED | dot
 
 
 def draft_dot(name: int) -> Stamp:
-    """Returns the dot in the name of a draft."""
+    """Extracts the write's timestamp and region number from a draft's version ID."""
     return Stamp(name - DRAFTED)
 
 
@@ -61,25 +61,25 @@ def is_draft(name: int) -> bool:
 
 
 class LockMode(IntEnum):
-    """Who may delete a version before its time."""
+    """The Object Lock mode, which decides who may delete a version during its retention period."""
 
     NONE = 0
     GOVERNANCE = 1
-    """Whoever has the right to pass governance."""
+    """Only callers with permission to bypass governance retention may delete it."""
     COMPLIANCE = 2
-    """Nobody."""
+    """Nobody may delete it."""
 
 
 @frozen
 class Lock:
-    """What keeps a version from being deleted: `mode` until a time, and `hold` until it is taken back."""
+    """A version's Object Lock state: its retention mode, the end of retention, and a legal hold."""
 
     mode: LockMode = LockMode.NONE
     until_unix_ms: int = 0
     hold: bool = False
 
     def protects(self, at_unix_ms: int, *, bypass: bool = False) -> bool:
-        """Whether the version may not be deleted then. `bypass`: by who may pass governance, and says so."""
+        """Returns whether deletion is forbidden at that time. `bypass` means an authorized governance bypass."""
         if self.hold:
             return True
         if self.mode is LockMode.NONE or self.until_unix_ms <= at_unix_ms:

@@ -1,4 +1,4 @@
-"""Errors as bytes: what rides in gRPC's trailing metadata under METADATA_KEY, and nothing else.
+"""Encodes errors for gRPC's trailing metadata, under METADATA_KEY.
 
 JSON of {kind, code, message, hint, fields}, cut to METADATA_BYTES_MAX so that it always fits HTTP/2 headers.
 """
@@ -14,14 +14,14 @@ METADATA_BYTES_MAX = 4_096
 _CODE_MAX = 100
 _TEXT_MAX = 1_000
 _TEXT_MIN = 200
-"""Of 12 bytes each at worst, as JSON escapes them: with the code and the frame around it this fits."""
+"""A message of this many characters always fits, even if JSON escapes each to 12 bytes."""
 
 
 def encode(error: DwError) -> bytes:
-    """The bytes for `error`; an error kind that must not cross the wire goes as a plain DwError.
+    """Encodes an error. A kind that must not cross the wire is sent as a plain DwError.
 
-    What does not fit goes without its fields, then without its hint and with a shortened message: the kind and the
-    code, which callers act on, always arrive.
+    An oversized error loses its fields first, then its hint and the end of its message. The kind and code, which
+    callers act on, always arrive.
     """
     kind = type(error).__name__
     document: dict[str, object] = {
@@ -33,15 +33,15 @@ def encode(error: DwError) -> bytes:
     }
     shorter = document | {"fields": {}}
     shortest = shorter | {"message": error.message[:_TEXT_MIN], "hint": ""}
-    encoded = _json(document)
+    encoded = _encode_json(document)
     for smaller in (shorter, shortest):
         if len(encoded) > METADATA_BYTES_MAX:
-            encoded = _json(smaller)
+            encoded = _encode_json(smaller)
     return encoded
 
 
 def decode(encoded: bytes) -> DwError:
-    """The error behind the bytes; bytes that are no error become one that says so."""
+    """Decodes an error. Malformed input yields DwError rpc.unreadable_error."""
     try:
         document = json.loads(encoded)
         kind = KINDS.get(document["kind"], DwError)
@@ -50,5 +50,5 @@ def decode(encoded: bytes) -> DwError:
         return DwError("rpc.unreadable_error", "the node returned an error that cannot be decoded")
 
 
-def _json(document: dict[str, object]) -> bytes:
+def _encode_json(document: dict[str, object]) -> bytes:
     return json.dumps(document, separators=(",", ":")).encode()

@@ -1,7 +1,7 @@
-"""Long computations in bounded pieces, so that an event loop can serve others between two of them.
+"""Splits long computations into bounded steps, so that the event loop can run other tasks in between.
 
-A piece of work is a generator that yields after each bounded stretch and returns its result. It knows no event loop:
-`dwd.runtime.turns` runs it there, `finish` runs it where nobody waits.
+A `Work` is a generator that yields after each step and returns its result. `dwd.runtime.turns` runs it on an event
+loop, and `finish` runs it synchronously.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ Item = TypeVar("Item")
 
 
 def finish(work: Generator[None, None, Result]) -> Result:
-    """Run `work` to its end in one go; what it returns. Raises what it raises."""
+    """Runs `work` to completion without pausing, and returns its result."""
     while True:
         try:
             next(work)
@@ -25,10 +25,10 @@ def finish(work: Generator[None, None, Result]) -> Result:
 
 
 def collect(made: Iterable[Item], piece: int) -> Work[list[Item]]:
-    """All of `made`, so many in a piece."""
-    found: list[Item] = []
-    for one in made:
-        found.append(one)
-        if not len(found) % piece:
+    """Collects the items into a list, yielding after every `piece` items."""
+    items: list[Item] = []
+    for item in made:
+        items.append(item)
+        if not len(items) % piece:
             yield
-    return found
+    return items

@@ -1,7 +1,7 @@
-"""Puts the access logs of buckets into the buckets that they name.
+"""Delivers S3 server access logs to their target buckets.
 
-Lines are kept in memory for a while, so a node that dies takes its last ones along: AWS promises no more. What one
-node notes becomes an object of its own. It is put as by the owner of the bucket that is logged, who must be allowed to.
+Lines are buffered in memory, so a crash loses the latest ones. Delivery on AWS is also best effort. Each node writes
+its own log objects as the logged bucket's owner, who needs permission to do so.
 """
 
 from __future__ import annotations
@@ -35,14 +35,17 @@ from dwd.runtime.observability.metrics import Audience
 from dwd.runtime.worker import UNTIL_CHANGE, Progress
 
 KEPT_BYTES_MAX = 16 * MIB
-"""Of all buckets; older lines of the busiest give way. As much again may be on its way into objects."""
+"""The buffer limit for all buckets. On overflow, the busiest bucket loses its oldest lines.
+
+The same amount again may be in delivery.
+"""
 OBJECT_BYTES_MAX = 4 * MIB
 PUT_SECONDS = 30.0
 LOOK_SECONDS = 1.0
 """How soon the worker notices that lines pile up."""
 LINES_PER_TURN = 16
 CLUSTER = Caller(user="", access_key="", admin=True)
-"""Who looks up whose a bucket is."""
+"""The internal caller that looks up bucket owners."""
 
 _LOST = metrics.counter(
     "dwd.gateway.log_lines_lost",
@@ -71,8 +74,8 @@ class AccessLogs:
 
     @property
     def idle_seconds(self) -> float:
-        left = min(self._due.values()) - self._clock.monotonic() if self._due else self._keep_seconds
-        return max(0.0, min(left, LOOK_SECONDS))
+        remaining = min(self._due.values()) - self._clock.monotonic() if self._due else self._keep_seconds
+        return max(0.0, min(remaining, LOOK_SECONDS))
 
     def is_wanted(self, bucket: str) -> bool:
         """Whether the bucket's requests are logged, as far as this node knows."""
@@ -82,37 +85,37 @@ class AccessLogs:
             return False
 
     def note(self, access: Access, touched: Sequence[Touched] = ()) -> Work[None]:
-        """Keeps a line for the request, and one for each further object, where their buckets want it."""
-        wanted = set(filter(self.is_wanted, {access.bucket, *(one.bucket for one in touched)}))
-        if access.bucket in wanted:
-            self._keep(access)
+        """Buffers a line for the request and for each other object it touched, if their buckets have logging on."""
+        logged = set(filter(self.is_wanted, {access.bucket, *(item.bucket for item in touched)}))
+        if access.bucket in logged:
+            self._buffer_access(access)
         brief = replace(access, request="", sent=0, referer="", agent="", host="")
-        for count, one in enumerate((one for one in touched if one.bucket in wanted), 1):
-            key, version = one.key[:KEY_BYTES_MAX], one.version[:KEY_BYTES_MAX]  # refused ones may have megabytes
-            self._keep(
-                replace(brief, operation=one.operation, bucket=one.bucket, key=key, version=version, error=one.error)
+        for count, item in enumerate((item for item in touched if item.bucket in logged), 1):
+            key, version = item.key[:KEY_BYTES_MAX], item.version[:KEY_BYTES_MAX]  # refused ones may have megabytes
+            self._buffer_access(
+                replace(brief, operation=item.operation, bucket=item.bucket, key=key, version=version, error=item.error)
             )
             if count % LINES_PER_TURN == 0:
                 yield
 
-    def _keep(self, access: Access) -> None:
+    def _buffer_access(self, access: Access) -> None:
         self.keep_line(access.bucket, line(access))
 
     def hand_over(self, size: int) -> list[tuple[str, bytes]]:
-        """Returns and forgets about so many bytes of lines, each with its bucket, for another process to put."""
-        taken, enough = list[tuple[str, bytes]](), self._kept - size
+        """Removes and returns about `size` bytes of (bucket, line) pairs, for another process to deliver."""
+        batch, target_bytes = list[tuple[str, bytes]](), self._kept - size
         for bucket, waiting in list(self._lines.items()):
-            while waiting and self._kept > enough:
-                found = waiting.popleft()
-                taken.append((bucket, found))
-                self._kept -= len(found)
-                self._sizes[bucket] -= len(found)
+            while waiting and self._kept > target_bytes:
+                entry = waiting.popleft()
+                batch.append((bucket, entry))
+                self._kept -= len(entry)
+                self._sizes[bucket] -= len(entry)
             if not waiting:
                 del self._lines[bucket], self._due[bucket], self._sizes[bucket]
-        return taken
+        return batch
 
     def keep_line(self, bucket: str, found: bytes) -> None:
-        """Keeps a finished line for the bucket's next object."""
+        """Buffers a formatted line for the bucket's next log object."""
         self._lines.setdefault(bucket, deque()).append(found)
         self._due.setdefault(bucket, self._clock.monotonic() + self._keep_seconds)
         self._kept += len(found)
@@ -130,18 +133,18 @@ class AccessLogs:
         return 0.0 if self._due else UNTIL_CHANGE
 
     async def work(self) -> Progress:
-        """Delivers what has waited long enough, and everything before room runs out."""
+        """Delivers the lines that are due, or all lines if the buffer is filling up."""
         await self.deliver(due_by=math.inf if self._kept >= OBJECT_BYTES_MAX else self._clock.monotonic())
         return Progress.IDLE
 
     async def deliver(self, *, due_by: float = math.inf) -> None:
-        """Puts an object for each bucket, more where its lines are too many. Lines that come meanwhile wait."""
-        found = {bucket: self._lines.pop(bucket) for bucket, due in self._due.items() if due <= due_by}
+        """Writes one or more log objects for each due bucket. Lines that arrive meanwhile stay buffered."""
+        due_lines = {bucket: self._lines.pop(bucket) for bucket, due in self._due.items() if due <= due_by}
         self._due = {bucket: self._due[bucket] for bucket in self._lines}
-        self._kept -= sum(map(self._sizes.pop, found))
-        for bucket, waiting in found.items():
+        self._kept -= sum(map(self._sizes.pop, due_lines))
+        for bucket, waiting in due_lines.items():
             while waiting:
-                lines = _oldest(waiting)
+                lines = _pop_batch(waiting)
                 try:
                     await self._put(bucket, lines)
                 except DwError as error:
@@ -157,29 +160,29 @@ class AccessLogs:
         await self._objects.put(
             Caller(user=owner, access_key="", admin=False, facts=RequestFacts(proxy_tls=True)),  # nodes use TLS
             target.bucket,
-            self._name_of(target, owner, bucket),
-            GivenBody(b"".join(f"{owner} ".encode() + one for one in lines)),
+            self._build_key(target, owner, bucket),
+            GivenBody(b"".join(f"{owner} ".encode() + entry for entry in lines)),
             headers=ObjectHeaders(content_type="text/plain"),
             deadline=deadline,
         )
 
-    def _name_of(self, target: LogTarget, owner: str, bucket: str) -> str:
+    def _build_key(self, target: LogTarget, owner: str, bucket: str) -> str:
         now = datetime.fromtimestamp(self._clock.unix_ms() / 1_000, UTC)
         partition = f"{owner}/{self._region}/{bucket}/{now:%Y/%m/%d}/" if target.partitioned else ""
         return f"{target.prefix}{partition}{now:%Y-%m-%d-%H-%M-%S}-{secrets.token_hex(8).upper()}"
 
 
-def _oldest(waiting: deque[bytes]) -> list[bytes]:
-    """Take as many as one object holds."""
-    taken, size = list[bytes](), 0
+def _pop_batch(waiting: deque[bytes]) -> list[bytes]:
+    """Removes and returns the oldest lines, enough for one log object."""
+    batch, size = list[bytes](), 0
     while waiting and size < OBJECT_BYTES_MAX:
-        taken.append(waiting.popleft())
-        size += len(taken[-1])
-    return taken
+        batch.append(waiting.popleft())
+        size += len(batch[-1])
+    return batch
 
 
 def access_of(request: web.BaseRequest, record: AccessRecord, reply: Reply, seconds: float, unix_ms: int) -> Access:
-    """Returns what the bucket's own log tells of a request."""
+    """Builds the access log entry for a request."""
     head, facts = record.head, record.facts
     return Access(
         bucket=record.bucket,

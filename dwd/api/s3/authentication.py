@@ -1,5 +1,6 @@
-"""Who sent a request: the claim in its head, the secret from the node's own copy of control, the signature. Who does
-not sign is nobody in particular, and may do what buckets allow everybody.
+"""Authenticates S3 requests by verifying their signatures against the node's local copy of the credentials.
+
+Unsigned requests are anonymous, and may do only what a bucket allows everyone.
 
 Hazard: with `Identity.signing` None there is no key to check chunk signatures with; such a request must not carry them.
 """
@@ -30,7 +31,7 @@ from dwd.objects.values import Caller
 
 @fast_dataclass
 class Identity:
-    """A caller whose signature held, or nobody in particular; and what its body must hold to."""
+    """An authenticated or anonymous caller, with the payload hash and signing state that verify its body."""
 
     caller: Caller
     payload: str
@@ -51,24 +52,26 @@ class Authenticator:
         self._keys = SigningKeys()
 
     async def authenticate(self, head: RequestHead, sender: Sender, request: Request) -> Identity:
-        """Screens the request, and notes in it who sent it. Raises what the screens raise, Unauthenticated,
-        InvalidArgument (malformed), Unavailable (control too old to trust).
+        """Runs the middleware's checks, verifies the signature, and records the caller in `request`.
+
+        Raises the middleware's errors, Unauthenticated, InvalidArgument for a malformed request, or Unavailable if the
+        local copy of the control group is too stale.
         """
         now_ms = self._clock.unix_ms()
         now_seconds = now_ms // 1_000
         if is_query_signed(head):
-            return await self._version_2(head, sender, now_ms, request)
+            return await self._authenticate_v2(head, sender, now_ms, request)
         if not is_signed(head):
             return await self.anonymous(head, sender, request)
         claim = read_claim(head, now_seconds=now_seconds, region=self._region)
-        credential = await self._find(claim.access_key, head.headers, request)
+        credential = await self._find_credential(claim.access_key, head.headers, request)
         key = self._keys.key(credential.secret, claim.date, claim.region)
         verify(head, claim, key)
-        _proven(request, credential, presigned=claim.presigned)
+        _record_caller(request, credential, presigned=claim.presigned)
         if claim.presigned and self._credentials.is_revoked(claim.signature):
             raise PermissionDenied("objects.access_denied", "The link has been revoked.")
         return Identity(
-            caller=_caller(
+            caller=_attach_facts(
                 credential.caller,
                 _facts(
                     head,
@@ -85,7 +88,7 @@ class Authenticator:
         )
 
     async def anonymous(self, head: RequestHead, sender: Sender, request: Request) -> Identity:
-        """Screens the request, and takes its sender for nobody in particular."""
+        """Runs the middleware's checks and returns an anonymous identity."""
         await self._middleware.screen(request)
         caller = Caller(
             user="", access_key="", admin=False, facts=_facts(head, sender, self._clock.unix_ms(), self._own_region)
@@ -93,41 +96,45 @@ class Authenticator:
         return Identity(caller=caller, payload=head.headers.get("x-amz-content-sha256", UNSIGNED_PAYLOAD), signing=None)
 
     async def authenticate_sts(self, head: RequestHead, payload: str, request: Request) -> Credential:
-        """Takes the SHA-256 of the body. SDKs sign for various regions, so any will do. Raises as `authenticate`."""
+        """Authenticates an STS request whose body has the SHA-256 `payload`. Raises like `authenticate`.
+
+        Any region is accepted, because SDKs sign for various ones.
+        """
         if not is_signed(head):
             raise Unauthenticated("sts.unsigned", "This action requires a request signed with Signature Version 4.")
         claim = read_claim(head, now_seconds=self._clock.unix_ms() // 1_000, region=None, sts_payload=payload)
-        credential = await self._find(claim.access_key, head.headers, request)
+        credential = await self._find_credential(claim.access_key, head.headers, request)
         verify(head, claim, self._keys.key(credential.secret, claim.date, claim.region, claim.service))
-        _proven(request, credential, presigned=claim.presigned)
+        _record_caller(request, credential, presigned=claim.presigned)
         return credential
 
     async def authenticate_form(self, fields: Mapping[str, str], nobody: Caller, request: Request) -> Caller:
-        """Who signed the policy of an upload form; `nobody`, who sent it, where it is not signed. Raises as
-        `authenticate` does.
+        """Returns the signer of an upload form's policy, or the anonymous caller `nobody` if it is unsigned.
+
+        Raises like `authenticate`.
         """
         claim = read_form_claim(fields)
         if claim is None:
             return nobody
         if not claim.date:
             self._allow_version_2(request)
-        credential = await self._find(claim.access_key, fields, request)
+        credential = await self._find_credential(claim.access_key, fields, request)
         verify_form(claim, fields["policy"], secret=credential.secret)
-        _proven(request, credential, presigned=True)
+        _record_caller(request, credential, presigned=True)
         version = ALGORITHM if claim.date else "AWS"
         signed_at = fields.get("x-amz-date", "") if claim.date else ""
         facts = replace(nobody.facts, auth_type="POST", signature_version=version, signed_at=signed_at)
-        return _caller(credential.caller, facts)
+        return _attach_facts(credential.caller, facts)
 
-    async def _version_2(self, head: RequestHead, sender: Sender, now_ms: int, request: Request) -> Identity:
+    async def _authenticate_v2(self, head: RequestHead, sender: Sender, now_ms: int, request: Request) -> Identity:
         self._allow_version_2(request)
         claim = read_query_claim(head, now_seconds=now_ms // 1_000)
-        credential = await self._find(claim.access_key, head.headers, request)
+        credential = await self._find_credential(claim.access_key, head.headers, request)
         host_bucket = bucket_of_host(head.headers.get("host", ""), self._domains)
         verify_query(head, claim, credential.secret, host_bucket=host_bucket)
-        _proven(request, credential, presigned=True)
+        _record_caller(request, credential, presigned=True)
         facts = _facts(head, sender, now_ms, self._own_region, auth_type="REST-QUERY-STRING", version="AWS")
-        return Identity(caller=_caller(credential.caller, facts), payload=claim.payload, signing=None)
+        return Identity(caller=_attach_facts(credential.caller, facts), payload=claim.payload, signing=None)
 
     def _allow_version_2(self, request: Request) -> None:
         """Marks the request, because a check may still refuse version 2 for its bucket."""
@@ -135,7 +142,7 @@ class Authenticator:
         if not self._takes_version_2:
             raise version_2_refusal()
 
-    async def _find(self, access_key: str, fields: Mapping[str, str], request: Request) -> Credential:
+    async def _find_credential(self, access_key: str, fields: Mapping[str, str], request: Request) -> Credential:
         request.credential, request.who = access_key[:128], ""
         await self._middleware.screen(request)
         if access_key.startswith(SESSION_PREFIX):
@@ -154,20 +161,20 @@ class Authenticator:
         return credential
 
 
-def _proven(request: Request, credential: Credential, *, presigned: bool) -> None:
+def _record_caller(request: Request, credential: Credential, *, presigned: bool) -> None:
     caller = credential.caller
     request.who = credential.who or f"user/{caller.user}"
     request.role, request.presigned = "admin" if caller.admin else "user", presigned
 
 
-def _caller(found: Caller, facts: RequestFacts) -> Caller:
+def _attach_facts(caller: Caller, facts: RequestFacts) -> Caller:
     return Caller(
-        user=found.user,
-        access_key=found.access_key,
-        admin=found.admin,
+        user=caller.user,
+        access_key=caller.access_key,
+        admin=caller.admin,
         facts=facts,
-        rights=found.rights,
-        session_keys=found.session_keys,
+        rights=caller.rights,
+        session_keys=caller.session_keys,
     )
 
 

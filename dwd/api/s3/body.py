@@ -40,7 +40,7 @@ HEAD_BYTES = 256 * KIB
 """A client is fast if it sends this much in each step."""
 FILL_STEPS = 4
 PIECE_BYTES, PIECE_SECONDS = 64 * KIB, 10.0
-"""The bytes of a slow client are passed on when there are so many, or with the first that arrive after so long."""
+"""A slow client's data is passed on at PIECE_BYTES, or when more arrives after PIECE_SECONDS."""
 
 if SMALL_BODY_BYTES > OFFLOAD_BYTES:
     raise InvariantViolation("small bodies must be verified inline")
@@ -55,7 +55,7 @@ class BodySource(Protocol):
         ...
 
     async def read(self) -> bytes:
-        """The next bytes as they come; b"" at the end.
+        """Returns the next available bytes, or b"" at the end.
 
         Raises InvalidArgument s3.incomplete_body (the client went away), s3.request_timeout.
         """
@@ -132,7 +132,7 @@ class UploadBody:
         self._source = source
         self._length = plan.length
         self.bytes_max = PUT_BYTES_MAX if plan.length is None else plan.length
-        """What may come, to plan for."""
+        """An upper bound on the body's size."""
         self.checksum_kind = plan.declared.kind
         self.verified_md5 = plan.declared.md5
         """See `dwd.objects.upload_port.get_verified_md5`."""
@@ -161,7 +161,7 @@ class UploadBody:
         return self._verifier.checksum
 
     async def chunks(self) -> AsyncGenerator[Buffer, None]:
-        """See Body; to be called once."""
+        """Yields the body's buffers, as `Body` specifies. Call it only once."""
         if self.bytes_max <= SMALL_BODY_BYTES:
             data = await self._read_small()
             if data:
@@ -181,7 +181,7 @@ class UploadBody:
                         lease.give()
             if self._hashing is not None:
                 await self._hashing
-            self._verifier.update(memoryview(b""), await self._rest())
+            self._verifier.update(memoryview(b""), await self._read_trailing_frames())
             self._finish()
         finally:
             self._waiting = Pieces()  # the traceback of an error may keep this object alive
@@ -200,7 +200,7 @@ class UploadBody:
     async def _read_small(self) -> Buffer:
         while await self._receive():
             if self._waiting.size > self.bytes_max:
-                raise _too_long()
+                raise _too_long_error()
         pieces: list[Buffer] = []
         events: list[Event] = []
         while self._waiting:
@@ -262,7 +262,7 @@ class UploadBody:
 
     async def _fill_while_fast(self, block: _Block) -> None:
         self._filler = asyncio.create_task(self._fill(block))  # noqa: TID251 - `chunks` awaits it
-        self._filler.add_done_callback(_retrieve)
+        self._filler.add_done_callback(_consume_exception)
         for _step in range(FILL_STEPS):
             missing = block.missing
             _ = await asyncio.wait({self._filler}, timeout=self._step_seconds)
@@ -273,7 +273,10 @@ class UploadBody:
                 return
 
     async def _fill(self, block: _Block) -> None:
-        """Nothing is queued while the block lacks bytes, so an unframed piece that fits can skip the queue."""
+        """Reads into the block until it is full or the body ends.
+
+        The queue is empty while the block lacks bytes, so an unframed piece that fits can skip it.
+        """
         while block.missing and not self._has_ended:
             piece = await self._source.read()
             if self._decoder is None and 0 < len(piece) <= block.missing:
@@ -281,17 +284,17 @@ class UploadBody:
             elif self._queue(piece):
                 block.fill_from(self._waiting)
 
-    async def _rest(self) -> list[Event]:
-        """The framing behind the last byte."""
+    async def _read_trailing_frames(self) -> list[Event]:
+        """Reads the framing after the last payload byte. Raises InvalidArgument if more payload follows."""
         events: list[Event] = []
-        while (event := await self._next()) is not None:
+        while (event := await self._read_event()) is not None:
             if isinstance(event, ChunkData):
-                raise _too_long() if self._length is not None else too_large(self._taken + len(event.data))
+                raise _too_long_error() if self._length is not None else too_large(self._taken + len(event.data))
             events.append(event)
         return events
 
-    async def _next(self) -> Event | None:
-        """The next piece of payload or end of a chunk; None at the end of the body."""
+    async def _read_event(self) -> Event | None:
+        """Returns the next payload piece or chunk end, or None at the end of the body."""
         while not self._waiting:
             if not await self._receive():
                 return None
@@ -314,7 +317,7 @@ class UploadBody:
             return None
         hashing = asyncio.get_running_loop().run_in_executor(self._executor, self._verifier.update, block, events)
         # Whoever stops reading early never awaits it; its error is then of no interest to anyone.
-        hashing.add_done_callback(_retrieve)
+        hashing.add_done_callback(_consume_exception)
         return hashing
 
     def _finish(self) -> None:
@@ -325,10 +328,10 @@ class UploadBody:
         self._verifier.finish(trailers)
 
 
-def _retrieve(future: asyncio.Future[None]) -> None:
+def _consume_exception(future: asyncio.Future[None]) -> None:
     if not future.cancelled():
         future.exception()
 
 
-def _too_long() -> InvalidArgument:
+def _too_long_error() -> InvalidArgument:
     return InvalidArgument("s3.incomplete_body", "The request body is longer than the length you specified.")

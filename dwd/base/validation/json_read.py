@@ -78,50 +78,50 @@ class _Reader:
             raise self._syntax_error("the end of the document")
         return value
 
-    def _value(self, met: str, depth: int) -> Work[Json]:
+    def _value(self, kind: str, depth: int) -> Work[Json]:
         self._values += 1
         if self._values > self._values_max:
             raise not_json("size", f"at most {self._values_max:,} values", at=self._offset)
         if self._values % VALUES_A_PIECE == 0:
             yield
-        if met in {_TEXT, _SCALAR}:
+        if kind in {_TEXT, _SCALAR}:
             return self._found
-        if met not in {"{", "["}:
+        if kind not in {"{", "["}:
             raise self._syntax_error("a value")
         if depth == self._depth_max:
             raise not_json("depth", f"at most {self._depth_max} levels of nested arrays and objects", at=self._offset)
-        return (yield from self._parse_object(depth + 1) if met == "{" else self._parse_array(depth + 1))
+        return (yield from self._parse_object(depth + 1) if kind == "{" else self._parse_array(depth + 1))
 
     def _parse_array(self, depth: int) -> Work[Json]:
         items: list[Json] = []
-        token = self._read_token()
-        if token == "]":
+        kind = self._read_token()
+        if kind == "]":
             return items
         while True:
-            items.append((yield from self._value(token, depth)))
-            token = self._read_token()
-            if token == "]":
+            items.append((yield from self._value(kind, depth)))
+            kind = self._read_token()
+            if kind == "]":
                 return items
-            self._expect(token, ",")
-            token = self._read_token()
+            self._expect(kind, ",")
+            kind = self._read_token()
 
     def _parse_object(self, depth: int) -> Work[Json]:
         members: dict[str, Json] = {}
-        token = self._read_token()
-        if token == "}":
+        kind = self._read_token()
+        if kind == "}":
             return members
         while True:
-            self._expect(token, _TEXT)
+            self._expect(kind, _TEXT)
             name = str(self._found)
             if name in members:
                 raise not_json("duplicate", "unique names in an object", at=self._offset)
             self._expect(self._read_token(), ":")
             members[name] = yield from self._value(self._read_token(), depth)
-            token = self._read_token()
-            if token == "}":
+            kind = self._read_token()
+            if kind == "}":
                 return members
-            self._expect(token, ",")
-            token = self._read_token()
+            self._expect(kind, ",")
+            kind = self._read_token()
 
     def _read_token(self) -> str:
         """Consumes a token and returns its punctuation character, or _TEXT, _SCALAR or _END."""
@@ -164,8 +164,8 @@ class _Reader:
             raise not_json("range", "numbers within the range of a double", at=self._offset)
         return number
 
-    def _expect(self, token: str, expected: str) -> None:
-        if token != expected:
+    def _expect(self, kind: str, expected: str) -> None:
+        if kind != expected:
             raise self._syntax_error("a name in quotes" if expected == _TEXT else f"a {expected!r}")
 
     def _syntax_error(self, allowed: str) -> InvalidArgument:

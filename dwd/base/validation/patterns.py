@@ -1,7 +1,7 @@
-"""Regular expressions that somebody outside wrote, matched in time that is known before.
+"""Matches untrusted regular expressions in bounded time.
 
-RE2 goes through a text once and never back, so its syntax has no look-around and no back-references. What one character
-can cost is the size of the compiled pattern; so size times length is bounded, and longer texts are refused.
+RE2 never backtracks, so it has no lookaround or backreferences. The worst-case cost per character is the compiled
+pattern's size. Texts are rejected if size times length exceeds a limit.
 
 Source: Cox, "Regular expression matching can be simple and fast".
 """
@@ -15,15 +15,15 @@ from dwd.base.units import MIB
 
 PATTERN_CHARACTERS_MAX = 1_024
 PROGRAM_MAX = 4_000
-"""Instructions. `[a-z]{2,10}/.*` has some thirty, `.{1,255}` 2,300."""
+"""The maximum number of RE2 instructions. `[a-z]{2,10}/.*` has about 30, and `.{1,255}` has 2,300."""
 WORK_MAX = 1_500_000
-"""Instructions times characters of text: below 20 ms at the worst."""
+"""The limit on instructions times text length. It keeps a match under 20 ms."""
 WORK_A_STEP = 200
-"""Some microsecond."""
+"""The amount of work that takes about a microsecond."""
 
 
 class Pattern:
-    """Raises InvalidArgument validation.pattern for what RE2 does not take, or what is too large."""
+    """A compiled RE2 pattern. Raises InvalidArgument validation.pattern if it is invalid or too large."""
 
     __slots__ = ("_compiled", "_size", "text")
 
@@ -31,7 +31,7 @@ class Pattern:
         import re2  # noqa: PLC0415 - loaded where somebody has a pattern, not at the start of every daemon
 
         if len(text) > PATTERN_CHARACTERS_MAX:
-            raise _refused(text, f"it is longer than {PATTERN_CHARACTERS_MAX:,} characters")
+            raise _pattern_error(text, f"it is longer than {PATTERN_CHARACTERS_MAX:,} characters")
         options = re2.Options()
         options.max_mem = MIB
         options.log_errors = False
@@ -39,26 +39,26 @@ class Pattern:
         try:
             self._compiled: Any = re2.compile(text, options)
         except (re2.error, UnicodeEncodeError) as error:
-            told = error.args[0] if error.args else ""
-            reason = told.decode(errors="replace") if isinstance(told, bytes) else str(told)
-            raise _refused(text, reason) from None
+            detail = error.args[0] if error.args else ""
+            reason = detail.decode(errors="replace") if isinstance(detail, bytes) else str(detail)
+            raise _pattern_error(text, reason) from None
         size: int = self._compiled.programsize
         if size > PROGRAM_MAX:
-            raise _refused(text, "its repetitions make it too large")
+            raise _pattern_error(text, "its repetitions make it too large")
         self.text = text
         self._size = size
 
     def steps(self, text: str) -> int:
-        """What holding it against `text` costs at most, in microseconds or so."""
+        """Returns the worst-case cost of matching `text`, roughly in microseconds."""
         return self._size * len(text) // WORK_A_STEP
 
     def matches(self, text: str) -> bool:
-        """Whether the whole text does. Raises InvalidArgument validation.pattern_text where it is too long to tell."""
+        """Returns whether the whole text matches. Raises InvalidArgument validation.pattern_text if it is too long."""
         self._require_short(text)
         return self._compiled.fullmatch(text) is not None
 
     def is_in(self, text: str) -> bool:
-        """Whether some part of the text does. Raises as `matches`."""
+        """Returns whether any part of the text matches. Raises the same error as `matches`."""
         self._require_short(text)
         return self._compiled.search(text) is not None
 
@@ -74,7 +74,7 @@ class Pattern:
             )
 
 
-def _refused(text: str, why: str) -> InvalidArgument:
+def _pattern_error(text: str, why: str) -> InvalidArgument:
     return InvalidArgument(
         "validation.pattern",
         f"invalid pattern {text[:60]!r}: {why[:200]}",

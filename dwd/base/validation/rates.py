@@ -1,7 +1,7 @@
-"""How often each caller may ask: a bucket of tokens for each, which fills at a steady rate up to a burst.
+"""Limits each caller's request rate with a token bucket.
 
-Only callers whose bucket is not full again are remembered, and at most CALLERS_MAX of them: past that the one that
-asked least recently is forgotten, which gives it a full bucket.
+Only callers whose bucket is not full are tracked, up to CALLERS_MAX. Beyond that, the least recent caller is evicted,
+which refills its bucket.
 """
 
 from __future__ import annotations
@@ -17,27 +17,27 @@ CALLERS_MAX = 10_000
 
 @frozen
 class Rate:
-    """`per_second` requests in the long run, `burst` at once."""
+    """A sustained rate of `per_second` requests, with bursts of up to `burst`."""
 
     per_second: float
     burst: int
 
 
 class Rates:
-    """The buckets of all callers. Times are seconds of one monotonic clock."""
+    """The token buckets of all callers. Times are seconds of one monotonic clock."""
 
     def __init__(self, rate: Rate) -> None:
         self._rate = rate
         self._full_at: OrderedDict[str, float] = OrderedDict()
-        """By caller, when its bucket is full again; who asked last comes last."""
+        """The time at which each caller's bucket is full again, with the most recent caller last."""
 
     def take(self, caller: str, now: float) -> float:
-        """Take one token. Returns 0, or after how many seconds there will be one: then nothing was taken."""
-        one = 1 / self._rate.per_second
-        full_at = max(now, self._full_at.get(caller, now)) + one
-        missing = full_at - now - self._rate.burst * one
-        if missing > one * 1e-6:
-            return missing
+        """Takes one token and returns 0. If none is available, returns the seconds to wait instead."""
+        interval = 1 / self._rate.per_second
+        full_at = max(now, self._full_at.get(caller, now)) + interval
+        wait_seconds = full_at - now - self._rate.burst * interval
+        if wait_seconds > interval * 1e-6:
+            return wait_seconds
         self._full_at[caller] = full_at
         self._full_at.move_to_end(caller)
         self._forget(now)

@@ -1,6 +1,6 @@
-"""Rules that a text from outside has to keep. Each has a name, says what it allows, and judges.
+"""Validation rules for untrusted strings. Each has a name, a description and a predicate.
 
-Invariant: a judgement takes time in proportion to the text, whatever the text is.
+Invariant: every rule runs in linear time, whatever the input.
 """
 
 from __future__ import annotations
@@ -17,17 +17,20 @@ def _no_facts(_: str) -> Mapping[str, int]:
 
 @frozen
 class Rule:
-    """`name` is one of few and labels metrics. `allowed` is what a refusal tells people: "3 to 63 characters"."""
+    """A validation rule. `name` is a low-cardinality metric label.
+
+    `allowed` appears in error messages, such as "3 to 63 characters".
+    """
 
     name: str
     allowed: str
     holds: Callable[[str], bool]
     facts: Callable[[str], Mapping[str, int]] = _no_facts
-    """Figures about a refused text that its refusal carries."""
+    """Returns numeric details about a rejected string, for its error."""
 
 
 def length(at_least: int, at_most: int) -> Rule:
-    """Counts characters."""
+    """Returns a rule that limits the length in characters."""
     return Rule(
         name="length",
         allowed=f"{at_least} to {at_most:,} characters" if at_least else f"at most {at_most:,} characters",
@@ -36,7 +39,7 @@ def length(at_least: int, at_most: int) -> Rule:
 
 
 def utf8_bytes(at_most: int) -> Rule:
-    """Counts bytes of UTF-8. To stand behind UTF8: it judges nothing that cannot be encoded."""
+    """Returns a rule that limits the length in UTF-8 bytes. It must follow UTF8, because it encodes the text."""
     return Rule(
         name="length",
         allowed=f"at most {at_most:,} bytes of UTF-8",
@@ -46,7 +49,7 @@ def utf8_bytes(at_most: int) -> Rule:
 
 
 def form(allowed: str, pattern: str) -> Rule:
-    """The whole text matches `pattern`, which must be one that never goes back."""
+    """Returns a rule that requires a full match of `pattern`, which must not backtrack."""
     matches = re.compile(pattern).fullmatch
     return Rule(name="characters", allowed=allowed, holds=lambda text: matches(text) is not None)
 
@@ -62,9 +65,9 @@ def _is_utf8(text: str) -> bool:
 
 
 UTF8 = Rule(name="encoding", allowed="valid UTF-8", holds=_is_utf8)
-"""Refuses what was no UTF-8 when it was decoded: overlong forms, halves of surrogate pairs, cut characters."""
+"""Rejects text decoded from invalid UTF-8: overlong forms, lone surrogates and truncated characters."""
 NO_NUL = Rule(name="characters", allowed="no NUL characters", holds=lambda text: "\0" not in text)
 NO_CONTROLS = form("no control characters", r"[^\x00-\x1f\x7f]*+")
-"""Refuses what ends a header, a line of a log or a name in C before its writer meant it to."""
+"""Rejects characters that could end a header, a log line or a C string early."""
 ONE_LINE = form("no control characters except tabs", r"[^\x00-\x08\x0a-\x1f\x7f]*+")
-"""What can be sent as the value of a header and is one still."""
+"""Accepts text that is safe as a single header value."""

@@ -1,9 +1,9 @@
-"""What bytes are, told by how they begin, and whether that goes with the type that a client declared.
+"""Detects a content type from the first bytes, and checks it against the declared type.
 
-Files of most types begin with a signature. Whoever declares such a type and sends something else is found out, and so
-is who sends something with a signature under another name. Where neither has one, text is told from binary data.
+Most formats begin with a signature. If the declared or the detected type has one, the two must agree. Otherwise only
+text and binary data are distinguished.
 
-Source: WHATWG "MIME Sniffing", sections 5 to 7; the formats' own descriptions for what browsers do not know.
+Source: WHATWG "MIME Sniffing", sections 5 to 7; the format specifications for types that browsers do not know.
 """
 
 from __future__ import annotations
@@ -12,14 +12,14 @@ import codecs
 import re
 
 HEAD_BYTES = 512
-"""As many of the first bytes as a judgement may need."""
+"""The number of leading bytes that detection may need."""
 
 TEXT, BINARY, EMPTY = "text/plain", "application/octet-stream", ""
-"""What `sniffed` says of bytes without a signature."""
+"""The results of `sniffed` for data without a signature."""
 PACKED = frozenset({"application/gzip", "application/x-bzip2", "application/x-xz", "application/zstd"})
-"""Types that say nothing of what was packed."""
-_UNTOLD = frozenset({BINARY, "binary/octet-stream"})
-"""Declared by clients that do not know; the second is what S3 makes of no type at all."""
+"""Compressed formats, which do not reveal the type of their content."""
+_GENERIC_TYPES = frozenset({BINARY, "binary/octet-stream"})
+"""Clients declare these for unknown content. The second is S3's default."""
 
 _SIGNATURES = (
     (0, b"\x89PNG\r\n\x1a\n", "image/png"),
@@ -50,8 +50,8 @@ _SIGNATURES = (
     (0, b"\xca\xfe\xba\xbe", "application/java-vm"),
     (0, b"\0asm", "application/wasm"),
 )
-"""(place, bytes, type)."""
-_SIGNATURES_OF_LETTERS = (
+"""Each row is (offset, signature, content type)."""
+_AMBIGUOUS_SIGNATURES = (
     (0, b"BM", "image/bmp"),
     (0, b"II*", "image/tiff"),
     (0, b"MM\0*", "image/tiff"),
@@ -68,8 +68,8 @@ _SIGNATURES_OF_LETTERS = (
     (0, b"MZ", "application/x-msdownload"),
     (257, b"ustar", "application/x-tar"),
 )
-"""A text may begin like these: they count where there are bytes that no text has."""
-_OTHER_NAMES = {
+"""These signatures can also occur in text, so they apply only to binary data."""
+_ALIASES = {
     "image/jpeg": r"image/p?jpe?g",
     "image/bmp": r"image/x-(ms-)?bmp",
     "audio/mpeg": r"audio/mp3",
@@ -92,9 +92,9 @@ _OTHER_NAMES = {
     "application/x-msdownload": r"application/(x-dosexec|vnd\.microsoft\.portable-executable|x-msi)",
     "text/html": r"application/xhtml\+xml",
 }
-"""By the type that `sniffed` says: what else such bytes are rightly called."""
-_GOES_WITH = {name: re.compile(others) for name, others in _OTHER_NAMES.items()}
-_WITH_SIGNATURE = frozenset(row[2] for row in (*_SIGNATURES, *_SIGNATURES_OF_LETTERS))
+"""Maps each detected type to a pattern of the other types that may be declared for it."""
+_ALIAS_PATTERNS = {name: re.compile(others) for name, others in _ALIASES.items()}
+_WITH_SIGNATURE = frozenset(row[2] for row in (*_SIGNATURES, *_AMBIGUOUS_SIGNATURES))
 _TEXTUAL = re.compile(
     r"text/.*|.*\+(xml|json|yaml)|application/(json|xml|yaml|x-yaml|toml|sql|javascript|ecmascript|x-sh|x-ndjson|jsonl)"
 )
@@ -105,13 +105,13 @@ _NEVER_IN_TEXT = bytes({*range(0x20)} - set(b"\t\n\f\r\x1b"))
 
 
 def sniffed(head: bytes) -> str:
-    """The type of what begins with `head` (HEAD_BYTES of it, or all): one with a signature, TEXT, BINARY or EMPTY."""
+    """Detects the content type from the first HEAD_BYTES. Without a signature, returns TEXT, BINARY or EMPTY."""
     if not head:
         return EMPTY
-    wide = head.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
-    is_text = wide or len(head.translate(None, _NEVER_IN_TEXT)) == len(head)
-    for place, signature, name in _SIGNATURES if is_text else (*_SIGNATURES, *_SIGNATURES_OF_LETTERS):
-        if head.startswith(signature, place):
+    is_utf16 = head.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
+    is_text = is_utf16 or len(head.translate(None, _NEVER_IN_TEXT)) == len(head)
+    for offset, signature, name in _SIGNATURES if is_text else (*_SIGNATURES, *_AMBIGUOUS_SIGNATURES):
+        if head.startswith(signature, offset):
             return name
     if not is_text:
         return BINARY
@@ -119,11 +119,11 @@ def sniffed(head: bytes) -> str:
 
 
 def goes_with(declared: str, found: str) -> bool:
-    """Whether bytes that `sniffed` takes for `found` may be declared as `declared` (an essence)."""
-    if found in {declared, EMPTY} or declared in _UNTOLD:
+    """Returns whether the detected type `found` is compatible with `declared`, a lowercase `type/subtype`."""
+    if found in {declared, EMPTY} or declared in _GENERIC_TYPES:
         return True
-    others = _GOES_WITH.get(found)
-    if others is not None and others.fullmatch(declared):
+    aliases = _ALIAS_PATTERNS.get(found)
+    if aliases is not None and aliases.fullmatch(declared):
         return True
     if declared in _WITH_SIGNATURE or found in _WITH_SIGNATURE:
         return False

@@ -1,4 +1,7 @@
-"""Lines of access logs, and where a bucket's go. Source: AWS "Amazon S3 server access log format", PutBucketLogging."""
+"""Formats access log lines and parses bucket logging configurations.
+
+Source: AWS "Amazon S3 server access log format", PutBucketLogging.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +25,7 @@ KIND = "logging"
 """The bucket's document that says where its log goes."""
 _NOTHING = "-"
 _SECRET = re.compile(r"(Signature|Security(?:-|%2D)Token|customer(?:-|%2D)key)=[^&\s]*", re.IGNORECASE)
-"""Of presigned URLs, in both versions."""
+"""Matches the secrets in presigned URLs of both signature versions."""
 _SIGNATURES = {ALGORITHM: "SigV4", "AWS": "SigV2"}
 _AUTH_TYPES = {"REST-HEADER": "AuthHeader", "REST-QUERY-STRING": "QueryString"}
 _RESOURCES = {
@@ -37,7 +40,7 @@ _RESOURCES = {
     "uploadId": "UPLOAD",
     "versions": "BUCKETVERSIONS",
 }
-"""Sub-resources whose name in logs is not their own in capitals."""
+"""Subresources whose log name is not simply their name in uppercase."""
 _IRREGULAR = {
     Operation.COPY_OBJECT: "COPY.OBJECT",
     Operation.POST_OBJECT: "POST.OBJECT",
@@ -70,7 +73,7 @@ class Touched:
 
 @frozen
 class Access:
-    """What a line tells of a request."""
+    """The fields of one access log line."""
 
     bucket: str
     unix_ms: int
@@ -98,7 +101,7 @@ class Access:
 
 
 def operation_name(head: RequestHead, operation: Operation) -> str:
-    """Returns AWS's name for it in logs, such as REST.PUT.OBJECT or REST.GET.ACL."""
+    """Returns AWS's log name for the operation, such as REST.PUT.OBJECT or REST.GET.ACL."""
     if operation in _IRREGULAR:
         return f"REST.{_IRREGULAR[operation]}"
     resource = sub_resource(head)
@@ -110,16 +113,16 @@ def operation_name(head: RequestHead, operation: Operation) -> str:
 
 
 def line(one: Access) -> bytes:
-    """With its end, and without the bucket's owner, who comes first. What is not known is "-", as AWS writes it."""
-    at = datetime.fromtimestamp(one.unix_ms / 1_000, UTC).strftime("[%d/%b/%Y:%H:%M:%S +0000]")
+    """Formats a log line with its newline, but without the leading bucket owner. Unknown fields are "-"."""
+    timestamp = datetime.fromtimestamp(one.unix_ms / 1_000, UTC).strftime("[%d/%b/%Y:%H:%M:%S +0000]")
     fields = [
         one.bucket,
-        at,
+        timestamp,
         one.address,
         one.requester,
         one.request_id,
         one.operation,
-        _escaped(one.key, "/"),
+        _percent_encode(one.key, "/"),
         _quoted(one.request) if one.request else "",
         str(one.status),
         one.error,
@@ -129,12 +132,12 @@ def line(one: Access) -> bytes:
         "",  # turn-around time
         _quoted(one.referer) if one.referer else "",
         _quoted(one.agent) if one.agent else "",
-        _escaped(one.version, ""),
+        _percent_encode(one.version, ""),
         "",  # host id
         _SIGNATURES.get(one.signature_version, ""),
         "",  # cipher suite
         _AUTH_TYPES.get(one.auth_type, ""),
-        _escaped(one.host, ":"),
+        _percent_encode(one.host, ":"),
         f"TLSv{one.tls_version}" if one.tls_version else "",
         "",  # access point
         "",  # whether an access control list was needed
@@ -143,19 +146,23 @@ def line(one: Access) -> bytes:
 
 
 def _quoted(text: str) -> str:
-    """One field whatever it has inside: nothing of a client's can end it, or the line. Signatures are left out: until
-    they expire, who has one may send its request again.
+    """Quotes and escapes a field so that client input cannot end the field or the line.
+
+    Signatures are removed, because they allow replaying the request until they expire.
     """
-    return '"' + _escaped(_SECRET.sub(r"\1=-", text), " !#$%&'()*+,-./:;<=>?@[]^_`{|}~") + '"'
+    return '"' + _percent_encode(_SECRET.sub(r"\1=-", text), " !#$%&'()*+,-./:;<=>?@[]^_`{|}~") + '"'
 
 
-def _escaped(text: str, safe: str) -> str:
-    """Whatever bytes the client sent: those that are not UTF-8 came as surrogates."""
+def _percent_encode(text: str, safe: str) -> str:
+    """Percent-encodes the client's original bytes. Invalid UTF-8 arrives as surrogate escapes."""
     return quote(text, safe=safe, errors="surrogateescape")
 
 
 def read_target(data: bytes) -> Work[LogTarget | None]:
-    """Of a BucketLoggingStatus; None ends logging. Raises InvalidArgument s3.malformed_xml, s3.not_implemented."""
+    """Parses a BucketLoggingStatus. None disables logging.
+
+    Raises InvalidArgument s3.malformed_xml, s3.not_implemented.
+    """
     tree = yield from parse_document(data, "BucketLoggingStatus")
     enabled = children(tree, "LoggingEnabled")
     if not enabled:
@@ -185,7 +192,7 @@ def target_document(target: LogTarget | None) -> bytes:
 
 
 def encode_target(target: LogTarget | None) -> bytes:
-    """As a bucket keeps it; empty for none."""
+    """Encodes the target for storage. Returns b"" for None."""
     return b"" if target is None else json.dumps(asdict(target)).encode()
 
 

@@ -30,91 +30,96 @@ _XSI = 'xmlns:xsi="http://www.w3.org/2001/XMLSchema-instance"'
 
 
 def read_acl_headers(headers: Mapping[str, str]) -> AclSpec | None:
-    """The list that headers ask for; None where they say nothing. Raises InvalidArgument s3.invalid_argument,
-    s3.invalid_request.
+    """Parses the ACL headers, or returns None if there are none.
+
+    Raises InvalidArgument s3.invalid_argument, s3.invalid_request.
     """
-    named = headers.get(_CANNED)
-    if named is None and _GRANTS.keys().isdisjoint(headers):
+    canned = headers.get(_CANNED)
+    if canned is None and _GRANTS.keys().isdisjoint(headers):
         return None
     grants: list[Grant] = []
-    addressed: set[str] = set()
+    emails: set[str] = set()
     for name, permission in _GRANTS.items():
         for part in headers[name].split(",") if name in headers else ():
-            found = _GRANTEE.fullmatch(part)
-            if found is None or len(grants) == GRANTS_MAX:
-                raise _invalid(name, "Argument format not recognized")
-            grants.append(Grant(_group(found[2]) if found[1] == "uri" else found[2], permission))
-            if found[1] == "emailAddress":
-                addressed.add(found[2])
-    if named is None:
-        return AclSpec(grants=tuple(grants), addressed=frozenset(addressed)) if grants else None
+            match = _GRANTEE.fullmatch(part)
+            if match is None or len(grants) == GRANTS_MAX:
+                raise _argument_error(name, "Argument format not recognized")
+            grants.append(Grant(_parse_group(match[2]) if match[1] == "uri" else match[2], permission))
+            if match[1] == "emailAddress":
+                emails.add(match[2])
+    if canned is None:
+        return AclSpec(grants=tuple(grants), addressed=frozenset(emails)) if grants else None
     if grants:
         raise InvalidArgument("s3.invalid_request", "Specifying both Canned ACLs and Header Grants is not allowed")
     try:
-        return AclSpec(canned=Canned(named))
+        return AclSpec(canned=Canned(canned))
     except ValueError:
-        raise _invalid(_CANNED, "") from None
+        raise _argument_error(_CANNED, "") from None
 
 
 def read_acl_document(data: bytes) -> Work[AclSpec]:
-    """An AccessControlPolicy. Raises InvalidArgument access.malformed_acl, s3.malformed_xml, s3.invalid_argument."""
+    """Parses an AccessControlPolicy.
+
+    Raises InvalidArgument access.malformed_acl, s3.malformed_xml, s3.invalid_argument.
+    """
     tree = yield from parse_document(data, "AccessControlPolicy")
     owners, lists = children(tree, "Owner"), children(tree, "AccessControlList")
     if len(owners) != 1 or len(lists) != 1:
-        raise _malformed()
+        raise _malformed_error()
     grants: list[Grant] = []
-    addressed: set[str] = set()
-    for one in children(lists[0], "Grant"):
+    emails: set[str] = set()
+    for grant in children(lists[0], "Grant"):
         if len(grants) == GRANTS_MAX:
-            raise _malformed()
-        grants.append(_read_grant(one, addressed))
-    return AclSpec(grants=tuple(grants), addressed=frozenset(addressed), owner=(text_of(owners[0], "ID") or "").strip())
+            raise _malformed_error()
+        grants.append(_read_grant(grant, emails))
+    return AclSpec(grants=tuple(grants), addressed=frozenset(emails), owner=(text_of(owners[0], "ID") or "").strip())
 
 
 def acl_document(owner: str, acl: Acl) -> bytes:
     grants = "".join(
-        f"<Grant>{_grantee(grant.grantee)}{element('Permission', grant.permission.value)}</Grant>" for grant in acl
+        f"<Grant>{_render_grantee(grant.grantee)}{element('Permission', grant.permission.value)}</Grant>"
+        for grant in acl
     )
     return document("AccessControlPolicy", owner_element(owner), f"<AccessControlList>{grants}</AccessControlList>")
 
 
-def _grantee(grantee: str | Group) -> str:
+def _render_grantee(grantee: str | Group) -> str:
     if isinstance(grantee, Group):
         return f'<Grantee {_XSI} xsi:type="Group">{element("URI", grantee.value)}</Grantee>'
     content = element("ID", grantee) + element("DisplayName", grantee)
     return f'<Grantee {_XSI} xsi:type="CanonicalUser">{content}</Grantee>'
 
 
-def _read_grant(grant: Element, addressed: set[str]) -> Grant:
+def _read_grant(grant: Element, emails: set[str]) -> Grant:
     grantees = children(grant, "Grantee")
     try:
         permission = Permission((text_of(grant, "Permission") or "").strip())
     except ValueError:
-        raise _malformed() from None
-    given = {name: text.strip() for name, text in texts_of(grantees[0]).items()} if len(grantees) == 1 else {}
-    if given.get("ID"):
-        return Grant(given["ID"], permission)
-    if given.get("EmailAddress"):
-        addressed.add(given["EmailAddress"])
-        return Grant(given["EmailAddress"], permission)
-    if given.get("URI"):
-        return Grant(_group(given["URI"]), permission)
-    raise _malformed()
+        raise _malformed_error() from None
+    fields = {name: text.strip() for name, text in texts_of(grantees[0]).items()} if len(grantees) == 1 else {}
+    if fields.get("ID"):
+        return Grant(fields["ID"], permission)
+    if fields.get("EmailAddress"):
+        emails.add(fields["EmailAddress"])
+        return Grant(fields["EmailAddress"], permission)
+    if fields.get("URI"):
+        return Grant(_parse_group(fields["URI"]), permission)
+    raise _malformed_error()
 
 
-def _group(uri: str) -> Group:
+def _parse_group(uri: str) -> Group:
     try:
         return Group(uri)
     except ValueError:
-        raise _invalid("uri", "Invalid group uri") from None
+        raise _argument_error("uri", "Invalid group uri") from None
 
 
-def _malformed() -> InvalidArgument:
+def _malformed_error() -> InvalidArgument:
     return InvalidArgument(
         "access.malformed_acl",
         "The XML you provided was not well-formed or did not validate against our published schema",
     )
 
 
-def _invalid(name: str, message: str) -> InvalidArgument:
+def _argument_error(name: str, message: str) -> InvalidArgument:
     return InvalidArgument("s3.invalid_argument", message, argument_name=name)

@@ -1,4 +1,4 @@
-"""What GetObjectAttributes is asked for, and its document.
+"""Parses GetObjectAttributes requests and renders the responses.
 
 Source: AWS GetObjectAttributes.
 """
@@ -32,16 +32,16 @@ def read_attributes_query(headers: Mapping[str, str]) -> AttributesQuery:
     wanted = frozenset(name.strip() for name in headers.get(_WANTED, "").split(",") if name.strip())
     if not wanted or not wanted <= _NAMES:
         raise InvalidArgument("s3.invalid_argument", "Invalid attribute name specified.", argument_name=_WANTED)
-    asked = {name.removeprefix("x-amz-"): value for name, value in headers.items()}
+    parameters = {name.removeprefix("x-amz-"): value for name, value in headers.items()}
     return AttributesQuery(
         wanted=wanted,
-        after=whole_number(asked, "part-number-marker", default=0),
-        limit=max(page_limit(asked, "max-parts"), 1),
+        after=whole_number(parameters, "part-number-marker", default=0),
+        limit=max(page_limit(parameters, "max-parts"), 1),
     )
 
 
 def attributes_document(query: AttributesQuery, found: Attributes) -> Work[bytes]:
-    """GetObjectAttributesResponse: what there is of what was wanted."""
+    """Renders a GetObjectAttributesResponse with those requested attributes that the object has."""
     info, content = found.object, []
     if "ETag" in query.wanted:
         content.append(element("ETag", info.etag))

@@ -1,4 +1,4 @@
-"""DeleteObjects: the batch asked for and the answer, key by key.
+"""Parses DeleteObjects requests and renders their per-key results.
 
 Source: AWS DeleteObjects (at most 1,000 keys a request).
 """
@@ -22,10 +22,10 @@ DOCUMENT_BYTES_MAX = 4 * 1024 * 1024
 class DeleteItem:
     key: str
     etag: str = ""
-    """Delete only if the object has this one; empty for always."""
+    """If set, the object is deleted only if its ETag matches."""
     version: str = ""
     seen: Sighting | None = None
-    """What else it must be, or the version must be at all."""
+    """Further preconditions: the modification time, the size, or a specific version's ETag."""
 
 
 @frozen
@@ -36,11 +36,14 @@ class Batch:
 
 @frozen
 class Outcome:
-    """`code` is empty for what was deleted, or was not there; `marker` names the delete marker made or deleted."""
+    """The result for one key.
+
+    `code` is empty if the object was deleted or did not exist. `marker` is the delete marker created or removed.
+    """
 
     key: str
     version: str = ""
-    """As asked for."""
+    """The version ID from the request."""
     marker: str = ""
     code: str = ""
     message: str = ""
@@ -53,13 +56,13 @@ def read_batch(data: bytes) -> Work[Batch]:
     if not 0 < len(objects) <= KEYS_MAX:
         raise malformed(f"the request must contain 1 to {KEYS_MAX} Object elements")
     items = []
-    for one in objects:
-        key = text_of(one, "Key")
+    for entry in objects:
+        key = text_of(entry, "Key")
         if not key:
             raise malformed("an Object has no Key")
-        given = texts_of(one)
-        etag, version = given.get("ETag", "").strip().strip('"'), given.get("VersionId", "")
-        modified, size = given.get("LastModifiedTime"), given.get("Size")
+        fields = texts_of(entry)
+        etag, version = fields.get("ETag", "").strip().strip('"'), fields.get("VersionId", "")
+        modified, size = fields.get("LastModifiedTime"), fields.get("Size")
         condition = None
         if modified is not None or size is not None or (version and etag):
             condition = parse_condition(etag or None, modified, size)
@@ -68,15 +71,15 @@ def read_batch(data: bytes) -> Work[Batch]:
 
 
 def batch_document(outcomes: Iterable[Outcome], *, quiet: bool) -> Work[bytes]:
-    """DeleteResult, in the order asked."""
-    content = yield from rows(_outcome(one) for one in outcomes if one.code or not quiet)
+    """Renders a DeleteResult in request order."""
+    content = yield from rows(_render_outcome(outcome) for outcome in outcomes if outcome.code or not quiet)
     return document("DeleteResult", *content)
 
 
-def _outcome(one: Outcome) -> str:
-    named = element("Key", one.key) + (element("VersionId", one.version) if one.version else "")
-    if one.code:
-        return f"<Error>{named}{element('Code', one.code)}{element('Message', one.message)}</Error>"
-    if one.marker:
-        named += element("DeleteMarker", value=True) + element("DeleteMarkerVersionId", one.marker)
-    return f"<Deleted>{named}</Deleted>"
+def _render_outcome(outcome: Outcome) -> str:
+    content = element("Key", outcome.key) + (element("VersionId", outcome.version) if outcome.version else "")
+    if outcome.code:
+        return f"<Error>{content}{element('Code', outcome.code)}{element('Message', outcome.message)}</Error>"
+    if outcome.marker:
+        content += element("DeleteMarker", value=True) + element("DeleteMarkerVersionId", outcome.marker)
+    return f"<Deleted>{content}</Deleted>"

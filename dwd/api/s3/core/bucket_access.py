@@ -1,4 +1,4 @@
-"""Documents on who gets into a bucket: object ownership, the block on public access, the status of its policy.
+"""Parses and renders the XML for object ownership, Block Public Access and bucket policy status.
 
 Source: AWS PutBucketOwnershipControls, PutPublicAccessBlock, GetBucketPolicyStatus.
 """
@@ -33,14 +33,14 @@ def read_ownership(data: bytes) -> Work[Ownership]:
 
 
 def ownership_of_headers(headers: Mapping[str, str]) -> Ownership | None:
-    """What CreateBucket asks for. Raises InvalidArgument s3.invalid_argument."""
-    named = headers.get(_OWNERSHIP)
+    """Parses CreateBucket's ownership header. Raises InvalidArgument s3.invalid_argument."""
+    value = headers.get(_OWNERSHIP)
     try:
-        return None if named is None else Ownership(named)
+        return None if value is None else Ownership(value)
     except ValueError:
         raise InvalidArgument(
             "s3.invalid_argument",
-            f"Invalid {_OWNERSHIP} header: {named[:64] if named else ''}",
+            f"Invalid {_OWNERSHIP} header: {value[:64] if value else ''}",
             argument_name=_OWNERSHIP,
         ) from None
 
@@ -50,12 +50,12 @@ def ownership_document(ownership: Ownership) -> bytes:
 
 
 def read_public_access_block(data: bytes) -> Work[PublicAccessBlock]:
-    """What is not named is off. Raises InvalidArgument s3.malformed_xml."""
+    """Parses the configuration. Omitted flags are off. Raises InvalidArgument s3.malformed_xml."""
     tree = yield from parse_document(data, "PublicAccessBlockConfiguration")
-    given = {name: _BOOLEANS.get(text) for name, text in texts_of(tree).items()}
-    if not given.keys() <= BLOCK_NAMES.keys() or None in given.values():
+    flags = {name: _BOOLEANS.get(text) for name, text in texts_of(tree).items()}
+    if not flags.keys() <= BLOCK_NAMES.keys() or None in flags.values():
         raise malformed(f"only {', '.join(BLOCK_NAMES)} are allowed, each true or false")
-    return PublicAccessBlock(**{BLOCK_NAMES[name]: bool(value) for name, value in given.items()})
+    return PublicAccessBlock(**{BLOCK_NAMES[name]: bool(value) for name, value in flags.items()})
 
 
 def public_access_block_document(block: PublicAccessBlock) -> bytes:

@@ -26,10 +26,10 @@ LINE_BYTES_MAX = 4_096
 TRAILERS_MAX = 16
 CHUNK_BYTES_MEAN = 1_024
 CHUNKS_AHEAD = 512
-"""Chunks that may come before their bytes make up for them: any body of up to so many chunks is taken."""
+"""The number of undersized chunks tolerated in a burst. A body with at most this many chunks is always accepted."""
 _CREDIT_MAX = CHUNKS_AHEAD * CHUNK_BYTES_MEAN
 _EMPTY_LINES_MAX = 4
-"""Behind the end. Some clients end a body of trailers with two empty lines."""
+"""The empty lines allowed after the body. Some clients send two after the trailers."""
 _SIGNATURE = b"chunk-signature="
 
 
@@ -59,7 +59,7 @@ class _State(Enum):
 
 
 class ChunkedDecoder:
-    """Feed it the body; it hands out payload pieces and chunk ends. `trailers` is complete once `finish` returned."""
+    """Decodes a body into payload pieces and chunk ends. `trailers` is complete once `finish` returns."""
 
     def __init__(self, *, signed: bool, trailers: bool) -> None:
         self.trailers: dict[str, str] = {}
@@ -74,40 +74,41 @@ class ChunkedDecoder:
         self._after_line_feed = False
 
     def feed(self, data: bytes) -> list[Event]:
-        """Raises InvalidArgument s3.incomplete_body for a malformed frame, s3.invalid_chunk_size for chunks that are
-        mostly framing.
+        """Decodes the next bytes.
+
+        Raises InvalidArgument s3.incomplete_body for a malformed frame, or s3.invalid_chunk_size for tiny chunks.
         """
         events: list[Event] = []
         view = memoryview(data)
-        at, end = 0, len(data)
-        while at < end:
+        offset, end = 0, len(data)
+        while offset < end:
             if self._state is _State.DATA:
-                take = min(self._left, end - at)
-                self._credit = min(self._credit + take, _CREDIT_MAX)
-                events.append(ChunkData(view[at : at + take]))
-                at += take
-                self._left -= take
+                count = min(self._left, end - offset)
+                self._credit = min(self._credit + count, _CREDIT_MAX)
+                events.append(ChunkData(view[offset : offset + count]))
+                offset += count
+                self._left -= count
                 if self._left == 0:
                     self._state = _State.AFTER_DATA
             else:
-                at = self._take_line(data, at, events)
+                offset = self._take_line(data, offset, events)
         return events
 
     def finish(self) -> None:
-        """The body ended. Raises InvalidArgument s3.incomplete_body when the frame did not."""
+        """Marks the end of the body. Raises InvalidArgument s3.incomplete_body if a frame is unfinished."""
         if self._state is _State.TRAILER and not self._line:
             self._state = _State.DONE
         if self._state is not _State.DONE or self._line:
-            raise _broken("the body ends inside a chunk")
+            raise _framing_error("the body ends inside a chunk")
 
-    def _take_line(self, data: bytes, at: int, events: list[Event]) -> int:
-        end = min(at + LINE_BYTES_MAX, len(data))
-        stop = data.find(b"\n", at, end)
-        line = data[at : end if stop < 0 else stop]
+    def _take_line(self, data: bytes, offset: int, events: list[Event]) -> int:
+        end = min(offset + LINE_BYTES_MAX, len(data))
+        stop = data.find(b"\n", offset, end)
+        line = data[offset : end if stop < 0 else stop]
         if self._line or stop < 0:
             self._line += line
             if len(self._line) > LINE_BYTES_MAX:
-                raise _broken("a line is too long")
+                raise _framing_error("a line is too long")
             if stop < 0:
                 return end
             line = bytes(self._line)
@@ -116,15 +117,15 @@ class ChunkedDecoder:
             self._after_line_feed = False
         elif line.endswith(b"\r"):
             self._after_line_feed = False
-            self._line_read(line[:-1], events)
+            self._handle_line(line[:-1], events)
         elif self._state is _State.TRAILER:
             self._after_line_feed = True
             self._read_trailer(line)
         else:
-            raise _broken("a line does not end in CRLF")
+            raise _framing_error("a line does not end in CRLF")
         return stop + 1
 
-    def _line_read(self, line: bytes, events: list[Event]) -> None:
+    def _handle_line(self, line: bytes, events: list[Event]) -> None:
         match self._state:
             case _State.SIZE:
                 self._read_size(line)
@@ -135,7 +136,7 @@ class ChunkedDecoder:
                     self._state = _State.TRAILER
             case _State.AFTER_DATA:
                 if line:
-                    raise _broken("a chunk is longer than its declared size")
+                    raise _framing_error("a chunk is longer than its declared size")
                 events.append(ChunkEnd(self._signature))
                 self._state = _State.SIZE
             case _State.TRAILER:
@@ -146,15 +147,15 @@ class ChunkedDecoder:
             case _State.DATA | _State.DONE:
                 self._empty_lines += 1
                 if line or self._empty_lines > _EMPTY_LINES_MAX:
-                    raise _broken("there is data after the last chunk")
+                    raise _framing_error("there is data after the last chunk")
 
     def _read_size(self, line: bytes) -> None:
-        size, found, extension = line.partition(b";")
-        left = parse_hex(size)
-        if left is None or left > PUT_BYTES_MAX:
-            raise _broken("a chunk size is not a hexadecimal number")
-        self._left = left
-        if left:
+        size, separator, extension = line.partition(b";")
+        chunk_bytes = parse_hex(size)
+        if chunk_bytes is None or chunk_bytes > PUT_BYTES_MAX:
+            raise _framing_error("a chunk size is not a hexadecimal number")
+        self._left = chunk_bytes
+        if chunk_bytes:
             self._credit -= CHUNK_BYTES_MEAN
         if self._credit < 0:
             raise InvalidArgument(
@@ -164,16 +165,16 @@ class ChunkedDecoder:
             )
         self._signature = ""
         if self._signed:
-            if not found or not extension.startswith(_SIGNATURE):
-                raise _broken("a chunk is not signed")
+            if not separator or not extension.startswith(_SIGNATURE):
+                raise _framing_error("a chunk is not signed")
             self._signature = extension[len(_SIGNATURE) :].decode("ascii", "replace")
 
     def _read_trailer(self, line: bytes) -> None:
-        name, found, value = line.partition(b":")
-        if not self._with_trailers or not found or len(self.trailers) >= TRAILERS_MAX:
-            raise _broken("a trailer is malformed or was not declared")
+        name, separator, value = line.partition(b":")
+        if not self._with_trailers or not separator or len(self.trailers) >= TRAILERS_MAX:
+            raise _framing_error("a trailer is malformed or was not declared")
         self.trailers[name.decode("utf-8", "replace").strip().lower()] = value.decode("utf-8", "replace").strip()
 
 
-def _broken(why: str) -> InvalidArgument:
+def _framing_error(why: str) -> InvalidArgument:
     return InvalidArgument("s3.incomplete_body", f"The request body is not well-formed aws-chunked data: {why}.")

@@ -63,32 +63,32 @@ class Reader:
         self._reject_cycles()
         return root
 
-    def _node(self, given: Json, place: str) -> Node:
+    def _node(self, spec: Json, place: str) -> Node:
         """Returns the node for a subschema, and queues it for compilation if it is new."""
-        if isinstance(given, bool):
-            return Node() if given else Node(checks=[Check("false", "nothing", object, lambda _: False)])
-        if not isinstance(given, dict):
+        if isinstance(spec, bool):
+            return Node() if spec else Node(checks=[Check("false", "nothing", object, lambda _: False)])
+        if not isinstance(spec, dict):
             raise unfit(place, "a schema must be an object, true or false")
-        if id(given) not in self._nodes:
+        if id(spec) not in self._nodes:
             if len(self._nodes) == NODES_MAX:
                 raise unfit(place, f"a document can contain at most {NODES_MAX:,} schemas")
-            self._nodes[id(given)] = Node()
-            self._unread.append((self._nodes[id(given)], given, place))
-        return self._nodes[id(given)]
+            self._nodes[id(spec)] = Node()
+            self._unread.append((self._nodes[id(spec)], spec, place))
+        return self._nodes[id(spec)]
 
-    def _fill(self, node: Node, given: Given, place: str) -> None:
-        self._refuse_unknown(given, place)
-        for keyword, value in given.items():
+    def _fill(self, node: Node, spec: Given, place: str) -> None:
+        self._refuse_unknown(spec, place)
+        for keyword, value in spec.items():
             try:
                 if keyword in CHECKS:
                     node.check(CHECKS[keyword](value))
             except Unfit as error:
                 raise unfit(f"{place}/{keyword}", f"expected {error}") from None
-        if "pattern" in given:
-            node.parts.append((str, applicators.like(_compile_pattern(given["pattern"], f"{place}/pattern"))))
-        self._compile_applicators(node, given, place)
-        self._members(node, given, place)
-        self._compile_items(node, given, place)
+        if "pattern" in spec:
+            node.parts.append((str, applicators.like(_compile_pattern(spec["pattern"], f"{place}/pattern"))))
+        self._compile_applicators(node, spec, place)
+        self._members(node, spec, place)
+        self._compile_items(node, spec, place)
 
     def _refuse_unknown(self, spec: Given, place: str) -> None:
         if spec.get("$schema", DIALECT) != DIALECT:
@@ -122,15 +122,15 @@ class Reader:
         for name, schema in self._read_map(spec, "dependentSchemas", place).items():
             node.apply(dict, applicators.dependent_schema(name), [schema])
 
-    def _members(self, node: Node, given: Given, place: str) -> None:
-        if _MEMBER_KEYWORDS.isdisjoint(given):
+    def _members(self, node: Node, spec: Given, place: str) -> None:
+        if _MEMBER_KEYWORDS.isdisjoint(spec):
             return
-        patterns = self._read_map(given, "patternProperties", place)
+        patterns = self._read_map(spec, "patternProperties", place)
         members = applicators.Members(
-            named=self._read_map(given, "properties", place),
+            named=self._read_map(spec, "properties", place),
             like=[(_compile_pattern(text, f"{place}/patternProperties"), schema) for text, schema in patterns.items()],
-            others=self._node(given.get("additionalProperties", True), f"{place}/additionalProperties"),
-            names=self._node(given.get("propertyNames", True), f"{place}/propertyNames"),
+            others=self._node(spec.get("additionalProperties", True), f"{place}/additionalProperties"),
+            names=self._node(spec.get("propertyNames", True), f"{place}/propertyNames"),
         )
         node.parts.append((dict, members.hold))
 
