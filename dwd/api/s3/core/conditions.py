@@ -29,7 +29,7 @@ class ReadResult(Enum):
 
 @frozen
 class ReadConditions:
-    """Of a GET or HEAD; instants in Unix seconds, as finely as HTTP knows them."""
+    """The preconditions of a GET or HEAD. Times are whole Unix seconds, which is HTTP's precision."""
 
     if_match: tuple[str, ...] = ()
     if_none_match: tuple[str, ...] = ()
@@ -37,13 +37,13 @@ class ReadConditions:
     unmodified_since: int | None = None
 
     def judge(self, info: ObjectInfo) -> ReadResult:
-        """Raises Conflict objects.precondition_failed."""
+        """Evaluates the conditions against the object. Raises Conflict objects.precondition_failed."""
         modified = info.modified_unix_ms // 1_000
         if self.if_match:
             if not _matches(self.if_match, info.etag):
-                raise _failed("If-Match")
+                raise _precondition_error("If-Match")
         elif self.unmodified_since is not None and modified > self.unmodified_since:
-            raise _failed("If-Unmodified-Since")
+            raise _precondition_error("If-Unmodified-Since")
         if self.if_none_match:
             if _matches(self.if_none_match, info.etag):
                 return ReadResult.NOT_MODIFIED
@@ -66,14 +66,16 @@ def read_conditions(headers: Mapping[str, str]) -> ReadConditions:
     return ReadConditions(
         if_match=parse_etags(headers.get("if-match", "")),
         if_none_match=parse_etags(headers.get("if-none-match", "")),
-        modified_since=_date(headers.get("if-modified-since")),
-        unmodified_since=_date(headers.get("if-unmodified-since")),
+        modified_since=_parse_date(headers.get("if-modified-since")),
+        unmodified_since=_parse_date(headers.get("if-unmodified-since")),
     )
 
 
 def write_precondition(headers: Mapping[str, str]) -> Precondition:
-    """Of a PUT, Complete or DELETE; S3 itself takes only * for If-None-Match. Raises InvalidArgument
-    s3.not_implemented for both at once, and for conditions that only deletions know.
+    """Parses If-Match or If-None-Match for a PUT, CompleteMultipartUpload or DELETE.
+
+    AWS itself accepts only * for If-None-Match. Raises InvalidArgument s3.not_implemented if both are present, or for a
+    date or size condition.
     """
     match, none_match = headers.get("if-match"), headers.get("if-none-match")
     if _IF_MODIFIED in headers or _IF_SIZE in headers:
@@ -100,14 +102,14 @@ def delete_condition(headers: Mapping[str, str], *, version: str) -> Sighting | 
 
 def parse_condition(etag: str | None, modified: str | None, size: str | None) -> Sighting:
     """Parses a condition from the strings that clients send. Raises InvalidArgument s3.invalid_argument."""
-    seconds, count = _date(modified), None if size is None else parse_number(size)
+    seconds, count = _parse_date(modified), None if size is None else parse_number(size)
     if (modified is not None and seconds is None) or (size is not None and count is None):
         raise InvalidArgument("s3.invalid_argument", "A condition contains an invalid size or date.")
     return Sighting(etag=None if etag is None else etag.strip().strip('"'), size=count, modified_unix_seconds=seconds)
 
 
 def parse_etags(text: str) -> tuple[str, ...]:
-    """Entity tags of a list, without quotes and weakness. Raises InvalidArgument for more than ETAGS_MAX."""
+    """Parses an ETag list, removing quotes and W/ prefixes. Raises InvalidArgument for more than ETAGS_MAX."""
     if not text:
         return ()
     tags = tuple(part.strip().removeprefix("W/").strip('"') for part in text.split(","))
@@ -117,12 +119,12 @@ def parse_etags(text: str) -> tuple[str, ...]:
 
 
 def date_ms(text: str | None) -> int | None:
-    """Unix milliseconds of an HTTP date, None where there is none."""
-    seconds = _date(text)
+    """Parses an HTTP date into Unix milliseconds. Returns None if it is missing or invalid."""
+    seconds = _parse_date(text)
     return None if seconds is None else seconds * 1_000
 
 
-def _date(text: str | None) -> int | None:
+def _parse_date(text: str | None) -> int | None:
     return None if text is None else parse_http_date(text)
 
 
@@ -130,7 +132,7 @@ def _matches(tags: tuple[str, ...], etag: str) -> bool:
     return "*" in tags or etag in tags
 
 
-def _failed(condition: str) -> Conflict:
+def _precondition_error(condition: str) -> Conflict:
     return Conflict(
         "objects.precondition_failed",
         "At least one of the pre-conditions you specified did not hold",

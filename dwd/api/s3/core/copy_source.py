@@ -17,12 +17,12 @@ from dwd.objects.values import CopySource, Precondition
 
 def read_copy_source(headers: Mapping[str, str], *, secure: bool) -> CopySource:
     """Raises InvalidArgument s3.invalid_argument, objects.invalid_bucket_name, objects.key_too_long."""
-    raw, marked, version = headers.get("x-amz-copy-source", "").partition("?versionId=")
+    raw, has_version, version = headers.get("x-amz-copy-source", "").partition("?versionId=")
     version = decode(version.partition("&")[0])
-    if marked and not version:
+    if has_version and not version:
         raise InvalidArgument("s3.invalid_argument", "Version id cannot be the empty string", argument_name="versionId")
-    bucket, found, key = decode(raw.replace("+", " ")).removeprefix("/").partition("/")
-    if not found or not bucket or not key:
+    bucket, separator, key = decode(raw.replace("+", " ")).removeprefix("/").partition("/")
+    if not separator or not bucket or not key:
         raise InvalidArgument(
             "s3.invalid_argument",
             "Copy Source must mention the source bucket and key: sourcebucket/sourcekey",

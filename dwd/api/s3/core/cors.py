@@ -1,4 +1,4 @@
-"""Which pages of other origins may use a bucket from a browser, and how they are told.
+"""Parses a bucket's CORS rules and builds the response headers from them.
 
 Source: AWS PutBucketCors, "Using cross-origin resource sharing"; the Fetch standard, "CORS protocol".
 """
@@ -27,7 +27,7 @@ _HEADER_NAME = re.compile(r"[!#$%&'*+.^_`|~0-9A-Za-z-]+")
 
 @frozen
 class CorsRule:
-    """Origins and headers may have one "*" each, for any text."""
+    """A CORS rule. Each origin and header may contain one "*" wildcard."""
 
     rule_id: str = ""
     origins: tuple[str, ...]
@@ -38,16 +38,16 @@ class CorsRule:
 
 
 def read_rules(data: bytes) -> Work[tuple[CorsRule, ...]]:
-    """Of a CORSConfiguration. Raises InvalidArgument s3.malformed_xml, s3.invalid_request."""
+    """Parses a CORSConfiguration. Raises InvalidArgument s3.malformed_xml, s3.invalid_request."""
     tree = yield from parse_document(data, "CORSConfiguration")
-    rules = [_rule(one) for one in children(tree, "CORSRule")]
+    rules = [_parse_rule(child) for child in children(tree, "CORSRule")]
     if not 0 < len(rules) <= RULES_MAX:
         raise malformed(f"1 to {RULES_MAX} CORSRule elements are required")
     return tuple(rules)
 
 
-def _rule(tree: Element) -> CorsRule:
-    origins, methods = _texts(tree, "AllowedOrigin"), _texts(tree, "AllowedMethod")
+def _parse_rule(tree: Element) -> CorsRule:
+    origins, methods = _read_texts(tree, "AllowedOrigin"), _read_texts(tree, "AllowedMethod")
     if not origins or not methods:
         raise malformed("a CORSRule requires AllowedOrigin and AllowedMethod")
     for method in methods:
@@ -56,11 +56,11 @@ def _rule(tree: Element) -> CorsRule:
                 "s3.invalid_request",
                 f"Found unsupported HTTP method in CORS config. Unsupported method is {method[:32]}",
             )
-    headers = _texts(tree, "AllowedHeader")
+    headers = _read_texts(tree, "AllowedHeader")
     for text in (*origins, *headers):
         if text.count("*") > 1:
             raise InvalidArgument("s3.invalid_request", f'"{text[:128]}" can not have more than one wildcard.')
-    exposed = _texts(tree, "ExposeHeader")
+    exposed = _read_texts(tree, "ExposeHeader")
     for text in exposed:
         if _HEADER_NAME.fullmatch(text) is None:
             raise InvalidArgument("s3.invalid_request", f'ExposeHeader "{text[:128]}" is not a valid header name.')
@@ -78,69 +78,71 @@ def _rule(tree: Element) -> CorsRule:
     )
 
 
-def _texts(tree: Element, name: str) -> tuple[str, ...]:
-    return tuple(one.text.strip() for one in children(tree, name))
+def _read_texts(tree: Element, name: str) -> tuple[str, ...]:
+    return tuple(child.text.strip() for child in children(tree, name))
 
 
 def rules_document(rules: Sequence[CorsRule]) -> bytes:
-    return document("CORSConfiguration", *(_shown(rule) for rule in rules))
+    return document("CORSConfiguration", *(_render_rule(rule) for rule in rules))
 
 
-def _shown(rule: CorsRule) -> str:
+def _render_rule(rule: CorsRule) -> str:
     content = [element("ID", rule.rule_id)] if rule.rule_id else []
-    content += [element("AllowedOrigin", one) for one in rule.origins]
-    content += [element("AllowedMethod", one) for one in rule.methods]
-    content += [element("AllowedHeader", one) for one in rule.headers]
-    content += [element("ExposeHeader", one) for one in rule.exposed]
+    content += [element("AllowedOrigin", origin) for origin in rule.origins]
+    content += [element("AllowedMethod", method) for method in rule.methods]
+    content += [element("AllowedHeader", header) for header in rule.headers]
+    content += [element("ExposeHeader", header) for header in rule.exposed]
     if rule.max_age_seconds is not None:
         content.append(element("MaxAgeSeconds", rule.max_age_seconds))
     return f"<CORSRule>{''.join(content)}</CORSRule>"
 
 
 def encode_rules(rules: Sequence[CorsRule]) -> bytes:
-    """As a bucket keeps them."""
+    """Encodes the rules for storage."""
     return json.dumps([asdict(rule) for rule in rules], separators=(",", ":")).encode()
 
 
 @lru_cache(maxsize=256)
 def decode_rules(kept: bytes) -> tuple[CorsRule, ...]:
-    """The inverse of `encode_rules`; none of what is empty. Raises Corrupt."""
+    """Decodes stored rules. Empty input means no rules. Raises Corrupt."""
     try:
-        return tuple(_kept(one) for one in json.loads(kept or b"[]"))
+        return tuple(_decode_rule(fields) for fields in json.loads(kept or b"[]"))
     except (ValueError, TypeError, AttributeError) as error:
         raise Corrupt("s3.cors_damaged", "the bucket's CORS configuration is corrupt") from error
 
 
-def _kept(fields: dict[str, Any]) -> CorsRule:
-    values: dict[str, Any] = {name: tuple(one) if isinstance(one, list) else one for name, one in fields.items()}
+def _decode_rule(fields: dict[str, Any]) -> CorsRule:
+    values: dict[str, Any] = {
+        name: tuple(value) if isinstance(value, list) else value for name, value in fields.items()
+    }
     return CorsRule(**values)
 
 
 def allowing_headers(rules: Sequence[CorsRule], method: str, headers: Mapping[str, str]) -> dict[str, str] | None:
-    """What tells a browser that a page may see the answer; None where no rule allows it. `headers`: of the request."""
+    """Returns the CORS response headers for a request with `headers`, or None if no rule allows it."""
     origin = headers.get("origin", "")
-    asked = headers.get("access-control-request-headers", "")
-    wanted = [name.strip().lower() for name in asked.split(",") if name.strip()]
+    header_list = headers.get("access-control-request-headers", "")
+    requested = [name.strip().lower() for name in header_list.split(",") if name.strip()]
     for rule in rules:
-        matching = next((one for one in rule.origins if _matches(one, origin)), None)
+        matching = next((pattern for pattern in rule.origins if _matches(pattern, origin)), None)
         if matching is None or method not in rule.methods:
             continue
-        if not all(any(_matches(one.lower(), name) for one in rule.headers) for name in wanted):
+        if not all(any(_matches(pattern.lower(), name) for pattern in rule.headers) for name in requested):
             continue
-        answer = {
+        response = {
             "Access-Control-Allow-Origin": "*" if matching == "*" else origin,
             "Access-Control-Allow-Methods": ", ".join(rule.methods),
             "Vary": "Origin, Access-Control-Request-Headers, Access-Control-Request-Method",
         }
         if matching != "*":
-            answer["Access-Control-Allow-Credentials"] = "true"
-        if wanted:
-            answer["Access-Control-Allow-Headers"] = ", ".join(wanted)
+            response["Access-Control-Allow-Credentials"] = "true"
+        if requested:
+            response["Access-Control-Allow-Headers"] = ", ".join(requested)
         if rule.exposed:
-            answer["Access-Control-Expose-Headers"] = ", ".join(rule.exposed)
+            response["Access-Control-Expose-Headers"] = ", ".join(rule.exposed)
         if rule.max_age_seconds is not None:
-            answer["Access-Control-Max-Age"] = str(rule.max_age_seconds)
-        return answer
+            response["Access-Control-Max-Age"] = str(rule.max_age_seconds)
+        return response
     return None
 
 

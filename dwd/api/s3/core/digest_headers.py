@@ -41,46 +41,46 @@ def read_digests(headers: Mapping[str, str], *, own_checksum: bool = True) -> Bo
             raise InvalidArgument("s3.invalid_digest", "The Content-MD5 you specified is not valid.")
     if not own_checksum or _CHECKSUM_HEADERS.isdisjoint(headers):
         return BodyDigests(md5=md5)
-    kind, digest = _declared_checksum(headers)
+    kind, digest = _parse_checksum(headers)
     trailer = HEADER_OF[kind] if kind is not None and digest is None else ""
-    named = headers.get("x-amz-sdk-checksum-algorithm")
-    if named is not None:
-        wanted = parse_kind(named, "x-amz-sdk-checksum-algorithm")
+    algorithm = headers.get("x-amz-sdk-checksum-algorithm")
+    if algorithm is not None:
+        requested_kind = parse_kind(algorithm, "x-amz-sdk-checksum-algorithm")
         if kind is None and headers.get("x-amz-content-sha256", "").startswith("STREAMING-"):
             raise InvalidArgument(
                 "s3.invalid_request",
                 "x-amz-sdk-checksum-algorithm specified, but no corresponding x-amz-checksum-* or x-amz-trailer "
                 "headers were found.",
             )
-        if kind is not None and kind is not wanted:
+        if kind is not None and kind is not requested_kind:
             raise InvalidArgument(
-                "s3.invalid_request", f"Value for x-amz-sdk-checksum-algorithm header is invalid: {named[:32]}"
+                "s3.invalid_request", f"Value for x-amz-sdk-checksum-algorithm header is invalid: {algorithm[:32]}"
             )
-        kind = wanted
-    if kind is None and (named := headers.get("x-amz-checksum-algorithm")):
-        kind = parse_kind(named, "x-amz-checksum-algorithm")
+        kind = requested_kind
+    if kind is None and (algorithm := headers.get("x-amz-checksum-algorithm")):
+        kind = parse_kind(algorithm, "x-amz-checksum-algorithm")
     return BodyDigests(md5=md5, kind=kind, digest=digest, trailer=trailer)
 
 
-def _declared_checksum(headers: Mapping[str, str]) -> tuple[ChecksumKind | None, bytes | None]:
-    found: ChecksumKind | None = None
+def _parse_checksum(headers: Mapping[str, str]) -> tuple[ChecksumKind | None, bytes | None]:
+    declared_kind: ChecksumKind | None = None
     digest: bytes | None = None
     if names := KIND_OF_HEADER.keys() & headers.keys():
         name = names.pop()
         kind, text = KIND_OF_HEADER[name], headers[name]
         if names:
             raise InvalidArgument("s3.invalid_request", "Expecting a single x-amz-checksum- header")
-        found, digest = kind, decode_digest(text.strip(), DIGEST_BYTES[kind])
+        declared_kind, digest = kind, decode_digest(text.strip(), DIGEST_BYTES[kind])
         if digest is None:
             raise InvalidArgument("s3.bad_digest", f"Value for {name} header is invalid.")
     trailer = headers.get("x-amz-trailer", "").strip().lower()
     if trailer:
-        if found is not None or trailer not in KIND_OF_HEADER:
+        if declared_kind is not None or trailer not in KIND_OF_HEADER:
             raise InvalidArgument(
                 "s3.invalid_request", "The value specified in the x-amz-trailer header is not supported"
             )
-        found = KIND_OF_HEADER[trailer]
-    return found, digest
+        declared_kind = KIND_OF_HEADER[trailer]
+    return declared_kind, digest
 
 
 def parse_kind(text: str, field: str) -> ChecksumKind:

@@ -1,4 +1,4 @@
-"""The documents S3 answers with, built from the values of the object API.
+"""Renders S3's XML responses from the results of the object API.
 
 Source: AWS API reference, the response syntax of each operation.
 """
@@ -28,7 +28,7 @@ def etag_element(etag: str) -> str:
 
 
 def checksum_elements(checksum: Checksum | None, *, with_type: bool = False) -> str:
-    """<ChecksumCRC32>...: nothing where there is none."""
+    """Renders a checksum element such as <ChecksumCRC32>, or "" for None."""
     if checksum is None:
         return ""
     content = element(checksum_tag(checksum.kind), checksum.value)
@@ -45,7 +45,7 @@ _TAGS = {kind: "Checksum" + header.removeprefix("x-amz-checksum-").upper() for k
 
 
 def copy_result(name: str, etag: str, modified_unix_ms: int, checksum: Checksum | None) -> bytes:
-    """Of CopyObject ("CopyObjectResult") and UploadPartCopy ("CopyPartResult")."""
+    """Renders a CopyObjectResult or CopyPartResult, as `name` selects."""
     return document(
         name,
         element("LastModified", iso_date(modified_unix_ms)),
@@ -66,12 +66,12 @@ def completed(location: str, info: ObjectInfo) -> bytes:
 
 
 def encode_token(after: str) -> str:
-    """A continuation token: opaque to clients, its version first."""
+    """Encodes an opaque continuation token, which starts with its format version."""
     return base64.urlsafe_b64encode((_CURSOR_FORM + after).encode()).decode("ascii")
 
 
 def decode_token(token: str) -> str:
-    """Raises InvalidArgument s3.invalid_argument for what `encode_token` did not make."""
+    """Decodes a continuation token. Raises InvalidArgument s3.invalid_argument if it is malformed."""
     raw = b""
     if len(token) <= TOKEN_BYTES_MAX and token.isascii():
         with suppress(binascii.Error):

@@ -1,4 +1,6 @@
-"""What clients say of encryption: SSE-S3, SSE-KMS by named keys of the cluster, SSE-C; and buckets' defaults.
+"""Parses and renders the headers of SSE-S3, SSE-KMS and SSE-C, and bucket encryption defaults.
+
+SSE-KMS uses the cluster's named keys.
 
 Invariants: a customer's key stands in no error, no log and no repr; a header that would not be obeyed is refused.
 Source: AWS PutObject, "Using server-side encryption with customer-provided keys", PutBucketEncryption.
@@ -44,23 +46,24 @@ _CUSTOMER = {side: [f"{side}-customer-{name}" for name in ("algorithm", "key", "
 
 
 def wanted_encryption(headers: Mapping[str, str], *, secure: bool) -> Encryption | None:
-    """Of what is to be stored; None where the request leaves it to the bucket. Raises InvalidArgument
-    s3.invalid_argument, s3.invalid_encryption_algorithm, s3.invalid_request.
+    """Parses the encryption requested for a new object. None means the bucket's default.
+
+    Raises InvalidArgument s3.invalid_argument, s3.invalid_encryption_algorithm, s3.invalid_request.
     """
     if OFFERED.isdisjoint(headers):
         return None
     customer, algorithm = customer_key(headers, secure=secure), headers.get(_SSE)
     if customer:
         if algorithm is not None:
-            raise _invalid(
+            raise _argument_error(
                 _SSE, "Server Side Encryption with Customer provided key is incompatible with the encryption method"
             )
         return Encryption(mode=EncryptionMode.CUSTOMER_KEY, customer_key=customer)
     if algorithm is None:
         if _KMS_KEY in headers:
-            raise _invalid(_KMS_KEY, f"{_KMS_KEY} requires {_SSE}: aws:kms")
+            raise _argument_error(_KMS_KEY, f"{_KMS_KEY} requires {_SSE}: aws:kms")
         return None
-    return _encryption(algorithm, headers.get(_KMS_KEY, ""))
+    return _parse_encryption(algorithm, headers.get(_KMS_KEY, ""))
 
 
 def wanted_kms_options(headers: Mapping[str, str]) -> KmsOptions | None:
@@ -69,20 +72,23 @@ def wanted_kms_options(headers: Mapping[str, str]) -> KmsOptions | None:
         return None
     context, flag = headers.get(_CONTEXT, ""), headers.get(_BUCKET_KEY)
     if context and (len(context) > CONTEXT_CHARACTERS_MAX or not _is_context(context)):
-        raise _invalid(
+        raise _argument_error(
             _CONTEXT,
             (
                 "The encryption context must be a base64-encoded JSON object of strings, at most "
                 f"{CONTEXT_CHARACTERS_MAX} characters long."
             ),
         )
-    return KmsOptions(context=context, bucket_key=None if flag is None else _flag(_BUCKET_KEY, flag))
+    return KmsOptions(context=context, bucket_key=None if flag is None else _parse_flag(_BUCKET_KEY, flag))
 
 
 def customer_key(headers: Mapping[str, str], *, secure: bool, source: bool = False) -> bytes:
-    """The key a client holds, of the object or (`source`) of what is copied; b"" for none. Raises InvalidArgument."""
-    side = _SOURCE if source else _SSE
-    algorithm, key, digest = map(headers.get, _CUSTOMER[side])
+    """Returns the SSE-C key, or b"" if there is none. `source` selects the copy source's key.
+
+    Raises InvalidArgument.
+    """
+    prefix = _SOURCE if source else _SSE
+    algorithm, key, digest = map(headers.get, _CUSTOMER[prefix])
     if algorithm is None and key is None and digest is None:
         return b""
     if not secure:
@@ -97,30 +103,30 @@ def customer_key(headers: Mapping[str, str], *, secure: bool, source: bool = Fal
             "Requests specifying Server Side Encryption with Customer provided keys must provide a valid encryption "
             "algorithm.",
         )
-    plain = _decoded(key or "")
-    if len(plain) != KEY_BYTES:
-        raise _invalid(
-            f"{side}-customer-key", "The secret key was invalid for the specified algorithm: it must have 256 bits."
+    raw_key = _decode_base64(key or "")
+    if len(raw_key) != KEY_BYTES:
+        raise _argument_error(
+            f"{prefix}-customer-key", "The secret key was invalid for the specified algorithm: it must have 256 bits."
         )
-    result = _decoded(digest or "")
-    if not hmac.compare_digest(result, hashlib.md5(plain, usedforsecurity=False).digest()):
-        raise _invalid(
-            f"{side}-customer-key-MD5", "The calculated MD5 hash of the key did not match the hash that was provided."
+    declared_md5 = _decode_base64(digest or "")
+    if not hmac.compare_digest(declared_md5, hashlib.md5(raw_key, usedforsecurity=False).digest()):
+        raise _argument_error(
+            f"{prefix}-customer-key-MD5", "The calculated MD5 hash of the key did not match the hash that was provided."
         )
-    return plain
+    return raw_key
 
 
 def reject_sse_headers(headers: Mapping[str, str]) -> None:
     """Rejects encryption options on a request that stores no new object. Raises InvalidArgument s3.invalid_argument."""
     for name in (_SSE, _KMS_KEY, _CONTEXT):
         if name in headers:
-            raise _invalid(name, f"{name} header is not supported for this operation.")
+            raise _argument_error(name, f"{name} header is not supported for this operation.")
 
 
 def encryption_headers(
     encryption: Encryption, headers: Mapping[str, str], kms: KmsOptions | None = None
 ) -> dict[str, str]:
-    """What the answer says of it; `headers` are the request's, which held the customer's key."""
+    """Returns the encryption response headers. The SSE-C key's MD5 is echoed from the request's `headers`."""
     match encryption.mode:
         case EncryptionMode.NONE:
             return {}
@@ -149,7 +155,7 @@ def read_bucket_encryption(data: bytes) -> Work[tuple[Encryption | None, Encrypt
     if len(rules) != 1:
         raise malformed("exactly one Rule is required")
     defaults = children(rules[0], "ApplyServerSideEncryptionByDefault")
-    blocked = {one.text.strip() for types in children(rules[0], "BlockedEncryptionTypes") for one in types.children}
+    blocked = {child.text.strip() for types in children(rules[0], "BlockedEncryptionTypes") for child in types.children}
     if len(defaults) > 1 or not (defaults or blocked):
         raise malformed("exactly one Rule with one ApplyServerSideEncryptionByDefault is required")
     if len(blocked) > 1 or blocked - {"NONE", "SSE-C"}:
@@ -157,16 +163,16 @@ def read_bucket_encryption(data: bytes) -> Work[tuple[Encryption | None, Encrypt
     encryption, key_id = None, ""
     if defaults:
         key_id = (text_of(defaults[0], "KMSMasterKeyID") or "").strip()
-        encryption = _encryption((text_of(defaults[0], "SSEAlgorithm") or "").strip(), key_id)
+        encryption = _parse_encryption((text_of(defaults[0], "SSEAlgorithm") or "").strip(), key_id)
     return encryption, EncryptionOptions(
         key_id=key_id if "/" in key_id else "",
-        bucket_key=_flag("BucketKeyEnabled", text_of(rules[0], "BucketKeyEnabled") or "false"),
+        bucket_key=_parse_flag("BucketKeyEnabled", text_of(rules[0], "BucketKeyEnabled") or "false"),
         blocks_customer_keys="SSE-C" in blocked if blocked else None,
     )
 
 
 def bucket_encryption_document(encryption: Encryption, options: EncryptionOptions) -> bytes:
-    """Names the key as the client did, unless an operator has chosen another key since."""
+    """Renders the configuration. It keeps the client's spelling of the key ID, unless the key has since changed."""
     rule = ""
     if encryption.mode is not EncryptionMode.NONE:
         content = element("SSEAlgorithm", _NAMES[encryption.mode])
@@ -180,25 +186,25 @@ def bucket_encryption_document(encryption: Encryption, options: EncryptionOption
     return document("ServerSideEncryptionConfiguration", f"<Rule>{rule}</Rule>")
 
 
-def _flag(name: str, text: str) -> bool:
+def _parse_flag(name: str, text: str) -> bool:
     flag = _FLAGS.get(text.strip().lower())
     if flag is None:
-        raise _invalid(name, f"{name} must be true or false.")
+        raise _argument_error(name, f"{name} must be true or false.")
     return flag
 
 
 def _is_context(text: str) -> bool:
     try:
-        pairs = json.loads(_decoded(text).decode())
+        pairs = json.loads(_decode_base64(text).decode())
     except (ValueError, RecursionError):
         return False
     return isinstance(pairs, dict) and all(isinstance(value, str) for value in pairs.values())
 
 
-def _encryption(algorithm: str, key_id: str) -> Encryption:
+def _parse_encryption(algorithm: str, key_id: str) -> Encryption:
     mode = _ALGORITHMS.get(algorithm)
     if mode is None:
-        raise _invalid(
+        raise _argument_error(
             _SSE,
             (
                 "The encryption method specified is not supported. Use AES256, or aws:kms with the id of a named "
@@ -207,20 +213,20 @@ def _encryption(algorithm: str, key_id: str) -> Encryption:
         )
     if mode is EncryptionMode.CLUSTER:
         if key_id:
-            raise _invalid(_KMS_KEY, "A key id is valid only with aws:kms.")
+            raise _argument_error(_KMS_KEY, "A key id is valid only with aws:kms.")
         return Encryption(mode=mode)
     if len(key_id) > KEY_NAME_CHARACTERS_MAX:
-        raise _invalid(_KMS_KEY, "The key id is too long.")
+        raise _argument_error(_KMS_KEY, "The key id is too long.")
     # arn:aws:kms:region:account:key/NAME and alias/NAME mean NAME: there are no others here.
     return Encryption(mode=mode, named_key=key_id.rpartition("/")[2])
 
 
-def _decoded(text: str) -> bytes:
+def _decode_base64(text: str) -> bytes:
     try:
         return base64.b64decode(text, validate=True)
     except (binascii.Error, ValueError):
         return b""
 
 
-def _invalid(name: str, message: str) -> InvalidArgument:
+def _argument_error(name: str, message: str) -> InvalidArgument:
     return InvalidArgument("s3.invalid_argument", message, argument_name=name)

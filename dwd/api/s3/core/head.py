@@ -16,8 +16,8 @@ from dwd.base.validation.rules import UTF8
 from dwd.objects.s3protocol.encoding import decode
 
 QUERY_PAIRS_MAX = 128
-_KEPT = ("x-amz-", "if-")
-"""Headers that commands and documents are made of begin so."""
+_UTF8_HEADER_PREFIXES = ("x-amz-", "if-")
+"""Prefixes of the headers whose values end up in commands and documents."""
 
 
 @fast_dataclass
@@ -32,7 +32,7 @@ class RequestHead:
     pairs: tuple[tuple[str, str], ...]
     """Decoded query parameters in the order sent, repeated ones too."""
     query: Mapping[str, str]
-    """The same by name; the first of a repeated name counts."""
+    """The query parameters by name. The first of a repeated name wins."""
     headers: Mapping[str, str]
     """Lower-case names; values of a repeated header joined by commas, as signatures want them."""
     sent_headers: Mapping[str, str] | None = None
@@ -42,7 +42,7 @@ class RequestHead:
 
 
 def parse_head(method: str, target: str, headers: Mapping[str, str], domains: tuple[str, ...] = ()) -> RequestHead:
-    """Split the raw request target. Raises InvalidArgument s3.invalid_uri."""
+    """Parses the request target into bucket, key and query. Raises InvalidArgument s3.invalid_uri."""
     raw_path, raw_query = split_target(target)
     path = decode(raw_path) if "%" in raw_path or not raw_path.isascii() else raw_path
     pairs = parse_query(raw_query) if raw_query else ()
@@ -67,34 +67,36 @@ def parse_head(method: str, target: str, headers: Mapping[str, str], domains: tu
 
 
 def website_head(method: str, target: str, headers: Mapping[str, str], domain: str) -> RequestHead | None:
-    """Returns None unless the host is a website. Its query and credentials mean nothing to S3, and are left out."""
+    """Parses a website request, or returns None for other hosts. Query parameters and credentials are ignored."""
     if not domain or not bucket_of_host(headers.get("host", ""), (domain,)):
         return None
     path, query = split_target(target)
-    kept = {name: value for name, value in headers.items() if name != "authorization" and not name.startswith("x-amz-")}
-    return replace(parse_head(method, path, kept, (domain,)), raw_query=query)
+    filtered = {
+        name: value for name, value in headers.items() if name != "authorization" and not name.startswith("x-amz-")
+    }
+    return replace(parse_head(method, path, filtered, (domain,)), raw_query=query)
 
 
 def check_headers(headers: Mapping[str, str]) -> None:
-    """Others than these may hold any bytes. Raises InvalidArgument s3.invalid_argument."""
+    """Raises InvalidArgument s3.invalid_argument if an x-amz-* or If-* value is not UTF-8. Others are unchecked."""
     if "".join(headers.values()).isascii():
         return
     for name, value in headers.items():
-        if not value.isascii() and name.startswith(_KEPT) and not UTF8.holds(value):
+        if not value.isascii() and name.startswith(_UTF8_HEADER_PREFIXES) and not UTF8.holds(value):
             raise InvalidArgument(
                 "s3.invalid_argument", "The value of a header is not UTF-8", argument_name=name[:64], rule=UTF8.name
             )
 
 
 def split_target(target: str) -> tuple[str, str]:
-    """(raw path, raw query) of an origin-form or absolute-form request target."""
+    """Returns the raw path and query of an origin-form or absolute-form request target."""
     if not target.startswith("/"):
-        scheme, found, rest = target.partition("://")
-        if not found or scheme.lower() not in {"http", "https"}:
+        scheme, separator, rest = target.partition("://")
+        if not separator or scheme.lower() not in {"http", "https"}:
             raise InvalidArgument("s3.invalid_uri", "Couldn't parse the specified URI.")
-        slash, mark = rest.find("/"), rest.find("?")
-        if slash < 0 or 0 <= mark < slash:
-            slash = mark
+        slash, question_mark = rest.find("/"), rest.find("?")
+        if slash < 0 or 0 <= question_mark < slash:
+            slash = question_mark
         target = rest[slash:] if slash >= 0 else "/"
         if not target.startswith("/"):
             target = "/" + target
@@ -103,7 +105,7 @@ def split_target(target: str) -> tuple[str, str]:
 
 
 def parse_query(raw: str) -> tuple[tuple[str, str], ...]:
-    """Decoded (name, value) pairs; a "+" means a space, as in HTML forms."""
+    """Returns decoded (name, value) pairs; a "+" means a space, as in HTML forms."""
     pairs: list[tuple[str, str]] = []
     for item in raw.split("&"):
         if not item:
@@ -116,7 +118,7 @@ def parse_query(raw: str) -> tuple[tuple[str, str], ...]:
 
 
 def bucket_of_host(host: str, domains: Iterable[str]) -> str:
-    """The bucket a Host header names under one of `domains`; empty for path-style requests."""
+    """Returns the bucket of a virtual-hosted request under one of `domains`, or "" for a path-style request."""
     name = host.rpartition(":")[0] if ":" in host and not host.endswith("]") else host
     name = name.lower()
     for domain in domains:

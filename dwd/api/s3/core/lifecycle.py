@@ -1,7 +1,8 @@
-"""LifecycleConfiguration: read as AWS reads it, and written as it was read.
+"""Parses and renders LifecycleConfiguration documents.
 
-Two things are taken that AWS refuses: a transition may come sooner than after 30 days, for no class is billed by the
-month here; and a filter may name several conditions without an And, which all count.
+Unlike AWS, it allows transitions before 30 days, because no storage class is billed monthly here. It also allows
+several filter conditions without an And, and requires all of them to match.
+
 Source: AWS PutBucketLifecycleConfiguration, GetBucketLifecycleConfiguration.
 """
 
@@ -24,7 +25,7 @@ from dwd.objects.s3protocol.xml_read import Element, children, malformed, parse_
 from dwd.objects.s3protocol.xml_write import document, element
 
 SMALL_OBJECTS = "x-amz-transition-default-minimum-object-size"
-"""The header that speaks of transitions of small objects."""
+"""The header that controls transitions of small objects."""
 RULES_A_PIECE = 16
 DAYS_MAX = 2**31 - 1
 _STATUS = {"Enabled": True, "Disabled": False}
@@ -47,19 +48,19 @@ _KNOWN = _ACTIONS | {"ID", "Status", "Prefix", "Filter"}
 def read_lifecycle(data: bytes) -> Work[tuple[Rule, ...]]:
     """Raises InvalidArgument s3.malformed_xml, s3.invalid_argument, s3.invalid_request."""
     tree = yield from parse_document(data, "LifecycleConfiguration")
-    found: list[Rule] = []
-    for one in tree.children:
-        if one.name != "Rule":
+    rules: list[Rule] = []
+    for child in tree.children:
+        if child.name != "Rule":
             raise malformed("a LifecycleConfiguration can contain only Rule elements")
-        found.append(_rule(one, len(found)))
-        if not len(found) % RULES_A_PIECE:
+        rules.append(_parse_rule(child, len(rules)))
+        if not len(rules) % RULES_A_PIECE:
             yield
-    yield from check_rules(found)
-    return tuple(found)
+    yield from check_rules(rules)
+    return tuple(rules)
 
 
 def read_small_objects(text: str | None) -> SmallObjects:
-    """What the header asks for. Raises InvalidArgument s3.invalid_request."""
+    """Parses the SMALL_OBJECTS header. Raises InvalidArgument s3.invalid_request."""
     try:
         return SmallObjects(text or "")
     except ValueError:
@@ -67,7 +68,7 @@ def read_small_objects(text: str | None) -> SmallObjects:
 
 
 def expiry_headers(due: Due | None) -> dict[str, str]:
-    """What answers about an object that expires say of it."""
+    """Returns the x-amz-expiration header, or nothing if the object does not expire."""
     if due is None:
         return {}
     date, rule = http_date(due.at_ms // 1_000), encode(due.rule)
@@ -75,42 +76,44 @@ def expiry_headers(due: Due | None) -> dict[str, str]:
 
 
 def lifecycle_document(rules: Rules) -> Work[bytes]:
-    """The configuration as its client sent it, each rule with an id."""
+    """Renders the configuration as the client sent it, with an ID on every rule."""
     content: list[str] = []
     for rule in rules.rules:
-        content.append(f"<Rule>{''.join(_written(rule))}</Rule>")
+        content.append(f"<Rule>{''.join(_render_rule(rule))}</Rule>")
         if not len(content) % RULES_A_PIECE:
             yield
     return document("LifecycleConfiguration", *content)
 
 
-def _rule(found: Element, position: int) -> Rule:
-    _reject_minio_options(found)
-    names = {one.name for one in found.children}
-    status, prefix, filters = text_of(found, "Status"), text_of(found, "Prefix"), children(found, "Filter")
+def _parse_rule(node: Element, position: int) -> Rule:
+    _reject_minio_options(node)
+    names = {child.name for child in node.children}
+    status, prefix, filters = text_of(node, "Status"), text_of(node, "Prefix"), children(node, "Filter")
     if not names <= _KNOWN or status not in _STATUS:
         raise malformed("a Rule has an unknown element, or its Status is not Enabled or Disabled")
     if len(filters) + (prefix is not None) != 1:
         raise malformed("a Rule requires exactly one Filter or Prefix")
     if not _ACTIONS & names:
         raise InvalidArgument("s3.invalid_request", "At least one action needs to be specified in a rule")
-    expiration, noncurrent = _only(found, "Expiration"), _only(found, "NoncurrentVersionExpiration")
-    abort = _only(found, "AbortIncompleteMultipartUpload")
+    expiration, noncurrent = _find_single(node, "Expiration"), _find_single(node, "NoncurrentVersionExpiration")
+    abort = _find_single(node, "AbortIncompleteMultipartUpload")
     rule = Rule(
-        id=text_of(found, "ID") or "",
+        id=text_of(node, "ID") or "",
         enabled=_STATUS[status],
-        filter=_filter(filters[0]) if filters else Filter(prefix=prefix),
+        filter=_parse_filter(filters[0]) if filters else Filter(prefix=prefix),
         old_form=prefix is not None,
-        expires=None if expiration is None else _expires(expiration),
-        sweeps_markers=None if expiration is None else _sweeps_markers(expiration),
-        moves=tuple(_move(one) for one in children(found, "Transition")),
-        noncurrent_days=None if noncurrent is None else _days(noncurrent, "NoncurrentDays", lowest=1),
-        noncurrent_kept=0 if noncurrent is None else _kept(noncurrent),
-        noncurrent_moves=tuple(_noncurrent_move(one) for one in children(found, "NoncurrentVersionTransition")),
-        abort_days=None if abort is None else _days(abort, "DaysAfterInitiation", lowest=1),
+        expires=None if expiration is None else _parse_expiration(expiration),
+        sweeps_markers=None if expiration is None else _parse_marker_flag(expiration),
+        moves=tuple(_parse_transition(child) for child in children(node, "Transition")),
+        noncurrent_days=None if noncurrent is None else _parse_count(noncurrent, "NoncurrentDays", lowest=1),
+        noncurrent_kept=0 if noncurrent is None else _parse_newer_versions(noncurrent),
+        noncurrent_moves=tuple(
+            _parse_noncurrent_transition(child) for child in children(node, "NoncurrentVersionTransition")
+        ),
+        abort_days=None if abort is None else _parse_count(abort, "DaysAfterInitiation", lowest=1),
     )
     check_rule(rule)
-    return rule if rule.id else replace(rule, id=_id_of(rule, position))
+    return rule if rule.id else replace(rule, id=_generate_id(rule, position))
 
 
 def _reject_minio_options(rule: Element) -> None:
@@ -119,49 +122,55 @@ def _reject_minio_options(rule: Element) -> None:
             raise malformed(f"MinIO's {option.name} is not supported; expire versions with NoncurrentDays")
 
 
-def _id_of(rule: Rule, position: int) -> str:
-    """For a rule that came without one: the same again for the same configuration."""
+def _generate_id(rule: Rule, position: int) -> str:
+    """Generates a deterministic ID for a rule that has none."""
     return hashlib.sha256(f"{position} {rule}".encode()).hexdigest()[:48]
 
 
-def _filter(found: Element) -> Filter:
-    parts = [*found.children, *(one for both in children(found, "And") for one in both.children)]
-    held = Element("Filter", children=[one for one in parts if one.name != "And"])
-    if not {one.name for one in held.children} <= {"Prefix", "Tag", "ObjectSizeGreaterThan", "ObjectSizeLessThan"}:
+def _parse_filter(node: Element) -> Filter:
+    parts = [*node.children, *(item for conjunction in children(node, "And") for item in conjunction.children)]
+    flattened = Element("Filter", children=[item for item in parts if item.name != "And"])
+    if not {item.name for item in flattened.children} <= {
+        "Prefix",
+        "Tag",
+        "ObjectSizeGreaterThan",
+        "ObjectSizeLessThan",
+    }:
         raise malformed("a Filter has an unknown element")
-    prefixes = {one.text for one in children(held, "Prefix")}
-    # Of two prefixes one has to begin the other, or no key has both.
+    prefixes = {item.text for item in children(flattened, "Prefix")}
+    # Two prefixes can match the same key only if one starts with the other.
     longest = max(prefixes, key=len, default=None)
-    if longest is not None and not all(longest.startswith(one) for one in prefixes):
+    if longest is not None and not all(longest.startswith(item) for item in prefixes):
         raise malformed("a Filter can have only one Prefix")
     return Filter(
         prefix=longest,
         tags=tuple(
-            Tag(key=text_of(one, "Key") or "", value=text_of(one, "Value") or "") for one in children(held, "Tag")
+            Tag(key=text_of(item, "Key") or "", value=text_of(item, "Value") or "")
+            for item in children(flattened, "Tag")
         ),
-        larger_than=_size(held, "ObjectSizeGreaterThan"),
-        smaller_than=_size(held, "ObjectSizeLessThan"),
+        larger_than=_parse_size(flattened, "ObjectSizeGreaterThan"),
+        smaller_than=_parse_size(flattened, "ObjectSizeLessThan"),
     )
 
 
-def _size(found: Element, name: str) -> int | None:
-    text = text_of(found, name)
+def _parse_size(node: Element, name: str) -> int | None:
+    text = text_of(node, name)
     size = None if text is None else parse_number(text.strip())
     if text is not None and size is None:
         raise malformed(f"{name} is not a number")
     return size
 
 
-def _expires(found: Element) -> When | None:
-    """None where only delete markers are swept."""
-    given = {one.name for one in found.children}
-    if len(given) != 1 or len(found.children) != 1 or not given <= {"Days", "Date", "ExpiredObjectDeleteMarker"}:
+def _parse_expiration(node: Element) -> When | None:
+    """Parses an Expiration's time, or returns None if it concerns only expired delete markers."""
+    names = {child.name for child in node.children}
+    if len(names) != 1 or len(node.children) != 1 or not names <= {"Days", "Date", "ExpiredObjectDeleteMarker"}:
         raise malformed("an Expiration requires one of Days, Date or ExpiredObjectDeleteMarker")
-    return None if "ExpiredObjectDeleteMarker" in given else _when(found, lowest=1)
+    return None if "ExpiredObjectDeleteMarker" in names else _parse_time(node, lowest=1)
 
 
-def _sweeps_markers(found: Element) -> bool | None:
-    text = text_of(found, "ExpiredObjectDeleteMarker")
+def _parse_marker_flag(node: Element) -> bool | None:
+    text = text_of(node, "ExpiredObjectDeleteMarker")
     if text is None:
         return None
     if text not in _FLAG:
@@ -169,38 +178,44 @@ def _sweeps_markers(found: Element) -> bool | None:
     return _FLAG[text]
 
 
-def _move(found: Element) -> Move:
-    return Move(when=_when(found, lowest=0), storage_class=text_of(found, "StorageClass") or "")
+def _parse_transition(node: Element) -> Move:
+    return Move(when=_parse_time(node, lowest=0), storage_class=text_of(node, "StorageClass") or "")
 
 
-def _noncurrent_move(found: Element) -> Move:
-    days = _days(found, "NoncurrentDays", lowest=0)
-    return Move(when=When(days=days), storage_class=text_of(found, "StorageClass") or "", kept=_kept(found))
+def _parse_noncurrent_transition(node: Element) -> Move:
+    days = _parse_count(node, "NoncurrentDays", lowest=0)
+    return Move(
+        when=When(days=days), storage_class=text_of(node, "StorageClass") or "", kept=_parse_newer_versions(node)
+    )
 
 
-def _kept(found: Element) -> int:
-    return 0 if text_of(found, "NewerNoncurrentVersions") is None else _days(found, "NewerNoncurrentVersions", lowest=1)
+def _parse_newer_versions(node: Element) -> int:
+    return (
+        0
+        if text_of(node, "NewerNoncurrentVersions") is None
+        else _parse_count(node, "NewerNoncurrentVersions", lowest=1)
+    )
 
 
-def _when(found: Element, *, lowest: int) -> When:
-    date = text_of(found, "Date")
-    if (date is None) == (text_of(found, "Days") is None):
+def _parse_time(node: Element, *, lowest: int) -> When:
+    date = text_of(node, "Date")
+    if (date is None) == (text_of(node, "Days") is None):
         raise malformed("either Days or Date is required")
-    return When(days=_days(found, "Days", lowest=lowest)) if date is None else When(unix_ms=_date_ms(date))
+    return When(days=_parse_count(node, "Days", lowest=lowest)) if date is None else When(unix_ms=_parse_date_ms(date))
 
 
-def _days(found: Element, name: str, *, lowest: int) -> int:
-    text = (text_of(found, name) or "").strip()
+def _parse_count(node: Element, name: str, *, lowest: int) -> int:
+    text = (text_of(node, name) or "").strip()
     number = parse_number(text.removeprefix("-"))
     if number is None or number > DAYS_MAX:
         raise malformed(f"{name} is not a number or is too large")
     if number < lowest or text.startswith("-"):
         sign = "a positive" if lowest else "a nonnegative"
-        raise invalid(name, f"'{name}' for {found.name} action must be {sign} integer")
+        raise invalid(name, f"'{name}' for {node.name} action must be {sign} integer")
     return number
 
 
-def _date_ms(text: str) -> int:
+def _parse_date_ms(text: str) -> int:
     unix_ms = parse_iso_date(text)
     if unix_ms is None:
         raise malformed("Date must be in ISO 8601 format")
@@ -209,32 +224,32 @@ def _date_ms(text: str) -> int:
     return unix_ms
 
 
-def _only(found: Element, name: str) -> Element | None:
-    of_name = children(found, name)
-    if len(of_name) > 1:
+def _find_single(node: Element, name: str) -> Element | None:
+    matches = children(node, name)
+    if len(matches) > 1:
         raise malformed(f"a Rule can have only one {name}")
-    return of_name[0] if of_name else None
+    return matches[0] if matches else None
 
 
-def _written(rule: Rule) -> Iterator[str]:
+def _render_rule(rule: Rule) -> Iterator[str]:
     yield element("ID", rule.id)
-    yield element("Prefix", rule.filter.prefix or "") if rule.old_form else _written_filter(rule.filter)
+    yield element("Prefix", rule.filter.prefix or "") if rule.old_form else _render_filter(rule.filter)
     yield element("Status", "Enabled" if rule.enabled else "Disabled")
     if rule.expires is not None:
-        yield f"<Expiration>{_written_when(rule.expires)}</Expiration>"
+        yield f"<Expiration>{_render_time(rule.expires)}</Expiration>"
     elif rule.sweeps_markers is not None:
         yield f"<Expiration>{element('ExpiredObjectDeleteMarker', rule.sweeps_markers)}</Expiration>"
     for move in rule.moves:
-        yield f"<Transition>{_written_when(move.when)}{element('StorageClass', move.storage_class)}</Transition>"
+        yield f"<Transition>{_render_time(move.when)}{element('StorageClass', move.storage_class)}</Transition>"
     if rule.noncurrent_days is not None:
-        kept = _written_kept(rule.noncurrent_kept)
+        retained = _render_newer(rule.noncurrent_kept)
         yield (
-            f"<NoncurrentVersionExpiration>{element('NoncurrentDays', rule.noncurrent_days)}{kept}"
+            f"<NoncurrentVersionExpiration>{element('NoncurrentDays', rule.noncurrent_days)}{retained}"
             "</NoncurrentVersionExpiration>"
         )
     for move in rule.noncurrent_moves:
         yield (
-            f"<NoncurrentVersionTransition>{element('NoncurrentDays', move.when.days or 0)}{_written_kept(move.kept)}"
+            f"<NoncurrentVersionTransition>{element('NoncurrentDays', move.when.days or 0)}{_render_newer(move.kept)}"
             f"{element('StorageClass', move.storage_class)}</NoncurrentVersionTransition>"
         )
     if rule.abort_days is not None:
@@ -242,19 +257,19 @@ def _written(rule: Rule) -> Iterator[str]:
         yield f"<AbortIncompleteMultipartUpload>{days}</AbortIncompleteMultipartUpload>"
 
 
-def _written_filter(given: Filter) -> str:
-    parts = [] if given.prefix is None else [element("Prefix", given.prefix)]
-    parts += [f"<Tag>{element('Key', tag.key)}{element('Value', tag.value)}</Tag>" for tag in given.tags]
-    if given.larger_than is not None:
-        parts.append(element("ObjectSizeGreaterThan", given.larger_than))
-    if given.smaller_than is not None:
-        parts.append(element("ObjectSizeLessThan", given.smaller_than))
+def _render_filter(criteria: Filter) -> str:
+    parts = [] if criteria.prefix is None else [element("Prefix", criteria.prefix)]
+    parts += [f"<Tag>{element('Key', tag.key)}{element('Value', tag.value)}</Tag>" for tag in criteria.tags]
+    if criteria.larger_than is not None:
+        parts.append(element("ObjectSizeGreaterThan", criteria.larger_than))
+    if criteria.smaller_than is not None:
+        parts.append(element("ObjectSizeLessThan", criteria.smaller_than))
     return f"<Filter><And>{''.join(parts)}</And></Filter>" if len(parts) > 1 else f"<Filter>{''.join(parts)}</Filter>"
 
 
-def _written_when(when: When) -> str:
+def _render_time(when: When) -> str:
     return element("Days", when.days) if when.days is not None else element("Date", iso_date(when.unix_ms or 0))
 
 
-def _written_kept(kept: int) -> str:
-    return element("NewerNoncurrentVersions", kept) if kept else ""
+def _render_newer(count: int) -> str:
+    return element("NewerNoncurrentVersions", count) if count else ""

@@ -1,4 +1,4 @@
-"""What AWS asks of lifecycle rules beyond their form: of each one, and of all together.
+"""Checks AWS's semantic constraints on lifecycle rules, individually and as a set.
 
 Source: AWS, "Lifecycle configuration elements", "Supported lifecycle transitions".
 """
@@ -26,7 +26,7 @@ def invalid(argument: str, message: str) -> InvalidArgument:
     return InvalidArgument("s3.invalid_argument", message, argument_name=argument)
 
 
-def _request(message: str) -> InvalidArgument:
+def _request_error(message: str) -> InvalidArgument:
     return InvalidArgument("s3.invalid_request", message)
 
 
@@ -40,14 +40,14 @@ def check_rule(rule: Rule) -> None:
         ("ExpiredObjectDeleteMarker", bool(rule.sweeps_markers)),
     ):
         if wanted and rule.filter.tags:
-            raise _request(f"{action} cannot be specified with Tags.")
+            raise _request_error(f"{action} cannot be specified with Tags.")
         if wanted and rule.filter.looks_at_content:
-            raise _request(f"{action} cannot be specified with Object Size.")
+            raise _request_error(f"{action} cannot be specified with Object Size.")
     if max(rule.noncurrent_kept, *(move.kept for move in rule.noncurrent_moves), 0) > KEPT_MAX:
         raise invalid("NewerNoncurrentVersions", f"'NewerNoncurrentVersions' must not exceed {KEPT_MAX}")
-    _check_moves(rule.moves, rule.expires, "Transition")
+    _check_transitions(rule.moves, rule.expires, "Transition")
     deleted = None if rule.noncurrent_days is None else When(days=rule.noncurrent_days)
-    _check_moves(rule.noncurrent_moves, deleted, "NoncurrentVersionTransition")
+    _check_transitions(rule.noncurrent_moves, deleted, "NoncurrentVersionTransition")
 
 
 def check_rules(rules: Sequence[Rule]) -> Work[None]:
@@ -55,57 +55,65 @@ def check_rules(rules: Sequence[Rule]) -> Work[None]:
     if not rules:
         raise malformed("a LifecycleConfiguration requires at least one Rule")
     if len(rules) > RULES_MAX:
-        raise _request(f"The number of lifecycle rules must not exceed the allowed limit of {RULES_MAX} rules.")
+        raise _request_error(f"The number of lifecycle rules must not exceed the allowed limit of {RULES_MAX} rules.")
     if len({rule.id for rule in rules}) != len(rules):
         raise invalid("ID", "Rule ID must be unique. Found same ID for more than one rule")
     old = [rule for rule in rules if rule.old_form]
     if old and len(old) != len(rules):
-        raise _request("Base level prefix cannot be used in Lifecycle V2, prefixes are only supported in the Filter.")
+        raise _request_error(
+            "Base level prefix cannot be used in Lifecycle V2, prefixes are only supported in the Filter."
+        )
     for action, prefixes in (
-        ("Expiration", _prefixes(rule for rule in old if rule.expires or rule.sweeps_markers)),
-        ("Transition", _prefixes(rule for rule in old if rule.moves)),
-        ("NoncurrentVersionExpiration", _prefixes(rule for rule in old if rule.noncurrent_days)),
-        ("AbortIncompleteMultipartUpload", _prefixes(rule for rule in old if rule.abort_days)),
+        ("Expiration", _sort_prefixes(rule for rule in old if rule.expires or rule.sweeps_markers)),
+        ("Transition", _sort_prefixes(rule for rule in old if rule.moves)),
+        ("NoncurrentVersionExpiration", _sort_prefixes(rule for rule in old if rule.noncurrent_days)),
+        ("AbortIncompleteMultipartUpload", _sort_prefixes(rule for rule in old if rule.abort_days)),
     ):
         yield
         for shorter, longer in pairwise(prefixes):
             if longer.startswith(shorter):
-                raise _request(f"Found overlapping prefixes '{shorter}' and '{longer}' for same action type '{action}'")
+                raise _request_error(
+                    f"Found overlapping prefixes '{shorter}' and '{longer}' for same action type '{action}'"
+                )
 
 
-def _prefixes(rules: Iterable[Rule]) -> list[str]:
-    """In order, so that what begins alike stands side by side."""
+def _sort_prefixes(rules: Iterable[Rule]) -> list[str]:
+    """Returns the rules' prefixes sorted, so that overlapping ones are adjacent."""
     return sorted(rule.filter.prefix or "" for rule in rules)
 
 
-def _check_filter(found: Filter) -> None:
-    if len((found.prefix or "").encode()) > PREFIX_BYTES_MAX:
-        raise _request(f"The maximum size of a prefix is {PREFIX_BYTES_MAX}.")
-    if len({tag.key for tag in found.tags}) != len(found.tags):
-        raise _request("Duplicate Tag Keys are not allowed.")
-    for tag in found.tags:
+def _check_filter(criteria: Filter) -> None:
+    if len((criteria.prefix or "").encode()) > PREFIX_BYTES_MAX:
+        raise _request_error(f"The maximum size of a prefix is {PREFIX_BYTES_MAX}.")
+    if len({tag.key for tag in criteria.tags}) != len(criteria.tags):
+        raise _request_error("Duplicate Tag Keys are not allowed.")
+    for tag in criteria.tags:
         if not 1 <= len(tag.key) <= TAG_KEY_CHARACTERS_MAX:
-            raise _request(f"A Tag's Key must be a length between 1 and {TAG_KEY_CHARACTERS_MAX}.")
+            raise _request_error(f"A Tag's Key must be a length between 1 and {TAG_KEY_CHARACTERS_MAX}.")
         if len(tag.value) > TAG_VALUE_CHARACTERS_MAX:
-            raise _request(f"A Tag's Value must be a length between 0 and {TAG_VALUE_CHARACTERS_MAX}.")
-    if found.larger_than is not None and found.smaller_than is not None and found.larger_than >= found.smaller_than:
-        raise _request("'ObjectSizeLessThan' has to be a value greater than 'ObjectSizeGreaterThan'.")
+            raise _request_error(f"A Tag's Value must be a length between 0 and {TAG_VALUE_CHARACTERS_MAX}.")
+    if (
+        criteria.larger_than is not None
+        and criteria.smaller_than is not None
+        and criteria.larger_than >= criteria.smaller_than
+    ):
+        raise _request_error("'ObjectSizeLessThan' has to be a value greater than 'ObjectSizeGreaterThan'.")
 
 
-def _check_moves(moves: Sequence[Move], ends: When | None, action: str) -> None:
-    """Each to a cheaper class, later than the one before it, and before the end."""
+def _check_transitions(moves: Sequence[Move], expiration: When | None, action: str) -> None:
+    """Checks that transitions go to cheaper classes at increasing times, all before the expiration."""
     for move in moves:
         if move.storage_class not in CHEAPER:
             raise malformed(f"{action} does not specify a valid target storage class")
     if len({move.storage_class for move in moves}) != len(moves):
-        raise _request(f"'StorageClass' must be different for '{action}' actions in same 'Rule'")
-    times = [*(move.when for move in sorted(moves, key=lambda one: CHEAPER.index(one.storage_class)))]
-    if ends is not None:
-        times.append(ends)
+        raise _request_error(f"'StorageClass' must be different for '{action}' actions in same 'Rule'")
+    times = [*(move.when for move in sorted(moves, key=lambda move: CHEAPER.index(move.storage_class)))]
+    if expiration is not None:
+        times.append(expiration)
     if len({when.days is None for when in times}) > 1:
-        raise _request("Found mixed 'Date' and 'Days' based Expiration and Transition actions in lifecycle rule")
+        raise _request_error("Found mixed 'Date' and 'Days' based Expiration and Transition actions in lifecycle rule")
     for earlier, later in pairwise(times):
-        if _order(earlier) >= _order(later):
+        if _get_sort_key(earlier) >= _get_sort_key(later):
             unit = "Date" if earlier.days is None else "Days"
             raise invalid(
                 unit,
@@ -113,5 +121,5 @@ def _check_moves(moves: Sequence[Move], ends: When | None, action: str) -> None:
             )
 
 
-def _order(when: When) -> int:
+def _get_sort_key(when: When) -> int:
     return when.days if when.days is not None else when.unix_ms or 0

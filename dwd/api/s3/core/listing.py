@@ -1,7 +1,7 @@
 """Parses the queries of listings of objects (v1 and v2) and of buckets, and writes their pages.
 
 Source: AWS ListObjects, ListObjectsV2. With encoding-type=url every name is percent-encoded but for its slashes.
-Source: AWS ListBuckets. The regions of buckets are told to those who ask for a page, a prefix or a region.
+Source: AWS ListBuckets. Bucket regions are included only if the request specifies a page, a prefix or a region.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from dwd.objects.values import BucketInfo, ListPage, ListRequest, ObjectInfo
 
 @frozen
 class ListQuery:
-    """A listing as asked for: `wanted` for the store, the rest to be repeated to the client."""
+    """A parsed listing query. `wanted` goes to the store, and the other fields shape the response."""
 
     wanted: ListRequest
     version: int
@@ -29,20 +29,20 @@ class ListQuery:
     with_owner: bool
     marker: str
     token: str | None
-    """None where the request names none."""
+    """The continuation token, or None if the request has none."""
     start_after: str
 
 
 @frozen
 class BucketsQuery:
-    """`region` is told with each bucket; empty: it is not."""
+    """A parsed ListBuckets query. `region`, unless empty, is reported with each bucket."""
 
     prefix: str
     after: str
     limit: int
     region: str
     elsewhere: bool
-    """Buckets of another region are asked for: there are none here."""
+    """Whether the request filters for another region, which gives an empty result."""
 
 
 def read_list_query(bucket: str, query: Mapping[str, str], *, version: int) -> ListQuery:
@@ -76,37 +76,44 @@ def list_document(
     restores: bool = False,
     metadata: Mapping[tuple[str, str], str] | None = None,
 ) -> Work[bytes]:
-    """ListBucketResult; `user` owns the bucket. `restores` adds the RestoreStatus of archives.
+    """Renders a ListBucketResult. `user` owns the bucket. `restores` adds the RestoreStatus of archives.
 
     `metadata` holds further elements, by key and version.
     """
-    wanted = query.wanted
-    text = name_writer(url_encoded=query.url_encoded)
+    request = query.wanted
+    escape_name = name_writer(url_encoded=query.url_encoded)
     content = [
-        element("Name", wanted.bucket),
-        # What ListObjects was asked for comes back as it is: SDKs decode it in answers of ListObjectsV2 alone.
-        f"<Prefix>{escape(wanted.prefix) if query.version == 1 else text(wanted.prefix)}</Prefix>",
+        element("Name", request.bucket),
+        # ListObjects returns the prefix unencoded, because SDKs decode it only for ListObjectsV2.
+        f"<Prefix>{escape(request.prefix) if query.version == 1 else escape_name(request.prefix)}</Prefix>",
     ]
-    if wanted.delimiter:
-        content.append(f"<Delimiter>{text(wanted.delimiter)}</Delimiter>")
-    content += [element("MaxKeys", wanted.limit), element("IsTruncated", page.truncated)]
+    if request.delimiter:
+        content.append(f"<Delimiter>{escape_name(request.delimiter)}</Delimiter>")
+    content += [element("MaxKeys", request.limit), element("IsTruncated", page.truncated)]
     if query.url_encoded:
         content.append("<EncodingType>url</EncodingType>")
-    content += _position_v1(query, page, text) if query.version == 1 else _position_v2(query, page, text)
-    owned = owner(user) if query.with_owner else ""
+    content += (
+        _render_paging_v1(query, page, escape_name)
+        if query.version == 1
+        else _render_paging_v2(query, page, escape_name)
+    )
+    owner_xml = owner(user) if query.with_owner else ""
     content += yield from rows(
-        _object(
-            info, text, owned + metadata.get((info.key, info.version), "") if metadata else owned, restores=restores
+        _render_object(
+            info,
+            escape_name,
+            owner_xml + metadata.get((info.key, info.version), "") if metadata else owner_xml,
+            restores=restores,
         )
         for info in page.objects
     )
-    content += yield from rows(prefixes(page.prefixes, text))
+    content += yield from rows(prefixes(page.prefixes, escape_name))
     return document("ListBucketResult", *content)
 
 
 def name_writer(*, url_encoded: bool) -> Callable[[str], str]:
-    """How names go into the document."""
-    return _encoded if url_encoded else escape
+    """Returns the function that escapes names in the response."""
+    return _url_encode if url_encoded else escape
 
 
 def prefixes(found: tuple[str, ...], text: Callable[[str], str]) -> Iterator[str]:
@@ -116,55 +123,55 @@ def prefixes(found: tuple[str, ...], text: Callable[[str], str]) -> Iterator[str
 def read_buckets_query(query: Mapping[str, str], region: str) -> BucketsQuery:
     """Raises InvalidArgument s3.invalid_argument."""
     token = query.get("continuation-token", "")
-    asked = {"max-buckets", "continuation-token", "prefix", "bucket-region"} & query.keys()
+    filters = {"max-buckets", "continuation-token", "prefix", "bucket-region"} & query.keys()
     return BucketsQuery(
         prefix=query.get("prefix", ""),
         after=decode_token(token) if token else "",
         limit=bucket_limit(query),
-        region=region if asked else "",
+        region=region if filters else "",
         elsewhere=query.get("bucket-region", region) not in {"", region},
     )
 
 
 def buckets_document(query: BucketsQuery, buckets: Sequence[BucketInfo], user: str) -> Work[bytes]:
-    """ListAllMyBucketsResult: of all that `user` has, those asked for."""
-    found = sorted(
-        (one for one in buckets if one.name > query.after and one.name.startswith(query.prefix)),
-        key=lambda one: one.name,
+    """Renders a ListAllMyBucketsResult with the requested page of `buckets`."""
+    matches = sorted(
+        (bucket for bucket in buckets if bucket.name > query.after and bucket.name.startswith(query.prefix)),
+        key=lambda bucket: bucket.name,
     )
-    page = [] if query.elsewhere else found[: query.limit]
+    page = [] if query.elsewhere else matches[: query.limit]
     region = element("BucketRegion", query.region) if query.region else ""
-    shown = yield from rows(
+    entries = yield from rows(
         f"<Bucket>{element('Name', one.name)}{element('CreationDate', iso_date(one.created_unix_ms))}{region}</Bucket>"
         for one in page
     )
-    content = [owner(user), f"<Buckets>{''.join(shown)}</Buckets>"]
-    if len(page) < len(found) and page:
+    content = [owner(user), f"<Buckets>{''.join(entries)}</Buckets>"]
+    if len(page) < len(matches) and page:
         content.append(element("ContinuationToken", encode_token(page[-1].name)))
     if query.prefix:
         content.append(element("Prefix", query.prefix))
     return document("ListAllMyBucketsResult", *content)
 
 
-def _position_v1(query: ListQuery, page: ListPage, text: Callable[[str], str]) -> list[str]:
-    content = [f"<Marker>{text(query.marker)}</Marker>"]
+def _render_paging_v1(query: ListQuery, page: ListPage, escape_name: Callable[[str], str]) -> list[str]:
+    content = [f"<Marker>{escape_name(query.marker)}</Marker>"]
     if page.truncated:
-        content.append(f"<NextMarker>{text(page.next_after)}</NextMarker>")
+        content.append(f"<NextMarker>{escape_name(page.next_after)}</NextMarker>")
     return content
 
 
-def _position_v2(query: ListQuery, page: ListPage, text: Callable[[str], str]) -> list[str]:
+def _render_paging_v2(query: ListQuery, page: ListPage, escape_name: Callable[[str], str]) -> list[str]:
     content = [element("KeyCount", len(page.objects) + len(page.prefixes))]
     if query.token is not None:
         content.append(element("ContinuationToken", query.token))
     if page.truncated:
         content.append(element("NextContinuationToken", encode_token(page.next_after)))
     if query.start_after:
-        content.append(f"<StartAfter>{text(query.start_after)}</StartAfter>")
+        content.append(f"<StartAfter>{escape_name(query.start_after)}</StartAfter>")
     return content
 
 
-def _object(info: ObjectInfo, text: Callable[[str], str], owned: str, *, restores: bool) -> str:
+def _render_object(info: ObjectInfo, text: Callable[[str], str], extra_xml: str, *, restores: bool) -> str:
     checksum = info.checksum
     algorithm = (
         ""
@@ -174,10 +181,10 @@ def _object(info: ObjectInfo, text: Callable[[str], str], owned: str, *, restore
     )
     return (
         f"<Contents><Key>{text(info.key)}</Key><LastModified>{iso_date(info.modified_unix_ms)}</LastModified>"
-        f"{etag_element(info.etag)}{algorithm}<Size>{info.size}</Size>{owned}"
+        f"{etag_element(info.etag)}{algorithm}<Size>{info.size}</Size>{extra_xml}"
         f"{class_element(info.headers.storage_class)}{restore_element(info.headers) if restores else ''}</Contents>"
     )
 
 
-def _encoded(text: str) -> str:
+def _url_encode(text: str) -> str:
     return encode(text, keep="/")

@@ -1,4 +1,4 @@
-"""The URLs that answers send a client to.
+"""Builds the object and redirect URLs in responses.
 
 Hazard: anybody can send the headers of a proxy. They shape only the answer to that sender, and decide nothing else.
 Source: RFC 7239 (Forwarded); RFC 3986 section 5.2.4 (dot segments); AWS "POST Object".
@@ -23,18 +23,18 @@ def object_url(headers: Mapping[str, str], bucket: str, key: str, *, domains: tu
     """Returns the object's URL at the address that the client used; only the path where the request names no host."""
     host = headers.get("host", "")
     path = object_path("" if bucket_of_host(host, domains) else bucket, key)
-    scheme = _forwarded(headers, "proto").lower()
+    scheme = _read_forwarded(headers, "proto").lower()
     if scheme not in _SCHEMES:
         scheme = "https" if tls else "http"
-    outer = _forwarded(headers, "host")
+    forwarded_host = _read_forwarded(headers, "host")
     # A proxy that passes Host on may leave the port out of its own header.
-    if _AUTHORITY.fullmatch(outer) and not host.startswith(outer + ":"):
-        host = outer
+    if _AUTHORITY.fullmatch(forwarded_host) and not host.startswith(forwarded_host + ":"):
+        host = forwarded_host
     return f"{scheme}://{host}{path}" if _AUTHORITY.fullmatch(host) else path
 
 
 def object_path(bucket: str, key: str) -> str:
-    """Returns a path that clients and proxies do not shorten. `bucket` is empty where the host names it."""
+    """Returns a path that survives normalization by clients and proxies. `bucket` is "" for virtual hosting."""
     if key in _DOTS:
         return f"/{bucket}%2F{key}" if bucket else "/" + "%2E" * len(key)
     is_plain = "//" not in f"/{key}" and _DOTS.isdisjoint(key.split("/"))
@@ -42,7 +42,7 @@ def object_path(bucket: str, key: str) -> str:
 
 
 def redirect_url(target: str, parameters: Mapping[str, str]) -> str:
-    """Returns the target of a form's redirect with more parameters; empty where it is no URL of the web."""
+    """Appends query parameters to a form's redirect target. Returns "" unless it is a valid HTTP(S) URL."""
     try:
         url = urlsplit(quote(target.strip(), safe=string.punctuation))
     except ValueError:
@@ -52,10 +52,10 @@ def redirect_url(target: str, parameters: Mapping[str, str]) -> str:
     return url._replace(query="&".join(filter(None, (url.query, urlencode(parameters))))).geturl()
 
 
-def _forwarded(headers: Mapping[str, str], name: str) -> str:
+def _read_forwarded(headers: Mapping[str, str], name: str) -> str:
     """Returns what the proxy nearest to the client reports, or nothing."""
     for pair in headers.get("forwarded", "").partition(",")[0].split(";"):
-        found, _, value = pair.strip().partition("=")
-        if found.lower() == name:
+        parameter, _, value = pair.strip().partition("=")
+        if parameter.lower() == name:
             return value.strip('"')
     return headers.get(f"x-forwarded-{name}", "").partition(",")[0].strip()

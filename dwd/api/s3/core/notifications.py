@@ -14,7 +14,7 @@ from dwd.objects.s3protocol.xml_write import document, element
 
 RULES_MAX = 100
 WEBHOOK = "arn:dwd:webhook:::"
-"""What a destination begins with; the name of a remote follows, and the path of its webhook if that has one."""
+"""The ARN prefix of a destination. A remote's name follows, and optionally the webhook's path."""
 _TARGET = re.compile(rf"{WEBHOOK}[a-zA-Z0-9._-]{{1,63}}(/[!-~]{{0,400}})?")
 _MINIO_TARGET = re.compile(r"arn:minio:sqs:[^:]*:([^:]+):webhook")
 _MINIO_ID = "minio-rule"
@@ -23,26 +23,28 @@ _FORMS = {"TopicConfiguration": "Topic", "QueueConfiguration": "Queue", "CloudFu
 
 
 def read_rules(data: bytes) -> Work[tuple[Rule, ...]]:
-    """Of a NotificationConfiguration; an empty one ends all. Raises InvalidArgument."""
+    """Parses a NotificationConfiguration. An empty one removes all rules. Raises InvalidArgument."""
     tree = yield from parse_document(data, "NotificationConfiguration")
     if children(tree, "EventBridgeConfiguration"):
         raise InvalidArgument("s3.not_implemented", "EventBridge is not supported", parameter="EventBridge")
     taken_ids = {text_of(child, "Id") or "" for child in tree.children}
-    rules = [_rule(child, number, taken_ids) for number, child in enumerate(tree.children[: RULES_MAX + 1], start=1)]
+    rules = [
+        _parse_rule(child, number, taken_ids) for number, child in enumerate(tree.children[: RULES_MAX + 1], start=1)
+    ]
     if len(rules) > RULES_MAX or len({rule.rule_id for rule in rules}) < len(rules):
         raise malformed(f"at most {RULES_MAX} configurations are allowed, each with a unique Id")
     return _drop_repeats(rules)
 
 
 def _drop_repeats(rules: Sequence[Rule]) -> tuple[Rule, ...]:
-    """`mc event add` appends its rule each time a setup script runs, which would multiply the events."""
+    """Removes duplicate MinIO rules. `mc event add` appends its rule on every run, which would multiply events."""
     unique: dict[Rule, Rule] = {}
     for rule in rules:
         unique.setdefault(replace(rule, rule_id="") if rule.rule_id.startswith(_MINIO_ID) else rule, rule)
     return tuple(unique.values())
 
 
-def _rule(tree: Element, number: int, taken_ids: set[str]) -> Rule:
+def _parse_rule(tree: Element, number: int, taken_ids: set[str]) -> Rule:
     if tree.name not in _FORMS:
         raise malformed(f"{tree.name[:64]} is not a valid notification configuration")
     target = text_of(tree, _FORMS[tree.name]) or ""
@@ -55,16 +57,16 @@ def _rule(tree: Element, number: int, taken_ids: set[str]) -> Rule:
             argument_name=target[:128],
             hint=f"use {WEBHOOK}NAME or {WEBHOOK}NAME/PATH, where NAME is a remote of this cluster",
         )
-    events = tuple(one.text.strip() for one in children(tree, "Event"))
+    events = tuple(child.text.strip() for child in children(tree, "Event"))
     unknown = next((event for event in events if event not in OFFERED), None)
     if unknown is not None or not events:
         advice = ". With mc, pass --event put,delete" if minio_target else ""
         raise InvalidArgument(
             "s3.invalid_argument", f"The event is not supported: {(unknown or '')[:64]}{advice}", argument_name="Event"
         )
-    filters = list(_ends(tree))
-    ends = dict(filters)
-    if len(ends) < len(filters):
+    filters = list(_parse_key_filters(tree))
+    affixes = dict(filters)
+    if len(affixes) < len(filters):
         raise InvalidArgument(
             "s3.invalid_argument", "A filter can have at most one prefix and one suffix", argument_name="FilterRule"
         )
@@ -73,8 +75,8 @@ def _rule(tree: Element, number: int, taken_ids: set[str]) -> Rule:
         form=tree.name,
         webhook=target.removeprefix(WEBHOOK),
         events=events,
-        prefix=ends.get("prefix", ""),
-        suffix=ends.get("suffix", ""),
+        prefix=affixes.get("prefix", ""),
+        suffix=affixes.get("suffix", ""),
     )
 
 
@@ -85,33 +87,33 @@ def _reserve_id(prefix: str, number: int, taken_ids: set[str]) -> str:
     return rule_id
 
 
-def _ends(tree: Element) -> Iterator[tuple[str, str]]:
-    """(prefix or suffix, value)."""
-    for outer in children(tree, "Filter"):
-        for inner in children(outer, "S3Key"):
-            for one in children(inner, "FilterRule"):
-                name = (text_of(one, "Name") or "").lower()
+def _parse_key_filters(tree: Element) -> Iterator[tuple[str, str]]:
+    """Yields each key filter as ("prefix" or "suffix", value)."""
+    for filter_element in children(tree, "Filter"):
+        for key_element in children(filter_element, "S3Key"):
+            for filter_rule in children(key_element, "FilterRule"):
+                name = (text_of(filter_rule, "Name") or "").lower()
                 if name not in {"prefix", "suffix"}:
                     raise InvalidArgument(
                         "s3.invalid_argument", "filter rule name must be either prefix or suffix", argument_name="Name"
                     )
-                yield name, text_of(one, "Value") or ""
+                yield name, text_of(filter_rule, "Value") or ""
 
 
 def rules_document(rules: Sequence[Rule]) -> bytes:
-    return document("NotificationConfiguration", *(_shown(rule) for rule in rules))
+    return document("NotificationConfiguration", *(_render_rule(rule) for rule in rules))
 
 
-def _shown(rule: Rule) -> str:
+def _render_rule(rule: Rule) -> str:
     is_minio = rule.rule_id.startswith(_MINIO_ID) and ":" not in rule.webhook
     target = f"arn:minio:sqs::{rule.webhook}:webhook" if is_minio else WEBHOOK + rule.webhook
     content = [element("Id", rule.rule_id), element(_FORMS[rule.form], target)]
     content += [element("Event", event) for event in rule.events]
-    ends = "".join(
+    filters = "".join(
         f"<FilterRule>{element('Name', name)}{element('Value', value)}</FilterRule>"
         for name, value in (("prefix", rule.prefix), ("suffix", rule.suffix))
         if value
     )
-    if ends:
-        content.append(f"<Filter><S3Key>{ends}</S3Key></Filter>")
+    if filters:
+        content.append(f"<Filter><S3Key>{filters}</S3Key></Filter>")
     return f"<{rule.form}>{''.join(content)}</{rule.form}>"

@@ -1,4 +1,4 @@
-"""What a client says of an object besides its bytes, and how it is told again.
+"""Parses object metadata from request headers, and returns it in response headers.
 
 Invariants: headers that ask for what is not offered are refused, never dropped: a client that asked for encryption
 must not believe it got it.
@@ -52,7 +52,7 @@ _NOT_OFFERED = (
     "x-amz-object-lock-event-hold",
 )
 _OFFERED = ENCRYPTION
-"""But for these."""
+"""The exceptions to `_NOT_OFFERED`."""
 
 
 def read_object_headers(headers: Mapping[str, str]) -> ObjectHeaders:
@@ -82,9 +82,9 @@ def read_object_headers(headers: Mapping[str, str]) -> ObjectHeaders:
     if encoding is not None:
         # aws-chunked is how the body travelled, not what the object is. The rest stays as it was written.
         parts = [part for part in encoding.split(",") if part.strip().lower() != "aws-chunked"]
-        kept = ",".join(parts).strip()
-        if kept:
-            system["content-encoding"] = _clean("content-encoding", kept)
+        stored_encoding = ",".join(parts).strip()
+        if stored_encoding:
+            system["content-encoding"] = _clean("content-encoding", stored_encoding)
     content_type = headers.get("content-type")
     if not (content_type or system or user):
         return DEFAULT
@@ -94,7 +94,7 @@ def read_object_headers(headers: Mapping[str, str]) -> ObjectHeaders:
 
 
 def check_offered(headers: Mapping[str, str]) -> None:
-    """Refuse what would otherwise be silently ignored.
+    """Rejects unsupported headers that would otherwise be silently ignored.
 
     Raises InvalidArgument s3.not_implemented.
     """
@@ -108,27 +108,27 @@ def check_offered(headers: Mapping[str, str]) -> None:
 
 
 def entity_headers(info: ObjectInfo) -> dict[str, str]:
-    """Of a GET or HEAD answer, without lengths and ranges."""
+    """Returns the object's GET or HEAD response headers, except for length and range."""
     stored = info.headers
-    answer = {
+    headers = {
         "Last-Modified": http_date(info.modified_unix_ms // 1_000),
         "ETag": f'"{info.etag}"',
         "Accept-Ranges": "bytes",
         "Content-Type": stored.content_type,
     }
     for name, value in stored.system.items():
-        answer[_CANONICAL.get(name, name)] = value
+        headers[_CANONICAL.get(name, name)] = value
     for name, value in stored.user.items():
-        answer[_USER_PREFIX + name] = value
+        headers[_USER_PREFIX + name] = value
     if stored.tags:
-        answer["x-amz-tagging-count"] = str(len(stored.tags))
-    answer |= class_headers(stored)
-    answer |= lock_headers(info.lock)
-    return answer
+        headers["x-amz-tagging-count"] = str(len(stored.tags))
+    headers |= class_headers(stored)
+    headers |= lock_headers(info.lock)
+    return headers
 
 
 def response_overrides(query: Mapping[str, str]) -> dict[str, str]:
-    """Headers that a GET's response-* parameters ask for. Raises InvalidArgument s3.invalid_argument."""
+    """Returns the headers set by a GET's response-* parameters. Raises InvalidArgument s3.invalid_argument."""
     if not query:
         return {}
     return {header: _clean(name, query[name]) for name, header in _RESPONSE_OVERRIDES.items() if name in query}
@@ -144,7 +144,7 @@ _CANONICAL = {
 
 
 def _clean(name: str, value: str) -> str:
-    """A value that can be stored as UTF-8 and sent again as one header line."""
+    """Strips a value and checks that it is UTF-8 and fits one header line. Raises InvalidArgument."""
     text = value.strip()
     try:
         _VALUE.check(text)
