@@ -20,7 +20,7 @@ _COUNTS_MAX = {"Days": YEARS_MAX * 365, "Years": YEARS_MAX}
 _MODES = {"GOVERNANCE": LockMode.GOVERNANCE, "COMPLIANCE": LockMode.COMPLIANCE}
 _HOLDS = {"ON": True, "OFF": False}
 _PREFIX = "x-amz-object-lock-"
-_ASKED = tuple(_PREFIX + name for name in ("mode", "retain-until-date", "legal-hold"))
+_LOCK_HEADERS = tuple(_PREFIX + name for name in ("mode", "retain-until-date", "legal-hold"))
 
 
 def read_rule(data: bytes) -> Work[LockRule]:
@@ -40,17 +40,17 @@ def read_rule(data: bytes) -> Work[LockRule]:
     if mode is None or len(periods) != 1:
         raise malformed("DefaultRetention requires Mode and either Days or Years")
     unit, text = periods[0]
-    return LockRule(mode=mode, count=_count(unit, text), unit=unit.lower())
+    return LockRule(mode=mode, count=_parse_period(unit, text), unit=unit.lower())
 
 
 def _refuse_event_hold(retention: Element) -> None:
-    if any("EventHold" in one.name for one in retention.children):
+    if any("EventHold" in child.name for child in retention.children):
         raise InvalidArgument(
             "s3.not_implemented", "Event holds are not supported. Use a legal hold or a retention period."
         )
 
 
-def _count(unit: str, text: str) -> int:
+def _parse_period(unit: str, text: str) -> int:
     digits = text.strip().removeprefix("-")
     if not digits.isascii() or not digits.isdigit() or len(digits) > 9:
         raise malformed(f"{unit} must be a number")
@@ -106,21 +106,23 @@ def hold_document(lock: Lock) -> bytes:
 
 def header_lock(headers: Mapping[str, str], now_ms: int) -> Lock | None:
     """Returns the lock that an upload requests, if any. Raises InvalidArgument s3.invalid_argument."""
-    mode, until, hold = map(headers.get, _ASKED)
+    mode, until, hold = map(headers.get, _LOCK_HEADERS)
     if mode is None and until is None and hold is None:
         return None
     if (mode is None) != (until is None):
-        raise _invalid("retain-until-date", "x-amz-object-lock-retain-until-date and -mode must both be supplied")
+        raise _argument_error(
+            "retain-until-date", "x-amz-object-lock-retain-until-date and -mode must both be supplied"
+        )
     if hold is not None and hold not in _HOLDS:
-        raise _invalid("legal-hold", "Legal hold must be either ON or OFF")
+        raise _argument_error("legal-hold", "Legal hold must be either ON or OFF")
     held = hold == "ON"
     if mode is None:
         return Lock(hold=held)
     until_unix_ms = parse_iso_date(until or "")
     if mode not in _MODES:
-        raise _invalid("mode", "Unknown wormMode directive")
+        raise _argument_error("mode", "Unknown wormMode directive")
     if until_unix_ms is None or until_unix_ms <= now_ms:
-        raise _invalid("retain-until-date", "The retain until date must be in the future!")
+        raise _argument_error("retain-until-date", "The retain until date must be in the future!")
     return Lock(mode=_MODES[mode], until_unix_ms=until_unix_ms, hold=held)
 
 
@@ -133,5 +135,5 @@ def lock_headers(lock: Lock) -> dict[str, str]:
     return headers
 
 
-def _invalid(name: str, message: str) -> InvalidArgument:
+def _argument_error(name: str, message: str) -> InvalidArgument:
     return InvalidArgument("s3.invalid_argument", message, argument_name=_PREFIX + name)

@@ -1,4 +1,4 @@
-"""Numbers and choices in queries, each a field with its rules."""
+"""Declares and validates the numeric and enumerated parameters of S3 requests."""
 
 from __future__ import annotations
 
@@ -10,23 +10,25 @@ from dwd.base.validation.rules import Rule
 
 PART_NUMBER_MAX = 10_000
 BUCKETS_MAX = 10_000
-"""Of one page."""
+"""The maximum number of buckets per page."""
 _COUNT_MAX = 2**31 - 1
 
 
-def _refusal(name: str, message: str) -> Refusal:
+def _build_refusal(name: str, message: str) -> Refusal:
     return Refusal(code="s3.invalid_argument", message=message, facts={"argument_name": name})
 
 
-def _number(name: str, about: str, at_least: int, at_most: int, message: str = "") -> NumberField:
+def _declare_number(name: str, about: str, at_least: int, at_most: int, message: str = "") -> NumberField:
     text = message or f"Argument {name} must be an integer between {at_least} and {at_most}"
     return declare(
-        NumberField(name=f"s3.{name}", about=about, at_least=at_least, at_most=at_most, refusal=_refusal(name, text))
+        NumberField(
+            name=f"s3.{name}", about=about, at_least=at_least, at_most=at_most, refusal=_build_refusal(name, text)
+        )
     )
 
 
 _COUNTERS = {
-    name: _number(name, about, 0, _COUNT_MAX)
+    name: _declare_number(name, about, 0, _COUNT_MAX)
     for name, about in {
         "max-keys": f"Maximum number of keys per listing page. At most {LIST_PAGE_MAX:,} are returned.",
         "max-parts": f"Maximum number of parts per page. At most {LIST_PAGE_MAX:,} are returned.",
@@ -34,15 +36,15 @@ _COUNTERS = {
         "part-number-marker": "The part number after which a listing of parts continues.",
     }.items()
 }
-_PART_NUMBER = _number(
+_PART_NUMBER = _declare_number(
     "partNumber",
     "The part number in a multipart upload.",
     1,
     PART_NUMBER_MAX,
     f"Part number must be an integer between 1 and {PART_NUMBER_MAX}, inclusive",
 )
-_MAX_BUCKETS = _number("max-buckets", "Maximum number of buckets per page.", 1, BUCKETS_MAX)
-_OBJECT_SIZE = _number(
+_MAX_BUCKETS = _declare_number("max-buckets", "Maximum number of buckets per page.", 1, BUCKETS_MAX)
+_OBJECT_SIZE = _declare_number(
     "x-amz-mp-object-size",
     "The expected size of the completed upload, in bytes.",
     0,
@@ -54,41 +56,41 @@ _ENCODING_TYPE = declare(
         name="s3.encoding-type",
         about="How keys are encoded in a listing response.",
         rules=(Rule(name="choice", allowed="url, or empty", holds=lambda text: text.lower() in {"", "url"}),),
-        refusal=_refusal("encoding-type", "Invalid Encoding Method specified in Request"),
+        refusal=_build_refusal("encoding-type", "Invalid Encoding Method specified in Request"),
     )
 )
 
 
 def page_limit(query: Mapping[str, str], name: str) -> int:
-    """max-keys and its like: at most LIST_PAGE_MAX, which is also the default."""
+    """Parses a page size such as max-keys. LIST_PAGE_MAX is both the cap and the default."""
     return min(whole_number(query, name, default=LIST_PAGE_MAX), LIST_PAGE_MAX)
 
 
 def whole_number(query: Mapping[str, str], name: str, *, default: int) -> int:
-    """Raises InvalidArgument s3.invalid_argument."""
+    """Parses an optional integer parameter. Raises InvalidArgument s3.invalid_argument."""
     text = query.get(name, "")
     return _COUNTERS[name].read(text) if text else default
 
 
 def bucket_limit(query: Mapping[str, str]) -> int:
-    """max-buckets. Raises InvalidArgument s3.invalid_argument."""
+    """Parses max-buckets. Raises InvalidArgument s3.invalid_argument."""
     text = query.get("max-buckets", "")
     return _MAX_BUCKETS.read(text) if text else BUCKETS_MAX
 
 
 def part_number(text: str) -> int:
-    """Raises InvalidArgument s3.invalid_argument unless 1 to 10,000."""
+    """Parses a part number. Raises InvalidArgument s3.invalid_argument unless it is 1 to 10,000."""
     return _PART_NUMBER.read(text)
 
 
 def object_size(headers: Mapping[str, str]) -> int | None:
-    """Of a completed upload, where the client says it. Raises InvalidArgument s3.invalid_argument."""
+    """Parses a multipart upload's declared size, if any. Raises InvalidArgument s3.invalid_argument."""
     text = headers.get("x-amz-mp-object-size")
     return None if text is None else _OBJECT_SIZE.read(text)
 
 
 def wants_url_encoding(query: Mapping[str, str]) -> bool:
     """Raises InvalidArgument s3.invalid_argument for an encoding-type that is not "url"."""
-    wanted = query.get("encoding-type", "")
-    _ENCODING_TYPE.check(wanted)
-    return bool(wanted)
+    encoding = query.get("encoding-type", "")
+    _ENCODING_TYPE.check(encoding)
+    return bool(encoding)

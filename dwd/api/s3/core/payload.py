@@ -1,4 +1,4 @@
-"""How the body of a request is framed, signed and to be checked: decided from the head alone.
+"""Determines from the headers how a request body is framed and signed, and how to verify it.
 
 Source: AWS "Signature calculations: transferring payload in multiple chunks" and "... with trailing checksums".
 """
@@ -16,11 +16,11 @@ from dwd.base.units import GIB
 from dwd.objects.s3protocol.signing import UNSIGNED_PAYLOAD
 
 PUT_BYTES_MAX = 5 * GIB
-"""What one PUT or one part may carry; larger objects come as multipart uploads."""
+"""The maximum size of one PUT or part. Larger objects need a multipart upload."""
 
 
 class Framing(Enum):
-    """What stands between the socket and the payload."""
+    """The encoding that wraps the payload."""
 
     PLAIN = "plain"
     CHUNKED = "chunked"
@@ -30,11 +30,11 @@ class Framing(Enum):
 
 @fast_dataclass
 class PayloadPlan:
-    """Everything that must hold of a body. `length` counts payload bytes, without framing."""
+    """A body's expected framing, length and digests. `length` counts payload bytes, without framing."""
 
     framing: Framing
     length: int | None
-    """None: the client does not say, and sends PUT_BYTES_MAX at most."""
+    """None if the client declared no length. PUT_BYTES_MAX still applies."""
     sha256: bytes | None
     declared: BodyDigests
     trailers: bool
@@ -48,18 +48,18 @@ _STREAMING = {
 
 
 def plan_payload(headers: Mapping[str, str], payload: str, *, own_checksum: bool = True) -> PayloadPlan:
-    """The plan for a body whose x-amz-content-sha256 is `payload`.
+    """Returns the plan for a body whose x-amz-content-sha256 is `payload`.
 
     Raises InvalidArgument: s3.missing_content_length, s3.entity_too_large, s3.invalid_digest, s3.invalid_request.
     """
     framing, trailers, sha256 = Framing.PLAIN, False, None
     if payload in _STREAMING:
         framing, trailers = _STREAMING[payload]
-        length = _size(headers, "x-amz-decoded-content-length")
+        length = _parse_length(headers, "x-amz-decoded-content-length")
     else:
-        length = _size(headers, "content-length")
+        length = _parse_length(headers, "content-length")
         if payload != UNSIGNED_PAYLOAD:
-            sha256 = _sha256(payload)
+            sha256 = _parse_sha256(payload)
     if length is not None and length > PUT_BYTES_MAX:
         raise too_large(length)
     declared = read_digests(headers, own_checksum=own_checksum)
@@ -77,7 +77,7 @@ def too_large(size: int) -> InvalidArgument:
     )
 
 
-def _size(headers: Mapping[str, str], name: str) -> int | None:
+def _parse_length(headers: Mapping[str, str], name: str) -> int | None:
     text = headers.get(name)
     if text is None:
         if name == "content-length":
@@ -89,7 +89,7 @@ def _size(headers: Mapping[str, str], name: str) -> int | None:
     return size
 
 
-def _sha256(text: str) -> bytes:
+def _parse_sha256(text: str) -> bytes:
     try:
         digest = bytes.fromhex(text)
     except ValueError:

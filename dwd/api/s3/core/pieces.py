@@ -1,7 +1,7 @@
-"""Payload on its way: pieces and chunk ends in the order they came, and how many bytes they are.
+"""Queues received payload pieces and chunk ends in order.
 
-Invariants: what waits here takes memory for the bytes it has, not for the segments they came in. A client that sends
-one byte at a time would otherwise cost some 250 bytes for each.
+Invariant: memory use depends on the bytes queued, not on the number of segments. Otherwise a client that sends one byte
+at a time would cost about 250 bytes for each.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from dwd.api.s3.core.chunked import ChunkData, Event
 from dwd.base.units import KIB
 
 SMALL_BYTES = 2 * KIB
-"""Pieces below this are copied into a pocket, side by side."""
+"""Smaller pieces are coalesced in a shared buffer of POCKET_BYTES."""
 POCKET_BYTES = 16 * KIB
 
 
@@ -23,10 +23,10 @@ class Pieces:
     def __init__(self) -> None:
         self.size = 0
         self._events: deque[Event] = deque()
-        self._pocket = memoryview(b"")
+        self._buffer = memoryview(b"")
         self._filled = 0
-        self._begun = -1
-        """Where in the pocket the last event begins; negative when it lies elsewhere."""
+        self._last_start = -1
+        """The last event's offset in the coalescing buffer, or -1 if it is not in that buffer."""
 
     def __bool__(self) -> bool:
         return bool(self._events)
@@ -35,38 +35,38 @@ class Pieces:
         for event in events:
             if not isinstance(event, ChunkData):
                 self._events.append(event)
-                self._begun = -1
+                self._last_start = -1
                 continue
             self.size += len(event.data)
             if len(event.data) < SMALL_BYTES:
                 self._gather(event.data)
             else:
                 self._events.append(event)
-                self._begun = -1
+                self._last_start = -1
 
     def pop(self) -> Event:
-        """The first. Raises IndexError when there is none."""
+        """Removes and returns the first event. Raises IndexError if the queue is empty."""
         event = self._events.popleft()
         if not self._events:
-            self._begun = -1
+            self._last_start = -1
         if isinstance(event, ChunkData):
             self.size -= len(event.data)
         return event
 
     def put_back(self, data: memoryview) -> None:
-        """`data` goes first again."""
+        """Pushes `data` back onto the front of the queue."""
         self._events.appendleft(ChunkData(data))
         self.size += len(data)
 
     def _gather(self, data: memoryview) -> None:
-        if self._filled + len(data) > len(self._pocket):
-            # Pieces handed out go on living in the old one.
-            self._pocket, self._filled, self._begun = memoryview(bytearray(POCKET_BYTES)), 0, -1
-        begun = self._filled
+        if self._filled + len(data) > len(self._buffer):
+            # Existing pieces keep the old buffer alive.
+            self._buffer, self._filled, self._last_start = memoryview(bytearray(POCKET_BYTES)), 0, -1
+        start = self._filled
         self._filled += len(data)
-        self._pocket[begun : self._filled] = data
-        if self._begun >= 0:
-            begun = self._begun
+        self._buffer[start : self._filled] = data
+        if self._last_start >= 0:
+            start = self._last_start
             self._events.pop()
-        self._events.append(ChunkData(self._pocket[begun : self._filled]))
-        self._begun = begun
+        self._events.append(ChunkData(self._buffer[start : self._filled]))
+        self._last_start = start

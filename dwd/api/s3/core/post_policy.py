@@ -1,4 +1,4 @@
-"""The policy of an upload form: who signed what may be uploaded, until when.
+"""Verifies the signature, expiration and conditions of a POST upload's policy.
 
 Source: AWS "Creating an HTML form (using AWS Signature Version 4)", "POST policy".
 """
@@ -19,13 +19,13 @@ from dwd.objects.s3protocol.dates import parse_iso_date
 from dwd.objects.s3protocol.signing import ALGORITHM, signature, signing_key
 
 EXEMPT = frozenset({"awsaccesskeyid", "file", "policy", "signature", "x-amz-signature"})
-"""Fields that no condition need name."""
+"""Form fields that the policy's conditions do not have to cover."""
 CONDITIONS_MAX = 256
 
 
 @frozen
 class FormClaim:
-    """Who says to have signed the policy. `date` and `region` are empty for version 2."""
+    """A form's unverified signature and credentials. `date` and `region` are empty for version 2."""
 
     access_key: str
     signature: str
@@ -35,33 +35,33 @@ class FormClaim:
 
 @frozen
 class SizeRange:
-    """How long the file may be."""
+    """The allowed file sizes in bytes."""
 
     least: int
     most: int
 
 
 def read_form_claim(fields: Mapping[str, str]) -> FormClaim | None:
-    """None of a form that is not signed. Raises InvalidArgument s3.invalid_argument."""
+    """Parses the signature fields; None means unsigned. Raises InvalidArgument s3.invalid_argument."""
     if not {"policy", "signature", "x-amz-signature", "awsaccesskeyid", "x-amz-credential"} & fields.keys():
         return None
     if "policy" not in fields:
-        raise _missing("policy")
+        raise _missing_field_error("policy")
     if "x-amz-signature" not in fields:
         for name in ("signature", "awsaccesskeyid"):
             if name not in fields:
-                raise _missing(name)
+                raise _missing_field_error(name)
         return FormClaim(access_key=fields["awsaccesskeyid"], signature=fields["signature"])
     if fields.get("x-amz-algorithm") != ALGORITHM:
         raise InvalidArgument("s3.invalid_argument", f"X-Amz-Algorithm only supports {ALGORITHM}")
     parts = fields.get("x-amz-credential", "").split("/")
     if len(parts) != 5 or parts[3:] != ["s3", "aws4_request"]:
-        raise _missing("x-amz-credential")
+        raise _missing_field_error("x-amz-credential")
     return FormClaim(access_key=parts[0], date=parts[1], region=parts[2], signature=fields["x-amz-signature"])
 
 
 def verify_form(claim: FormClaim, policy: str, *, secret: str) -> None:
-    """Raises Unauthenticated s3.signature_does_not_match."""
+    """Verifies the policy's signature. Raises Unauthenticated s3.signature_does_not_match."""
     if claim.date:
         expected = signature(signing_key(secret, claim.date, claim.region), policy)
     else:
@@ -83,26 +83,26 @@ def check_policy(encoded: str, form: Form, *, bucket: str, now_ms: int) -> SizeR
     until = parse_iso_date(expiration) if isinstance(expiration, str) and "T" in expiration else None
     conditions = policy.get("conditions")
     if until is None or not isinstance(conditions, list) or len(conditions) > CONDITIONS_MAX:
-        raise _invalid("an expiration and a list of conditions are required")
+        raise _policy_error("an expiration and a list of conditions are required")
     if until <= now_ms:
-        raise _refused("Policy expired.")
+        raise _denied_error("Policy expired.")
     values = {**form.fields, "bucket": bucket}
-    named: set[str] = set()
+    covered: set[str] = set()
     sizes: SizeRange | None = None
     for condition in conditions:
         if isinstance(condition, list) and condition and str(condition[0]).lower() == "content-length-range":
-            sizes = _sizes(condition)
+            sizes = _parse_size_range(condition)
             continue
-        operator, name, wanted = _condition(condition)
-        named.add(name)
+        operator, name, expected = _parse_condition(condition)
+        covered.add(name)
         # The JavaScript SDK signs each field as it is sent, with the variable in it.
-        is_template = FILENAME in wanted and name not in {"bucket", "key"}
+        is_template = FILENAME in expected and name not in {"bucket", "key"}
         value = (form.unexpanded if is_template else values).get(name, "")
-        if not (value.startswith(wanted) if operator == "starts-with" else value == wanted):
-            raise _refused(f'Policy Condition failed: ["{operator}", "${name}", "{wanted[:128]}"]')
-    extra = {name for name in values if name not in named | EXEMPT and not name.startswith("x-ignore-")}
+        if not (value.startswith(expected) if operator == "starts-with" else value == expected):
+            raise _denied_error(f'Policy Condition failed: ["{operator}", "${name}", "{expected[:128]}"]')
+    extra = {name for name in values if name not in covered | EXEMPT and not name.startswith("x-ignore-")}
     if extra:
-        raise _refused(f"Extra input fields: {', '.join(sorted(extra))[:256]}")
+        raise _denied_error(f"Extra input fields: {', '.join(sorted(extra))[:256]}")
     return sizes
 
 
@@ -112,12 +112,12 @@ def _decode(encoded: str) -> dict[str, Any]:
     except (binascii.Error, ValueError, RecursionError):
         policy = None
     if not isinstance(policy, dict):
-        raise _invalid("it is not a base64-encoded JSON object")
+        raise _policy_error("it is not a base64-encoded JSON object")
     return policy
 
 
-def _condition(condition: object) -> tuple[str, str, str]:
-    """(operator, field, value)."""
+def _parse_condition(condition: object) -> tuple[str, str, str]:
+    """Parses a condition into (operator, field, value)."""
     if isinstance(condition, dict) and len(condition) == 1:
         name, value = next(iter(condition.items()))
         return "eq", name.lower(), str(value)
@@ -125,30 +125,30 @@ def _condition(condition: object) -> tuple[str, str, str]:
         operator, name, value = condition
         if operator.lower() in {"eq", "starts-with"} and name.startswith("$"):
             return operator.lower(), name[1:].lower(), value
-    raise _invalid("a condition must be {field: value} or [operator, $field, value]")
+    raise _policy_error("a condition must be {field: value} or [operator, $field, value]")
 
 
-def _sizes(condition: list[Any]) -> SizeRange:
+def _parse_size_range(condition: list[Any]) -> SizeRange:
     if len(condition) != 3:
-        raise _invalid("content-length-range requires two numbers")
+        raise _policy_error("content-length-range requires two numbers")
     try:
         least, most = int(condition[1]), int(condition[2])
     except (TypeError, ValueError):
-        raise _invalid("content-length-range requires two numbers") from None
+        raise _policy_error("content-length-range requires two numbers") from None
     if not 0 <= least <= most:
-        raise _invalid("content-length-range is empty")
+        raise _policy_error("content-length-range is empty")
     return SizeRange(least=least, most=most)
 
 
-def _missing(name: str) -> InvalidArgument:
+def _missing_field_error(name: str) -> InvalidArgument:
     return InvalidArgument(
         "s3.invalid_argument", f"Bucket POST must contain a field named '{name}'.", argument_name=name
     )
 
 
-def _invalid(why: str) -> InvalidArgument:
+def _policy_error(why: str) -> InvalidArgument:
     return InvalidArgument("s3.invalid_policy", f"Invalid Policy: {why}.")
 
 
-def _refused(why: str) -> PermissionDenied:
+def _denied_error(why: str) -> PermissionDenied:
     return PermissionDenied("s3.policy_refuses", f"Invalid according to Policy: {why}")

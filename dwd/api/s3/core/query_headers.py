@@ -44,21 +44,21 @@ def with_query_headers(head: RequestHead) -> RequestHead:
 def query_headers(head: RequestHead) -> dict[str, str]:
     """Returns the headers that the query holds. Raises InvalidArgument for one that HTTP would not allow."""
     pairs = [pair for pair in head.pairs if pair[0] not in _SIGNATURE and pair[0][:6].lower() == "x-amz-"]
-    found: dict[str, str] = {}
+    headers: dict[str, str] = {}
     for spelling, text in sorted(pairs):  # their order is not signed, so it must not matter
         if not _NAME.fullmatch(spelling) or _CONTROL.search(text):
             raise InvalidArgument(
                 "s3.invalid_argument", "An x-amz-* query parameter contains a character that is not allowed in headers."
             )
         name, value = spelling.lower(), text.strip(" \t")
-        found[name] = f"{found[name]},{value}" if name in found else value
-    if found and not is_query_signed(head):
-        _remove_placeholder_checksum(found)
-    return found
+        headers[name] = f"{headers[name]},{value}" if name in headers else value
+    if headers and not is_query_signed(head):
+        _remove_placeholder_checksum(headers)
+    return headers
 
 
 def _remove_placeholder_checksum(headers: dict[str, str]) -> None:
-    """The JavaScript SDK presigns the checksum of an empty body when it does not know the body. AWS ignores that."""
+    """Drops an empty body's checksum, which the JavaScript SDK presigns for unknown bodies. AWS ignores it too."""
     for name in KIND_OF_HEADER.keys() & headers.keys():
         if headers[name] == encode_digest(new_hasher(KIND_OF_HEADER[name]).digest()):
             del headers[name]

@@ -1,4 +1,4 @@
-"""Which operation a request asks for: method, level (service, bucket, object) and sub-resource.
+"""Maps a request to an operation by its method, target (service, bucket or object) and sub-resource.
 
 Invariants: a sub-resource that is not offered is refused (s3.not_implemented), whatever stands beside it. Other
 parameters are ignored, as AWS does, unless a plain PUT or DELETE has one that looks like a sub-resource.
@@ -103,7 +103,7 @@ BUCKET_SETTINGS = frozenset(
         "versioning",
     }
 )
-"""What clients ask buckets for; all may be read, encryption be changed."""
+"""The bucket sub-resources that GET_BUCKET_SETTING serves."""
 SUB_RESOURCES = BUCKET_SETTINGS | frozenset(
     {
         "abac",
@@ -147,7 +147,7 @@ SUB_RESOURCES = BUCKET_SETTINGS | frozenset(
     }
 )
 _OBJECT_EXTENSIONS = frozenset({"append", "symlink"})
-"""Writes of other vendors. An append that is taken for a PUT would replace the object."""
+"""Other vendors' write operations. Mistaking an append for a PUT would replace the object."""
 _BUCKET_EXTENSIONS = frozenset(
     {
         "events",
@@ -237,7 +237,7 @@ _METHODS = frozenset({"GET", "HEAD", "PUT", "POST", "DELETE"})
 
 
 def route(head: RequestHead) -> Operation:
-    """The operation asked for. Raises InvalidArgument s3.not_implemented, s3.method_not_allowed."""
+    """Returns the requested operation. Raises InvalidArgument s3.not_implemented, s3.method_not_allowed."""
     if head.method == "OPTIONS" and head.bucket:
         return Operation.PREFLIGHT
     if not head.bucket and _is_sts(head):
@@ -246,7 +246,7 @@ def route(head: RequestHead) -> Operation:
     resource = sub_resource(head) if head.query else ""
     operation = table.get((head.method, resource))
     if operation is None:
-        raise _refusal(head, table, resource)
+        raise _routing_error(head, table, resource)
     if operation is Operation.PUT_OBJECT and "x-amz-copy-source" in head.headers:
         return Operation.COPY_OBJECT
     if operation is Operation.UPLOAD_PART and "x-amz-copy-source" in head.headers:
@@ -257,34 +257,34 @@ def route(head: RequestHead) -> Operation:
 
 
 def sub_resource(head: RequestHead) -> str:
-    """The sub-resource named in the query; empty for none. One that is not offered goes first, then an upload's id."""
+    """Returns the query's sub-resource, or "". An unsupported one takes precedence, followed by uploadId."""
     table = _OBJECT if head.key else _BUCKET if head.bucket else _SERVICE
-    found = ""
+    resource = ""
     for name, value in head.query.items():
         if name == "partNumber":
-            found = found or name
+            resource = resource or name
         elif name in SUB_RESOURCES:
             if (head.method, name) not in table:
                 return name
-            if found != "uploadId":
-                found = name
+            if resource != "uploadId":
+                resource = name
         elif _is_extension(head, name):
             return name
         elif name == "versionId" and not value:
             raise InvalidArgument(
                 "s3.invalid_argument", "Version id cannot be the empty string", argument_name="versionId"
             )
-    if not found and head.method in {"PUT", "DELETE"}:
+    if not resource and head.method in {"PUT", "DELETE"}:
         return misspelt_subresource(head)
-    return found
+    return resource
 
 
-def _variants(word: str) -> set[str]:
+def _generate_variants(word: str) -> set[str]:
     """Returns the word, whole and without each of its letters. Words that differ by one typo share a variant."""
-    return {word, *(word[:at] + word[at + 1 :] for at in range(len(word)))}
+    return {word, *(word[:index] + word[index + 1 :] for index in range(len(word)))}
 
 
-_VARIANTS = frozenset(variant for word in _WITHOUT_VALUE for variant in _variants(word))
+_VARIANTS = frozenset(variant for word in _WITHOUT_VALUE for variant in _generate_variants(word))
 
 
 def misspelt_subresource(head: RequestHead) -> str:
@@ -299,7 +299,7 @@ def misspelt_subresource(head: RequestHead) -> str:
         word = name.lower().replace("-", "").replace("_", "").strip()
         if word in _WITH_VALUE[head.method]:
             return name
-        if not value and word.isalpha() and (not head.key or _VARIANTS & _variants(word)):
+        if not value and word.isalpha() and (not head.key or _VARIANTS & _generate_variants(word)):
             return name
     return ""
 
@@ -315,7 +315,7 @@ def _is_extension(head: RequestHead, name: str) -> bool:
     return name in _BUCKET_EXTENSIONS
 
 
-def _refusal(head: RequestHead, table: dict[tuple[str, str], Operation], resource: str) -> InvalidArgument:
+def _routing_error(head: RequestHead, table: dict[tuple[str, str], Operation], resource: str) -> InvalidArgument:
     if head.method in _METHODS and resource:
         return InvalidArgument(
             "s3.not_implemented",

@@ -33,7 +33,7 @@ _SIGNED_PARAMETERS = SUB_RESOURCES | frozenset(
 
 @frozen
 class QueryClaim:
-    """What a presigned URL of version 2 says of itself; not believed before `verify_query`."""
+    """The credentials in a version 2 presigned URL. They are untrusted until `verify_query` succeeds."""
 
     access_key: str
     signature: str
@@ -46,7 +46,7 @@ def is_query_signed(head: RequestHead) -> bool:
 
 
 def read_query_claim(head: RequestHead, *, now_seconds: int) -> QueryClaim:
-    """Raises Unauthenticated s3.access_denied for an expired or timeless URL."""
+    """Parses the URL's credentials. Raises Unauthenticated s3.access_denied if Expires is invalid or past."""
     expires = head.query.get("Expires", "")
     until = parse_number(expires)
     if until is None:
@@ -62,8 +62,11 @@ def read_query_claim(head: RequestHead, *, now_seconds: int) -> QueryClaim:
 
 
 def verify_query(head: RequestHead, claim: QueryClaim, secret: str, *, host_bucket: str = "") -> None:
-    """Raises Unauthenticated s3.signature_does_not_match. `host_bucket` is the bucket named by the Host header."""
-    for path in _paths(head):
+    """Verifies the signature. `host_bucket` is the bucket named by the Host header.
+
+    Raises Unauthenticated s3.signature_does_not_match.
+    """
+    for path in _list_signable_paths(head):
         text = query_string_to_sign(head, claim.expires, path=path, host_bucket=host_bucket)
         mac = hmac.digest(secret.encode(), text.encode("utf-8", "surrogateescape"), "sha1")
         if hmac.compare_digest(base64.b64encode(mac), claim.signature.encode()):
@@ -76,7 +79,7 @@ def verify_query(head: RequestHead, claim: QueryClaim, secret: str, *, host_buck
 
 
 def query_string_to_sign(head: RequestHead, expires: str, *, path: str, host_bucket: str = "") -> str:
-    """The text that is signed, of a request whose path was `path` when it was signed."""
+    """Builds the string to sign, using `path` as the request's path."""
     headers = head.headers
     amz = "".join(
         f"{name}:{' '.join(headers[name].split())}\n" for name in sorted(headers) if name.startswith("x-amz-")
@@ -88,8 +91,8 @@ def query_string_to_sign(head: RequestHead, expires: str, *, path: str, host_buc
     return f"{head.method}\n{text}\n{amz}{resource}"
 
 
-def _paths(head: RequestHead) -> tuple[str, ...]:
-    """The path as sent; of a bucket also the other way to write it, with a slash at the end or without.
+def _list_signable_paths(head: RequestHead) -> tuple[str, ...]:
+    """Returns the paths that the client may have signed. A bucket's path may have a trailing slash or not.
 
     boto3 signs `/bucket/` and sends `/bucket`. Both name the bucket and nothing else as long as nothing in them is
     percent-encoded: `/bucket%2F` is the bucket, but `/bucket%2F/` an object.

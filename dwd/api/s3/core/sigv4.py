@@ -1,7 +1,7 @@
 """AWS Signature Version 4, in the Authorization header and in the query (presigned URLs).
 
-A request is judged in three steps, because the middle one is a look-up: `read_claim` (what does the request say of
-itself), then the secret of `claim.access_key`, then `verify`.
+Verification has three steps, because the middle one is a lookup. `read_claim` parses the credentials,
+the caller finds the secret of `claim.access_key`, and `verify` checks the signature.
 
 Invariants: the signature covers host and every x-amz-* header: as a signed header, in the query, or as the payload
 hash. Signatures are compared in constant time. No error holds a secret, a signing key or an expected signature.
@@ -38,14 +38,14 @@ _SIGNATURE_DIGITS = 64
 
 @fast_dataclass
 class Claim:
-    """What a signed request says of itself; not believed before `verify`."""
+    """A request's credentials and signature. They are untrusted until `verify` succeeds."""
 
     access_key: str
     date: str
     """YYYYMMDD of the credential scope."""
     region: str
     stamp: str
-    """YYYYMMDDTHHMMSSZ the request was signed at."""
+    """The signing time, as YYYYMMDDTHHMMSSZ."""
     signed_headers: tuple[str, ...]
     signature: str
     payload: str
@@ -59,7 +59,7 @@ class Claim:
 
 
 def is_signed(head: RequestHead) -> bool:
-    """Whether a request claims to come from somebody."""
+    """Returns whether the request carries a signature, valid or not."""
     return "authorization" in head.headers or _is_presigned(head)
 
 
@@ -79,10 +79,10 @@ def read_claim(head: RequestHead, *, now_seconds: int, region: str | None, sts_p
                 "Only one auth mechanism allowed; only the X-Amz-Algorithm query parameter, "
                 "Signature query string parameter or the Authorization header should be specified",
             )
-        claim = _from_header(header, head, sts_payload)
+        claim = _parse_header_claim(header, head, sts_payload)
         _check_skew(claim, now_seconds)
     else:
-        claim = _from_query(head, sts_payload)
+        claim = _parse_query_claim(head, sts_payload)
         _check_expiry(claim, head.query["X-Amz-Expires"], now_seconds)
     if region is not None and claim.region != region:
         kind = "s3.query_malformed" if presigned else "s3.authorization_malformed"
@@ -112,7 +112,7 @@ def verify(head: RequestHead, claim: Claim, key: bytes) -> None:
 
 
 def canonical_tail(head: RequestHead, claim: Claim) -> str:
-    """The canonical request after method and path: query, headers, signed headers, payload."""
+    """Builds the canonical request after method and path: query, headers, signed headers, payload."""
     headers = head.headers
     lines = []
     for name in claim.signed_headers:
@@ -136,10 +136,10 @@ def _matches(method: str, path: str, tail: str, claim: Claim, key: bytes) -> boo
     return hmac.compare_digest(signature(key, text), claim.signature)
 
 
-def _from_header(header: str, head: RequestHead, sts_payload: str) -> Claim:
+def _parse_header_claim(header: str, head: RequestHead, sts_payload: str) -> Claim:
     algorithm, _, rest = header.partition(" ")
     if algorithm != ALGORITHM:
-        raise _unsupported()
+        raise _unsupported_error()
     fields: dict[str, str] = {}
     for part in rest.split(","):
         name, _, value = part.strip().partition("=")
@@ -147,15 +147,15 @@ def _from_header(header: str, head: RequestHead, sts_payload: str) -> Claim:
     try:
         credential, signed, signature = fields["Credential"], fields["SignedHeaders"], fields["Signature"]
     except KeyError as missing:
-        raise _malformed(f"missing {missing.args[0]}") from None
+        raise _malformed_error(f"missing {missing.args[0]}") from None
     payload = sts_payload or head.headers.get("x-amz-content-sha256")
     if payload is None:
         raise InvalidArgument("s3.invalid_request", "Missing required header for this request: x-amz-content-sha256")
-    stamp, service = _stamp(head.headers), "sts" if sts_payload else "s3"
-    return _claim(credential, signed, signature, stamp=stamp, payload=payload, presigned=False, service=service)
+    stamp, service = _read_timestamp(head.headers), "sts" if sts_payload else "s3"
+    return _build_claim(credential, signed, signature, stamp=stamp, payload=payload, presigned=False, service=service)
 
 
-def _from_query(head: RequestHead, sts_payload: str) -> Claim:
+def _parse_query_claim(head: RequestHead, sts_payload: str) -> Claim:
     query = head.query
     if query.get("X-Amz-Algorithm") != ALGORITHM:
         raise InvalidArgument("s3.query_malformed", f'X-Amz-Algorithm only supports "{ALGORITHM}"')
@@ -163,7 +163,7 @@ def _from_query(head: RequestHead, sts_payload: str) -> Claim:
         if name not in query:
             raise InvalidArgument("s3.query_malformed", f"Query-string authentication requires {name}.")
     payload = head.headers.get("x-amz-content-sha256") or query.get("X-Amz-Content-Sha256") or UNSIGNED_PAYLOAD
-    return _claim(
+    return _build_claim(
         query["X-Amz-Credential"],
         query["X-Amz-SignedHeaders"],
         query["X-Amz-Signature"],
@@ -174,19 +174,19 @@ def _from_query(head: RequestHead, sts_payload: str) -> Claim:
     )
 
 
-def _claim(
+def _build_claim(
     credential: str, signed: str, signature: str, *, stamp: str, payload: str, presigned: bool, service: str
 ) -> Claim:
     parts = credential.rsplit("/", 4)
     if len(parts) != 5 or not parts[0] or parts[4] != "aws4_request" or parts[3] != service:
-        raise _malformed(
+        raise _malformed_error(
             f'the Credential is mal-formed; expecting "<YOUR-AKID>/YYYYMMDD/REGION/{service}/aws4_request"',
             presigned=presigned,
         )
     if parse_basic(stamp) is None or stamp[:8] != parts[1]:
-        raise _malformed("the Credential date does not match the request date", presigned=presigned)
+        raise _malformed_error("the Credential date does not match the request date", presigned=presigned)
     if len(signature) != _SIGNATURE_DIGITS or not signature.isascii():
-        raise _malformed("the Signature is not 64 hex digits", presigned=presigned)
+        raise _malformed_error("the Signature is not 64 hex digits", presigned=presigned)
     return Claim(
         access_key=parts[0],
         date=parts[1],
@@ -200,7 +200,7 @@ def _claim(
     )
 
 
-def _stamp(headers: Mapping[str, str]) -> str:
+def _read_timestamp(headers: Mapping[str, str]) -> str:
     stamp = headers.get("x-amz-date")
     if stamp is not None:
         return stamp
@@ -237,10 +237,10 @@ def _check_expiry(claim: Claim, expires: str, now_seconds: int) -> None:
 def _check_signed_headers(claim: Claim, head: RequestHead) -> None:
     signed = frozenset(claim.signed_headers)
     if "host" not in signed:
-        raise _malformed("the header 'host' is not signed", presigned=claim.presigned)
+        raise _malformed_error("the header 'host' is not signed", presigned=claim.presigned)
     if len(signed) < len(claim.signed_headers):
         # Each name stands for its header's whole value: 3,000 times the same one would make megabytes to be hashed.
-        raise _malformed("a signed header is listed twice", presigned=claim.presigned)
+        raise _malformed_error("a signed header is listed twice", presigned=claim.presigned)
     covered: dict[str, str] = {}
     for name in head.sent_headers or head.headers:
         if name in signed or not name.startswith("x-amz-"):
@@ -254,13 +254,13 @@ def _check_signed_headers(claim: Claim, head: RequestHead) -> None:
             )
 
 
-def _malformed(why: str, *, presigned: bool = False) -> InvalidArgument:
+def _malformed_error(why: str, *, presigned: bool = False) -> InvalidArgument:
     if presigned:
         return InvalidArgument("s3.query_malformed", f"The query authentication is malformed; {why}")
     return InvalidArgument("s3.authorization_malformed", f"The authorization header is malformed; {why}")
 
 
-def _unsupported() -> InvalidArgument:
+def _unsupported_error() -> InvalidArgument:
     return InvalidArgument(
         "s3.invalid_request",
         f"The authorization mechanism you have provided is not supported. Please use {ALGORITHM}.",

@@ -1,7 +1,8 @@
-"""Storage classes in requests and answers.
+"""Parses and renders storage classes and restore status.
 
-Archives are read at once here, also those that are kept on a remote. Clients that know AWS ask for a restored copy
-first, and look whether there is one: so objects of archive classes always tell of one, and of its end where it has one.
+Archived objects are readable immediately, even on a remote tier. AWS clients check for a restored copy first, so
+archived objects always report one, with its expiry if it has one.
+
 Source: AWS PutObject, HeadObject (x-amz-restore), RestoreObject.
 """
 
@@ -26,19 +27,19 @@ _OPTIONAL_ATTRIBUTES = "x-amz-optional-object-attributes"
 
 
 def wanted_class(headers: Mapping[str, str]) -> str:
-    """Of what is to be stored; empty: the standard one. Raises InvalidArgument objects.invalid_storage_class."""
+    """Returns the requested class, or "" for STANDARD. Raises InvalidArgument objects.invalid_storage_class."""
     name = headers.get(HEADER, STANDARD)
     return "" if check_class(name) == STANDARD else name
 
 
 def class_headers(given: ObjectHeaders) -> dict[str, str]:
-    """Of an object; nothing of the standard class, as AWS has it."""
+    """Returns an object's storage class and restore headers. As on AWS, STANDARD has none."""
     if not given.storage_class:
         return {}
     if given.storage_class not in ARCHIVES:
         return {HEADER: given.storage_class}
-    ends = http_date((given.restored_until_ms or LATEST_MS) // 1_000)
-    return {HEADER: given.storage_class, "x-amz-restore": f'ongoing-request="false", expiry-date="{ends}"'}
+    expiry = http_date((given.restored_until_ms or LATEST_MS) // 1_000)
+    return {HEADER: given.storage_class, "x-amz-restore": f'ongoing-request="false", expiry-date="{expiry}"'}
 
 
 def class_element(storage_class: str) -> str:
@@ -47,35 +48,36 @@ def class_element(storage_class: str) -> str:
 
 def wants_restore_status(headers: Mapping[str, str]) -> bool:
     """Returns whether a listing asks for RestoreStatus. Raises InvalidArgument for any other attribute."""
-    wanted = headers.get(_OPTIONAL_ATTRIBUTES)
-    if wanted and wanted != "RestoreStatus":
+    attribute = headers.get(_OPTIONAL_ATTRIBUTES)
+    if attribute and attribute != "RestoreStatus":
         raise InvalidArgument(
             "s3.invalid_argument", "The only optional attribute is RestoreStatus.", argument_name=_OPTIONAL_ATTRIBUTES
         )
-    return bool(wanted)
+    return bool(attribute)
 
 
 def restore_element(given: ObjectHeaders) -> str:
-    """Returns for a listing what x-amz-restore says of the object."""
+    """Renders a listing's RestoreStatus element, the equivalent of x-amz-restore."""
     if given.storage_class not in ARCHIVES:
         return ""
-    ends = element("RestoreExpiryDate", iso_date(given.restored_until_ms or LATEST_MS))
-    return f"<RestoreStatus>{element('IsRestoreInProgress', value=False)}{ends}</RestoreStatus>"
+    expiry = element("RestoreExpiryDate", iso_date(given.restored_until_ms or LATEST_MS))
+    return f"<RestoreStatus>{element('IsRestoreInProgress', value=False)}{expiry}</RestoreStatus>"
 
 
 def read_restore(data: bytes) -> Work[int]:
-    """For how many days a RestoreRequest wants a copy. Raises InvalidArgument s3.malformed_xml, s3.not_implemented
-    (queries by it).
+    """Parses a RestoreRequest and returns its number of days.
+
+    Raises InvalidArgument s3.malformed_xml, or s3.not_implemented for a SELECT request.
     """
     if not data:
         return DAYS_DEFAULT
     tree = yield from parse_document(data, "RestoreRequest")
-    if any(one.name in {"Type", "SelectParameters", "OutputLocation"} for one in tree.children):
+    if any(child.name in {"Type", "SelectParameters", "OutputLocation"} for child in tree.children):
         raise InvalidArgument("s3.not_implemented", "Restore requests that query objects are not supported")
     days = text_of(tree, "Days")
     if days is None:
         return DAYS_DEFAULT
-    wanted = parse_number(days.strip())
-    if not wanted:
+    day_count = parse_number(days.strip())
+    if not day_count:
         raise malformed("Days must be a positive integer")
-    return wanted
+    return day_count

@@ -1,4 +1,4 @@
-"""Tags of objects and buckets: in documents, and in the header that comes with an upload.
+"""Parses and renders object and bucket tags, in XML documents and in the x-amz-tagging header.
 
 Source: AWS PutObjectTagging, PutBucketTagging; "Categorizing your storage using tags" for the limits.
 """
@@ -20,7 +20,7 @@ VALUE_CHARACTERS_MAX = 256
 
 
 def read_tags(data: bytes, tags_max: int) -> Work[dict[str, str]]:
-    """Of a Tagging document. Raises InvalidArgument s3.malformed_xml, s3.invalid_tag."""
+    """Parses a Tagging document. Raises InvalidArgument s3.malformed_xml, s3.invalid_tag."""
     tree = yield from parse_document(data, "Tagging")
     sets = children(tree, "TagSet")
     if len(sets) != 1:
@@ -30,17 +30,17 @@ def read_tags(data: bytes, tags_max: int) -> Work[dict[str, str]]:
 
 def tags_of(parent: Element, tags_max: int) -> dict[str, str]:
     """Reads the Tag elements under `parent`. Raises as `read_tags` does."""
-    found = []
-    for one in children(parent, "Tag"):
-        key, value = text_of(one, "Key"), text_of(one, "Value")
+    pairs = []
+    for tag in children(parent, "Tag"):
+        key, value = text_of(tag, "Key"), text_of(tag, "Value")
         if key is None or value is None:
             raise malformed("a Tag requires a Key and a Value")
-        found.append((key, value))
-    return checked_tags(found, tags_max)
+        pairs.append((key, value))
+    return checked_tags(pairs, tags_max)
 
 
 def header_tags(headers: Mapping[str, str]) -> dict[str, str]:
-    """Of x-amz-tagging. Raises InvalidArgument s3.invalid_tag."""
+    """Parses x-amz-tagging. Raises InvalidArgument s3.invalid_tag."""
     text = headers.get("x-amz-tagging", "")
     if not text:
         return {}
@@ -51,35 +51,35 @@ def header_tags(headers: Mapping[str, str]) -> dict[str, str]:
             "s3.invalid_argument", "The header 'x-amz-tagging' shall be encoded as UTF-8 then URLEncoded"
         ) from None
     except ValueError:
-        raise _too_many(OBJECT_TAGS_MAX) from None
+        raise _too_many_error(OBJECT_TAGS_MAX) from None
     return checked_tags(pairs, OBJECT_TAGS_MAX)
 
 
 def checked_tags(pairs: Iterable[tuple[str, str]], tags_max: int) -> dict[str, str]:
-    """By key. Raises InvalidArgument s3.invalid_tag."""
-    found: dict[str, str] = {}
+    """Validates the tags and returns them sorted by key. Raises InvalidArgument s3.invalid_tag."""
+    tags: dict[str, str] = {}
     for key, value in pairs:
         if not 0 < len(key) <= KEY_CHARACTERS_MAX:
-            raise _invalid("The TagKey you have provided is invalid", key)
+            raise _tag_error("The TagKey you have provided is invalid", key)
         if len(value) > VALUE_CHARACTERS_MAX:
-            raise _invalid("The TagValue you have provided is invalid", key)
+            raise _tag_error("The TagValue you have provided is invalid", key)
         if key.startswith("aws:"):
-            raise _invalid("Your TagKey cannot be prefixed with aws:", key)
-        if key in found:
-            raise _invalid("Cannot provide multiple Tags with the same key", key)
-        found[key] = value
-    if len(found) > tags_max:
-        raise _too_many(tags_max)
-    return dict(sorted(found.items()))
+            raise _tag_error("Your TagKey cannot be prefixed with aws:", key)
+        if key in tags:
+            raise _tag_error("Cannot provide multiple Tags with the same key", key)
+        tags[key] = value
+    if len(tags) > tags_max:
+        raise _too_many_error(tags_max)
+    return dict(sorted(tags.items()))
 
 
 def tags_document(tags: Mapping[str, str]) -> bytes:
-    shown = (f"<Tag>{element('Key', key)}{element('Value', value)}</Tag>" for key, value in tags.items())
-    return document("Tagging", f"<TagSet>{''.join(shown)}</TagSet>")
+    elements = (f"<Tag>{element('Key', key)}{element('Value', value)}</Tag>" for key, value in tags.items())
+    return document("Tagging", f"<TagSet>{''.join(elements)}</TagSet>")
 
 
 def encode_tags(tags: Mapping[str, str]) -> bytes:
-    """As a bucket keeps them."""
+    """Encodes a bucket's tags for storage."""
     return urlencode(tags).encode()
 
 
@@ -88,9 +88,9 @@ def decode_tags(kept: bytes) -> dict[str, str]:
     return dict(parse_qsl(kept.decode(), keep_blank_values=True))
 
 
-def _too_many(tags_max: int) -> InvalidArgument:
-    return _invalid(f"At most {tags_max} tags are allowed", "")
+def _too_many_error(tags_max: int) -> InvalidArgument:
+    return _tag_error(f"At most {tags_max} tags are allowed", "")
 
 
-def _invalid(message: str, key: str) -> InvalidArgument:
+def _tag_error(message: str, key: str) -> InvalidArgument:
     return InvalidArgument("s3.invalid_tag", message, tag_key=key[:KEY_CHARACTERS_MAX])

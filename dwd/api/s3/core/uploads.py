@@ -1,4 +1,4 @@
-"""Documents of multipart uploads: what Complete brings, what the two listings answer.
+"""Parses multipart upload requests, and renders the listings of parts and uploads.
 
 Source: AWS CompleteMultipartUpload, ListParts, ListMultipartUploads.
 """
@@ -30,27 +30,27 @@ _KIND_OF_TAG = {checksum_tag(kind): kind for kind in ChecksumKind}
 
 
 def read_completion(data: bytes) -> Work[tuple[CompletedPart, ...]]:
-    """The parts of a CompleteMultipartUpload document, in the order given. Raises InvalidArgument s3.malformed_xml."""
+    """Parses a CompleteMultipartUpload into its parts, in order. Raises InvalidArgument s3.malformed_xml."""
     tree = yield from parse_document(data, "CompleteMultipartUpload")
-    listed = children(tree, "Part")
-    if not listed:
+    nodes = children(tree, "Part")
+    if not nodes:
         raise malformed("at least one Part is required")
-    if len(listed) > PART_NUMBER_MAX:
+    if len(nodes) > PART_NUMBER_MAX:
         raise malformed("too many Parts")
     parts: list[CompletedPart] = []
-    for at in range(0, len(listed), _PARTS_A_PIECE):
+    for start in range(0, len(nodes), _PARTS_A_PIECE):
         yield
-        parts += [_completed_part(one) for one in listed[at : at + _PARTS_A_PIECE]]
+        parts += [_parse_part(node) for node in nodes[start : start + _PARTS_A_PIECE]]
     return tuple(parts)
 
 
-def _completed_part(part: Element) -> CompletedPart:
-    given = texts_of(part)
-    number, etag = given.get("PartNumber"), given.get("ETag")
+def _parse_part(part: Element) -> CompletedPart:
+    fields = texts_of(part)
+    number, etag = fields.get("PartNumber"), fields.get("ETag")
     if number is None or etag is None:
         raise malformed("a Part has no PartNumber or ETag")
     checksum = None
-    for tag, text in given.items():
+    for tag, text in fields.items():
         if tag in _KIND_OF_TAG and (value := text.strip()):
             if checksum is not None:
                 raise InvalidArgument(
@@ -61,33 +61,39 @@ def _completed_part(part: Element) -> CompletedPart:
 
 
 def upload_checksum(headers: Mapping[str, str]) -> tuple[ChecksumKind | None, bool]:
-    """(kind, composite) that CreateMultipartUpload asks for. Raises InvalidArgument s3.invalid_request."""
+    """Returns CreateMultipartUpload's checksum algorithm and whether it is composite.
+
+    Raises InvalidArgument s3.invalid_request.
+    """
     algorithm = headers.get("x-amz-checksum-algorithm")
-    wanted = headers.get("x-amz-checksum-type", "").upper()
+    checksum_type = headers.get("x-amz-checksum-type", "").upper()
     if algorithm is None:
-        if wanted:
+        if checksum_type:
             raise InvalidArgument("s3.invalid_request", "x-amz-checksum-type requires x-amz-checksum-algorithm.")
         return _NO_CHECKSUM
     kind = parse_kind(algorithm, "x-amz-checksum-algorithm")
-    composite = bool(claims_composite(headers)) if wanted else kind not in FULL_OBJECT_ONLY
+    composite = bool(claims_composite(headers)) if checksum_type else kind not in FULL_OBJECT_ONLY
     if (composite and kind in FULL_OBJECT_ONLY) or (not composite and kind in COMPOSITE_ONLY):
         raise InvalidArgument(
             "s3.invalid_request",
-            f"The {wanted} checksum type cannot be used with the {kind.value} checksum algorithm.",
+            f"The {checksum_type} checksum type cannot be used with the {kind.value} checksum algorithm.",
         )
     return kind, composite
 
 
 def claims_composite(headers: Mapping[str, str]) -> bool | None:
     """Reads x-amz-checksum-type; None where it is absent. Raises InvalidArgument s3.invalid_request."""
-    wanted = headers.get("x-amz-checksum-type", "").upper()
-    if wanted not in {"", "COMPOSITE", "FULL_OBJECT"}:
+    checksum_type = headers.get("x-amz-checksum-type", "").upper()
+    if checksum_type not in {"", "COMPOSITE", "FULL_OBJECT"}:
         raise InvalidArgument("s3.invalid_request", "Value for x-amz-checksum-type header is invalid.")
-    return wanted == "COMPOSITE" if wanted else None
+    return checksum_type == "COMPOSITE" if checksum_type else None
 
 
 def completion_checksum(headers: Mapping[str, str]) -> Checksum | None:
-    """The whole object's checksum that Complete claims. Raises InvalidArgument s3.bad_digest, s3.invalid_request."""
+    """Parses the object checksum that CompleteMultipartUpload declares.
+
+    Raises InvalidArgument s3.bad_digest, s3.invalid_request.
+    """
     if len(KIND_OF_HEADER.keys() & headers.keys()) > 1:
         raise InvalidArgument("s3.invalid_request", "Expecting a single x-amz-checksum- header")
     for name, kind in KIND_OF_HEADER.items():
@@ -102,6 +108,7 @@ def completion_checksum(headers: Mapping[str, str]) -> Checksum | None:
 
 
 def initiated(info: UploadInfo) -> bytes:
+    """Renders an InitiateMultipartUploadResult."""
     return document(
         "InitiateMultipartUploadResult",
         element("Bucket", info.bucket),
@@ -123,7 +130,7 @@ def parts_document(page: PartPage, *, after: int, limit: int) -> Work[bytes]:
         element("NextPartNumberMarker", page.parts[-1].number if page.parts else after),
         element("MaxParts", limit),
         element("IsTruncated", page.truncated),
-        _upload_checksum_elements(upload),
+        _render_checksum(upload),
     ]
     content += yield from rows(
         f"<Part><PartNumber>{part.number}</PartNumber><LastModified>{iso_date(part.modified_unix_ms)}</LastModified>"
@@ -135,7 +142,7 @@ def parts_document(page: PartPage, *, after: int, limit: int) -> Work[bytes]:
 
 @frozen
 class UploadsQuery:
-    """A listing of uploads as asked for."""
+    """A parsed ListMultipartUploads query."""
 
     prefix: str
     delimiter: str
@@ -160,43 +167,43 @@ def read_uploads_query(query: Mapping[str, str]) -> UploadsQuery:
 
 
 def uploads_document(bucket: str, query: UploadsQuery, page: UploadPage) -> Work[bytes]:
-    text = name_writer(url_encoded=query.url_encoded)
+    escape_name = name_writer(url_encoded=query.url_encoded)
     content = [
         element("Bucket", bucket),
-        f"<KeyMarker>{text(query.key_marker)}</KeyMarker>",
+        f"<KeyMarker>{escape_name(query.key_marker)}</KeyMarker>",
         f"<UploadIdMarker>{escape(query.upload_marker)}</UploadIdMarker>",
-        f"<Prefix>{text(query.prefix)}</Prefix>",
+        f"<Prefix>{escape_name(query.prefix)}</Prefix>",
     ]
     if query.delimiter:
-        content.append(f"<Delimiter>{text(query.delimiter)}</Delimiter>")
+        content.append(f"<Delimiter>{escape_name(query.delimiter)}</Delimiter>")
     content += [element("MaxUploads", query.limit), element("IsTruncated", page.truncated)]
     if query.url_encoded:
         content.append("<EncodingType>url</EncodingType>")
     if page.truncated:
-        content += _next_markers(page, text)
+        content += _render_next_markers(page, escape_name)
     content += yield from rows(
-        f"<Upload><Key>{text(one.key)}</Key><UploadId>{escape(one.upload_id)}</UploadId>"
-        f"{owner(one.initiator, 'Initiator')}{owner(one.owner)}{class_element(one.storage_class)}"
-        f"<Initiated>{iso_date(one.initiated_unix_ms)}</Initiated>{_upload_checksum_elements(one)}</Upload>"
-        for one in page.uploads
+        f"<Upload><Key>{escape_name(upload.key)}</Key><UploadId>{escape(upload.upload_id)}</UploadId>"
+        f"{owner(upload.initiator, 'Initiator')}{owner(upload.owner)}{class_element(upload.storage_class)}"
+        f"<Initiated>{iso_date(upload.initiated_unix_ms)}</Initiated>{_render_checksum(upload)}</Upload>"
+        for upload in page.uploads
     )
-    content += yield from rows(prefixes(page.prefixes, text))
+    content += yield from rows(prefixes(page.prefixes, escape_name))
     return document("ListMultipartUploadsResult", *content)
 
 
-def _next_markers(page: UploadPage, text: Callable[[str], str]) -> list[str]:
-    """The greatest of what the page shows: an upload, or a common prefix after it."""
+def _render_next_markers(page: UploadPage, escape_name: Callable[[str], str]) -> list[str]:
+    """Renders the next page's markers from the last upload or common prefix, whichever sorts later."""
     last_key = page.uploads[-1].key if page.uploads else ""
     last_prefix = page.prefixes[-1] if page.prefixes else ""
     if page.uploads and last_key.encode() >= last_prefix.encode():
         return [
-            f"<NextKeyMarker>{text(last_key)}</NextKeyMarker>",
+            f"<NextKeyMarker>{escape_name(last_key)}</NextKeyMarker>",
             f"<NextUploadIdMarker>{escape(page.uploads[-1].upload_id)}</NextUploadIdMarker>",
         ]
-    return [f"<NextKeyMarker>{text(last_prefix)}</NextKeyMarker>", "<NextUploadIdMarker></NextUploadIdMarker>"]
+    return [f"<NextKeyMarker>{escape_name(last_prefix)}</NextKeyMarker>", "<NextUploadIdMarker></NextUploadIdMarker>"]
 
 
-def _upload_checksum_elements(upload: UploadInfo) -> str:
+def _render_checksum(upload: UploadInfo) -> str:
     if upload.checksum_kind is None:
         return ""
     return element("ChecksumAlgorithm", upload.checksum_kind.value) + element(

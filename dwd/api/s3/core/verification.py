@@ -1,4 +1,4 @@
-"""Checking a body while it passes: payload hash, chunk signatures, Content-MD5, checksums.
+"""Verifies a streaming body's payload hash, chunk signatures, Content-MD5 and checksums.
 
 Work is given as a list of events over large buffers so that a caller may run `update` on a worker thread; calls must
 follow one another. Nothing is believed before `finish`.
@@ -29,7 +29,7 @@ _TRAILER_SIGNATURE = "x-amz-trailer-signature"
 
 @fast_dataclass
 class ChunkSigning:
-    """What chunk signatures chain from: the request's own signature, and the key that made it."""
+    """The start of the chunk signature chain: the request's signature (`seed`) and its signing key."""
 
     key: bytes = field(repr=False)
     stamp: str
@@ -38,7 +38,7 @@ class ChunkSigning:
 
 
 class Verifier:
-    """Digests of one body. `checksum` is set by `finish`."""
+    """Computes and checks the digests of one body. `checksum` is set by `finish`."""
 
     def __init__(self, plan: PayloadPlan, signing: ChunkSigning | None) -> None:
         if plan.framing is Framing.CHUNKED_SIGNED and signing is None:
@@ -50,18 +50,20 @@ class Verifier:
         self._sha256 = hashlib.sha256() if plan.sha256 is not None else None
         self._md5 = hashlib.md5(usedforsecurity=False) if plan.declared.md5 is not None else None
         kind = plan.declared.kind
-        self._kind = new_hasher(kind) if kind is not None else None
-        self._hashers: list[Hasher] = [one for one in (self._sha256, self._md5, self._kind) if one is not None]
+        self._checksum_hasher = new_hasher(kind) if kind is not None else None
+        self._hashers: list[Hasher] = [
+            hasher for hasher in (self._sha256, self._md5, self._checksum_hasher) if hasher is not None
+        ]
         self._chunk = hashlib.sha256()
         self._length = 0
 
     @property
     def idle(self) -> bool:
-        """Nothing to compute but the length."""
+        """Whether only the length needs checking."""
         return not self._hashers and self._signing is None
 
     def update(self, data: memoryview, events: Sequence[Event]) -> None:
-        """`data` is the next stretch of payload; `events` cut the same bytes into chunks (empty when not framed).
+        """Hashes the next payload bytes. `events` splits the same bytes into chunks, and is empty without framing.
 
         Raises Unauthenticated s3.signature_does_not_match at the first chunk whose signature is wrong.
         """
@@ -77,7 +79,7 @@ class Verifier:
                 self._end_chunk(event)
 
     def finish(self, trailers: Mapping[str, str]) -> None:
-        """The body is over. Raises InvalidArgument or Unauthenticated naming what does not hold."""
+        """Runs the final checks at the end of the body. Raises InvalidArgument or Unauthenticated on a mismatch."""
         plan = self._plan
         if plan.length is not None and self._length != plan.length:
             raise InvalidArgument(
@@ -100,8 +102,8 @@ class Verifier:
                 raise InvalidArgument(
                     "s3.malformed_trailer", f"The trailer {name[:64]} must be declared in x-amz-trailer."
                 )
-        if self._kind is not None:
-            self._check_kind(self._kind, trailers)
+        if self._checksum_hasher is not None:
+            self._check_checksum(self._checksum_hasher, trailers)
 
     def _end_chunk(self, event: ChunkEnd) -> None:
         signing = self._signing
@@ -111,16 +113,16 @@ class Verifier:
             f"AWS4-HMAC-SHA256-PAYLOAD\n{signing.stamp}\n{signing.scope}\n{self._previous}\n"
             f"{_EMPTY_SHA256}\n{self._chunk.hexdigest()}"
         )
-        self._previous = _expect(signing.key, text, event.signature)
+        self._previous = _verify_signature(signing.key, text, event.signature)
         self._chunk = hashlib.sha256()
 
     def _check_trailers(self, signing: ChunkSigning, trailers: Mapping[str, str]) -> None:
         lines = "".join(f"{name}:{value}\n" for name, value in trailers.items() if name != _TRAILER_SIGNATURE)
         digest = hashlib.sha256(lines.encode("utf-8", "surrogateescape")).hexdigest()
         text = f"AWS4-HMAC-SHA256-TRAILER\n{signing.stamp}\n{signing.scope}\n{self._previous}\n{digest}"
-        _expect(signing.key, text, trailers.get(_TRAILER_SIGNATURE, ""))
+        _verify_signature(signing.key, text, trailers.get(_TRAILER_SIGNATURE, ""))
 
-    def _check_kind(self, hasher: Hasher, trailers: Mapping[str, str]) -> None:
+    def _check_checksum(self, hasher: Hasher, trailers: Mapping[str, str]) -> None:
         kind, declared = self._plan.declared.kind, self._plan.declared.digest
         if kind is None:
             return
@@ -139,7 +141,7 @@ class Verifier:
         self.checksum = Checksum(kind=kind, value=encode_digest(digest))
 
 
-def _expect(key: bytes, text: str, claimed: str) -> str:
+def _verify_signature(key: bytes, text: str, claimed: str) -> str:
     expected = signature(key, text)
     if not hmac.compare_digest(expected.encode(), claimed.encode("utf-8", "replace")):
         raise Unauthenticated("s3.signature_does_not_match", "A chunk signature does not match the chunk data.")
