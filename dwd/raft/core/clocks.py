@@ -1,8 +1,8 @@
-"""Whose clock is wrong: the judgement over the clocks of a quorum. Pure functions; times are milliseconds.
+"""Detects local clock skew by comparison with a quorum's clocks. The functions are pure, and times are milliseconds.
 
-All clocks are given relative to one and the same scale, which nobody sets: the judging node's monotonic clock. The
-median of the clocks that are known, the node's own among them, is the truth. Of an even number the whole stretch
-between the two in the middle is: two clocks that differ cannot tell which of them is wrong, so neither is blamed.
+All clocks are relative to the local monotonic clock, which cannot be set. The reference time is the median of the known
+clocks, including the local one. With an even number of clocks, the whole interval between the middle two counts as the
+median. Two clocks that differ cannot show which is wrong, so neither is blamed.
 
 Source: Mills, NTP (RFC 5905, 8: offset and delay of a round trip; 11.2.1: a majority of clocks).
 """
@@ -16,15 +16,17 @@ from dwd.base.frozen import frozen
 from dwd.raft.core.quorum import majority
 
 OFF_MS = 500.0
-"""Further from the median than this a node neither campaigns nor leads."""
+"""A node whose clock is further than this from the median neither campaigns nor leads."""
 RIGHT_MS = 250.0
-"""Nearer than this it may again: the difference keeps a clock at the edge from going back and forth."""
+"""A node may lead again once its skew is below this. The gap to OFF_MS prevents flapping."""
 
 
 @frozen
 class ClockSkew:
-    """The skew of the local clock. `distance_ms` is positive if it is ahead. It is `off` if no measurement error
-    explains the distance, and `right` if it is so near, also to the others' median, that no error could hide a skew.
+    """The skew of the local clock. `distance_ms` is positive if the clock is ahead.
+
+    `off` means that the skew exceeds OFF_MS despite any measurement error. `right` means that it is certainly below
+    RIGHT_MS, whether or not the median includes the local clock.
     """
 
     distance_ms: float
@@ -34,25 +36,25 @@ class ClockSkew:
 
 
 def estimate_skew(own: float, others: Sequence[float], *, voters: int, error_ms: float) -> ClockSkew | None:
-    """Judge the own clock; None while clocks of less than a majority of `voters` are known (this node is one), or
-    nobody else's.
+    """Estimates the local clock's skew. Returns None without another clock, or without a majority of `voters`
+    (including this node).
 
     `error_ms` bounds how far the reading of another clock may be from the truth.
     """
     if not others or 1 + len(others) < majority(voters):
         return None
-    distance, median = _from_median(own, [own, *others])
-    alone, _ = _from_median(own, others)
+    distance, median = _measure_from_median(own, [own, *others])
+    distance_to_others, _ = _measure_from_median(own, others)
     return ClockSkew(
         distance_ms=distance,
         median_ms=median,
         off=abs(distance) - error_ms > OFF_MS,
-        right=abs(distance) + error_ms < RIGHT_MS and abs(alone) + error_ms < RIGHT_MS,
+        right=abs(distance) + error_ms < RIGHT_MS and abs(distance_to_others) + error_ms < RIGHT_MS,
     )
 
 
-def _from_median(own: float, clocks: Sequence[float]) -> tuple[float, float]:
-    """Return how far `own` is from the middle of `clocks`, and the nearest point of that middle."""
+def _measure_from_median(own: float, clocks: Sequence[float]) -> tuple[float, float]:
+    """Returns the distance from `own` to the median interval of `clocks`, and that interval's nearest point."""
     ordered = sorted(clocks)
     low, high = ordered[(len(ordered) - 1) // 2], ordered[len(ordered) // 2]
     nearest = min(max(own, low), high)

@@ -1,4 +1,4 @@
-"""When an entry is committed.
+"""Decides when an entry is committed.
 
 Source: Ongaro & Ousterhout 2014, 5.3, 5.4.2 and figure 8: only entries of the leader's own term are committed by
 counting; those before them follow. The leader counts itself only for what is durable here (thesis 10.2.1).
@@ -14,7 +14,7 @@ from dwd.raft.core.types import Role
 
 
 def advance_commit(state: State) -> None:
-    """Count what a majority of the voters has."""
+    """Advances the leader's commit index to the last entry that a quorum has stored."""
     if state.role is not Role.LEADER:
         return
     progress, own = state.progress, state.replica
@@ -23,21 +23,22 @@ def advance_commit(state: State) -> None:
     )
     if agreed <= state.commit or state.log.term_of(agreed) != state.term:
         return
-    before, opening = state.commit, state.commit < state.term_start
+    previous_commit, first_commit_in_term = state.commit, state.commit < state.term_start
     state.commit_to(agreed)
-    newly = state.log.cached_from(before + 1)[: agreed - before]
-    state.uncommitted_bytes -= total_bytes(newly)
+    newly_committed = state.log.cached_from(previous_commit + 1)[: agreed - previous_commit]
+    state.uncommitted_bytes -= total_bytes(newly_committed)
     state.feed = True
     thrift.committed(state)
-    if opening:
+    if first_commit_in_term:
         read.begin_round(state)
     if state.configurations.index <= agreed:
-        _configuration_committed(state)
+        _handle_committed_configuration(state)
 
 
-def _configuration_committed(state: State) -> None:
-    """Act on the configuration in force, which is committed now: leave it if it is joint. A leader that has no vote in
-    it tells the others what is committed and steps down (thesis 4.2.2).
+def _handle_committed_configuration(state: State) -> None:
+    """Leaves a joint configuration once it is committed.
+
+    A leader that is no longer a voter announces its commit index and steps down (thesis 4.2.2).
     """
     if state.configuration.is_joint and not state.witness:
         configure.leave_joint(state)

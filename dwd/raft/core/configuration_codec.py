@@ -1,5 +1,5 @@
-"""How a configuration rides in a CONFIGURATION entry: the whole of it, so that a learner that starts with an empty
-log learns everything from one entry. All numbers are big-endian.
+"""Encodes the payload of a CONFIGURATION entry. It holds the whole configuration, so a learner with an empty log needs
+only one entry. All numbers are big-endian.
 
     version u8 = 1 | count u16 | count x (node u64 | replica u64 | role u8 | priority u32)
     version u8 = 2 | as version 1 | outgoing u16 | that many replica u64 | leaving u16 | that many replica u64
@@ -20,7 +20,7 @@ PLAIN, JOINT = 1, 2
 MEMBERS_MAX = 1_024
 """Every node of a region is a member of the control group."""
 MEMBERS_WITHOUT_RELAYS_MAX = 64
-"""Releases that know no relays take a longer configuration for damaged."""
+"""Releases without relay support treat a larger configuration as corrupt."""
 
 _HEAD = struct.Struct(">BH")
 _MEMBER = struct.Struct(">QQBI")
@@ -38,7 +38,7 @@ def encode_configuration(configuration: Configuration) -> bytes:
 
 
 def decode_configuration(payload: bytes) -> Configuration:
-    """Invert `encode_configuration`. Raises Corrupt."""
+    """Decodes the result of `encode_configuration`. Raises Corrupt."""
     try:
         version, count = _HEAD.unpack_from(payload)
         if version not in {PLAIN, JOINT}:
@@ -59,8 +59,8 @@ def decode_configuration(payload: bytes) -> Configuration:
         raise Corrupt("raft.configuration", "a configuration entry has an unknown role") from error
     if len(members) != count or len(payload) != end or max(count, len(outgoing), len(leaving)) > MEMBERS_MAX:
         raise Corrupt("raft.configuration", "a configuration entry has an invalid length")
-    known = {member.replica for member in members}
-    if len(known) != count or not known >= {*outgoing} >= {*leaving}:
+    replicas = {member.replica for member in members}
+    if len(replicas) != count or not replicas >= {*outgoing} >= {*leaving}:
         raise Corrupt("raft.configuration", "a configuration entry lists a non-member or duplicate replica")
     return Configuration(members=members, outgoing=outgoing, leaving=leaving)
 
@@ -69,8 +69,8 @@ def _encode_ids(replicas: tuple[ReplicaId, ...]) -> bytes:
     return struct.pack(f">H{len(replicas)}Q", len(replicas), *replicas)
 
 
-def _decode_ids(payload: bytes, at: int) -> tuple[tuple[ReplicaId, ...], int]:
-    (count,) = _COUNT.unpack_from(payload, at)
-    at += _COUNT.size
-    found = struct.unpack_from(f">{count}Q", payload, at)
-    return tuple(ReplicaId(replica) for replica in found), at + 8 * count
+def _decode_ids(payload: bytes, offset: int) -> tuple[tuple[ReplicaId, ...], int]:
+    (count,) = _COUNT.unpack_from(payload, offset)
+    offset += _COUNT.size
+    replicas = struct.unpack_from(f">{count}Q", payload, offset)
+    return tuple(ReplicaId(replica) for replica in replicas), offset + 8 * count

@@ -1,21 +1,17 @@
-"""Changing who is a member.
+"""Validates and appends membership changes.
 
-A configuration is in force as soon as it is appended. Any majority of the one before and any of the one after share a
-member, since they differ in one voter at most or one of them is joint. That holds only if the one before
-is settled: a leader takes a change only when an entry of its own term is committed, no change is in flight and no joint
-configuration is to be left.
+A configuration takes effect as soon as it is appended. Majorities of consecutive configurations overlap, because they
+differ by at most one voter or one of them is joint. This is safe only if the earlier one is committed. A leader
+therefore accepts a change only after it commits an entry in its own term. No other change may be in flight, and the
+configuration must not be joint.
 
-Source: Ongaro's thesis, 4.1-4.4; the first condition was missing there: D. Ongaro, "bug in single-server membership
-changes", raft-dev mailing list, 2015-07-10. Learners and catching up: thesis 4.2.1; a leader that is no member of what
-it committed: thesis 4.2.2.
+Changing several voters at once requires a joint configuration, in which decisions need both the old and the new
+majority. The leader enters it with one entry. Once that commits, the current leader automatically appends a second
+entry to leave it. Learners do not vote, so they are added and removed directly.
 
-More than one voter changes at once through a joint configuration, which is the old and the new one together.
-While it is in force neither can decide without the other, so there is no moment at which two majorities could. The
-leader enters it with one entry and, once that is committed, leaves it with another by itself; whoever leads by then
-does. Learners take part in no decision: they come and go at once.
-
-Source: Ongaro & Ousterhout 2014, section 6 and figure 11; Ongaro's thesis 4.3. That a single voter needs no joint
-configuration: thesis 4.1.
+Source: Ongaro & Ousterhout 2014, section 6 and figure 11. Ongaro's thesis 4.1-4.4: single voters (4.1), learners
+(4.2.1), removed leaders (4.2.2), joint consensus (4.3). The thesis lacks the own-term condition: D. Ongaro, "bug in
+single-server membership changes", raft-dev mailing list, 2015-07-10.
 """
 
 from __future__ import annotations
@@ -56,7 +52,7 @@ def propose_configuration(
     state: State, proposal: ProposalId, change: ConfigurationChange | JointChange, *, unix_ms: int
 ) -> None:
     try:
-        configuration = _judge(state, change)
+        configuration = _validate_change(state, change)
     except DwError as error:
         refuse(state, [proposal], error)
         return
@@ -65,7 +61,7 @@ def propose_configuration(
 
 
 def leave_joint(state: State) -> None:
-    """Go on to the new configuration: the joint one in force is committed."""
+    """Appends the final configuration after the joint one is committed."""
     _append(state, left(state.configuration), state.log.last_stamp + 1)
 
 
@@ -83,8 +79,8 @@ def _append(state: State, configuration: Configuration, stamp: int) -> Entry:
     return entry
 
 
-def _judge(state: State, change: ConfigurationChange | JointChange) -> Configuration:
-    """Return the configuration to append for `change`. Raises the reason why there is none."""
+def _validate_change(state: State, change: ConfigurationChange | JointChange) -> Configuration:
+    """Returns the configuration to append for `change`. Raises DwError if the change is invalid or not possible now."""
     if state.role is not Role.LEADER:
         raise state.not_leader()
     if state.commit < state.term_start:
@@ -95,10 +91,10 @@ def _judge(state: State, change: ConfigurationChange | JointChange) -> Configura
     if state.configurations.index > state.commit or state.configuration.is_joint:
         raise Conflict("raft.change_in_flight", "another configuration change is in progress", hint="try again")
     changes = change.changes if isinstance(change, JointChange) else (change,)
-    wanted = changed(
+    target = changed(
         state.configuration, changes, leader=state.replica, caught_up=lambda replica: is_caught_up(state, replica)
     )
-    configuration = between(state.configuration, wanted)
+    configuration = between(state.configuration, target)
     if not state.may_relay and len(configuration.members) > MEMBERS_WITHOUT_RELAYS_MAX:
         raise SafetyRefused(
             "raft.members_full",
@@ -110,7 +106,7 @@ def _judge(state: State, change: ConfigurationChange | JointChange) -> Configura
 
 
 def _guard_quorum(state: State, configuration: Configuration) -> None:
-    """Refuse a change after which those who answer would be no majority: it could never be committed."""
+    """Refuses a change that would leave no reachable majority, because it could never be committed."""
     halves = halves_of(configuration)
     if halves == state.configurations.halves:
         return
@@ -130,7 +126,7 @@ def _is_alive(state: State, replica: ReplicaId) -> bool:
 
 
 def is_caught_up(state: State, replica: ReplicaId) -> bool:
-    """Whether promoting it would not leave the group waiting for it (thesis 4.2.1)."""
+    """Returns whether a learner is current enough to be promoted without delaying commits (thesis 4.2.1)."""
     progress = state.progress.get(replica)
     if progress is None:
         match = relay.reported(state, replica)
@@ -142,26 +138,26 @@ def is_caught_up(state: State, replica: ReplicaId) -> bool:
 
 
 def between(old: Configuration, new: Configuration) -> Configuration:
-    """Return what to put into the log to get from `old` to `new`: `new` itself if they differ in one voter at most."""
-    before, after = _voters(old), _voters(new)
+    """Returns the next configuration on the way from `old` to `new`. It is joint if more than one voter changes."""
+    before, after = _get_voter_ids(old), _get_voter_ids(new)
     if len(before ^ after) <= 1:
         return new
     staying = {member.replica for member in new.members}
-    gone = [member for member in old.members if member.replica in before and member.replica not in staying]
+    removed = [member for member in old.members if member.replica in before and member.replica not in staying]
     return Configuration(
-        members=tuple(sorted((*new.members, *gone), key=lambda m: m.replica)),
+        members=tuple(sorted((*new.members, *removed), key=lambda m: m.replica)),
         outgoing=tuple(sorted(before)),
-        leaving=tuple(sorted(member.replica for member in gone)),
+        leaving=tuple(sorted(member.replica for member in removed)),
     )
 
 
 def left(joint: Configuration) -> Configuration:
-    """Return the new configuration alone, without the old one."""
+    """Returns the configuration that results from leaving `joint`."""
     members = tuple(m for m in joint.members if m.replica not in joint.leaving)
     return replace(joint, members=members, outgoing=(), leaving=())
 
 
-def _voters(configuration: Configuration) -> set[ReplicaId]:
+def _get_voter_ids(configuration: Configuration) -> set[ReplicaId]:
     return {member.replica for member in configuration.voters()}
 
 
@@ -172,7 +168,7 @@ def changed(
     leader: ReplicaId,
     caught_up: Callable[[ReplicaId], bool],
 ) -> Configuration:
-    """Returns `present` with `changes` applied. It does not judge whether now is the time for that.
+    """Returns `present` with `changes` applied. It does not check whether a change is allowed now.
 
     Raises AlreadyExists, InvalidArgument, NotFound or SafetyRefused.
 
@@ -180,7 +176,7 @@ def changed(
     """
     members = present.members
     for change in changes:
-        members = tuple(_step(Configuration(members=members), change, leader, caught_up))
+        members = tuple(_apply_change(Configuration(members=members), change, leader, caught_up))
     if not any(m.role is MemberRole.VOTER and m.priority > 0 for m in members):
         raise SafetyRefused("raft.last_voter", "the group would have no voter left that can lead")
     if len(members) > MEMBERS_MAX:
@@ -188,38 +184,38 @@ def changed(
     return Configuration(members=tuple(sorted(members, key=lambda m: m.replica)))
 
 
-def _step(
+def _apply_change(
     present: Configuration, change: ConfigurationChange, leader: ReplicaId, caught_up: Callable[[ReplicaId], bool]
 ) -> list[Member]:
     kind, member = change.kind, change.member
     match kind:
         case ChangeKind.ADD_LEARNER | ChangeKind.ADD_WITNESS:
             role = MemberRole.LEARNER if kind is ChangeKind.ADD_LEARNER else MemberRole.WITNESS
-            return [*present.members, _newcomer(present, member, role)]
+            return [*present.members, _admit_member(present, member, role)]
         case ChangeKind.PROMOTE:
-            return _promoted(present, member.replica, caught_up)
+            return _promote(present, member.replica, caught_up)
         case ChangeKind.DEMOTE:
-            return _demoted(present, member.replica)
+            return _demote(present, member.replica)
         case ChangeKind.REMOVE:
-            known = _known(present, member.replica)
-            return [m for m in present.members if m is not known]
+            existing = _require_member(present, member.replica)
+            return [m for m in present.members if m is not existing]
         case ChangeKind.REPLACE_LOST:
-            return _replaced(present, member, leader)
+            return _replace_lost(present, member, leader)
         case ChangeKind.SET_PRIORITY:
-            known = _known(present, member.replica)
+            existing = _require_member(present, member.replica)
             _check_priority(member)
-            return _with(present, replace(known, priority=member.priority))
+            return _update_member(present, replace(existing, priority=member.priority))
         case _:
             assert_never(kind)
 
 
-def _newcomer(present: Configuration, member: Member, role: MemberRole) -> Member:
+def _admit_member(present: Configuration, member: Member, role: MemberRole) -> Member:
     if present.find(member.replica) is not None or present.on_node(member.node) is not None:
         raise AlreadyExists("raft.member_exists", "this node or replica is already a member")
-    return _fresh(member, role)
+    return _make_member(member, role)
 
 
-def _fresh(member: Member, role: MemberRole) -> Member:
+def _make_member(member: Member, role: MemberRole) -> Member:
     if member.replica == NO_REPLICA:
         raise InvalidArgument("raft.replica_zero", "replica ID 0 is reserved")
     _check_priority(member)
@@ -231,30 +227,30 @@ def _check_priority(member: Member) -> None:
         raise InvalidArgument("raft.priority", f"the priority must be between 0 and {PRIORITY_MAX}")
 
 
-def _promoted(present: Configuration, replica: ReplicaId, caught_up: Callable[[ReplicaId], bool]) -> list[Member]:
-    known = _known(present, replica)
-    if known.role is not MemberRole.LEARNER:
+def _promote(present: Configuration, replica: ReplicaId, caught_up: Callable[[ReplicaId], bool]) -> list[Member]:
+    member = _require_member(present, replica)
+    if member.role is not MemberRole.LEARNER:
         raise AlreadyExists("raft.voter_exists", "this replica is already a voter")
     if not caught_up(replica):
         raise SafetyRefused(
             "raft.not_caught_up", "this learner is too far behind to vote", hint="wait for it to catch up"
         )
-    return _with(present, replace(known, role=MemberRole.VOTER))
+    return _update_member(present, replace(member, role=MemberRole.VOTER))
 
 
-def _demoted(present: Configuration, replica: ReplicaId) -> list[Member]:
-    known = _known(present, replica)
-    if known.role is MemberRole.LEARNER:
+def _demote(present: Configuration, replica: ReplicaId) -> list[Member]:
+    member = _require_member(present, replica)
+    if member.role is MemberRole.LEARNER:
         raise AlreadyExists("raft.learner_exists", "this replica is already a learner")
-    if known.role is MemberRole.WITNESS:
+    if member.role is MemberRole.WITNESS:
         raise InvalidArgument(
             "raft.witness", "a witness stores no data and cannot become a learner", hint="remove it instead"
         )
-    return _with(present, replace(known, role=MemberRole.LEARNER))
+    return _update_member(present, replace(member, role=MemberRole.LEARNER))
 
 
-def _replaced(present: Configuration, member: Member, leader: ReplicaId) -> list[Member]:
-    """Put the newcomer in as a learner; a witness, which has nothing to catch up with, is one again."""
+def _replace_lost(present: Configuration, member: Member, leader: ReplicaId) -> list[Member]:
+    """Replaces a lost replica with a learner. A witness has no data to catch up on, so its replacement is a witness."""
     lost = present.on_node(member.node)
     if lost is None:
         raise NotFound("raft.no_member", "this node has no replica of the group")
@@ -263,14 +259,14 @@ def _replaced(present: Configuration, member: Member, leader: ReplicaId) -> list
     if lost.replica == leader:
         raise InvalidArgument("raft.not_lost", "the replica to be replaced is the group leader")
     role = MemberRole.WITNESS if lost.role is MemberRole.WITNESS else MemberRole.LEARNER
-    return [*(m for m in present.members if m is not lost), _fresh(member, role)]
+    return [*(m for m in present.members if m is not lost), _make_member(member, role)]
 
 
-def _with(present: Configuration, member: Member) -> list[Member]:
+def _update_member(present: Configuration, member: Member) -> list[Member]:
     return [member if m.replica == member.replica else m for m in present.members]
 
 
-def _known(configuration: Configuration, replica: ReplicaId) -> Member:
+def _require_member(configuration: Configuration, replica: ReplicaId) -> Member:
     member = configuration.find(replica)
     if member is None:
         raise NotFound("raft.no_member", f"replica {replica:x} is not a member")

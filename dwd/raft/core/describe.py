@@ -1,4 +1,4 @@
-"""A replica's status from its state."""
+"""Builds a replica's status from its state."""
 
 from __future__ import annotations
 
@@ -47,16 +47,16 @@ def describe(state: State) -> NodeStatus:
         witness=state.witness,
         held=held_index(state) if state.role is Role.LEADER else state.held,
         transferring=NO_REPLICA if state.transfer is None else state.transfer.target,
-        peers=(*peers, *_relayed(state)) if state.role is Role.LEADER else (),
+        peers=(*peers, *_describe_relayed_peers(state)) if state.role is Role.LEADER else (),
     )
 
 
 def follower_lag(state: State) -> int:
-    matches = [peer.match for peer in state.progress.values()] + [peer.match for peer in _relayed(state)]
+    matches = [peer.match for peer in state.progress.values()] + [peer.match for peer in _describe_relayed_peers(state)]
     return max(0, state.commit - min(matches, default=state.commit))
 
 
-def _relayed(state: State) -> Iterator[PeerStatus]:
+def _describe_relayed_peers(state: State) -> Iterator[PeerStatus]:
     for replica, distant in state.tree.distant.items() if state.tree else ():
         if replica not in state.progress:
             match, answers = distant.match or ZERO_INDEX, relay.reported(state, replica) is not None

@@ -1,4 +1,4 @@
-"""What the core asks its shell to do."""
+"""The I/O that the Raft core asks its host to perform."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ class ReadRefused:
 
 @frozen
 class Accepted:
-    """The proposal stands at `index` in this leader's log of `term`; it commits there or not at all."""
+    """The proposal was appended at `index` in `term`. It either commits at that position or never commits."""
 
     proposal: ProposalId
     index: LogIndex
@@ -43,7 +43,7 @@ class Refused:
 
 @frozen
 class Fetch:
-    """`target` needs entries that left the core's cache: read them from the log and hand them to `Node.fetched`."""
+    """Asks the host to read entries that `target` needs but the cache has evicted, and pass them to `Node.fetched`."""
 
     target: ReplicaId
     first: LogIndex
@@ -53,7 +53,7 @@ class Fetch:
 
 @frozen
 class Dropped:
-    """`count` messages of `source` (0: of several) were not looked at."""
+    """Reports that `count` messages from `source` were dropped. Source 0 stands for several senders."""
 
     refusal: Refusal
     source: ReplicaId
@@ -62,7 +62,7 @@ class Dropped:
 
 @frozen
 class SoftState:
-    """What people, routers and timers want to know of a replica; never persisted."""
+    """A replica's volatile state, used for status, routing and timers. It is never persisted."""
 
     role: Role
     leader: ReplicaId
@@ -71,7 +71,7 @@ class SoftState:
 
 @frozen
 class Effects:
-    """One step's worth of duties. This is the only place that states their order:
+    """The work that the host must do after one step. Only this docstring specifies the order:
 
     1. Send `messages_now` at any time: they carry only terms that are already durable.
     2. Install `snapshot` if there is one (the file fetched for `Node.snapshot_fetched`: the log is emptied to its
@@ -96,8 +96,9 @@ class Effects:
     """
 
     write: WriteId
-    """Numbers the effects of one node from 1 without gaps; the ticket for `Node.persisted`. A position (term, index)
-    would not do: a tail can be replaced and come back under a third leader while the first write is under way."""
+    """A gapless sequence number, starting at 1, to pass to `Node.persisted`. A (term, index) pair would be ambiguous: a
+    tail can be replaced, then restored by a third leader, during the first write.
+    """
     hard_state: HardState | None = None
     entries: tuple[Entry, ...] = ()
     snapshot: SnapshotMeta | None = None

@@ -1,4 +1,4 @@
-"""Standing for election, winning and stepping down.
+"""Runs elections and the transitions between follower, candidate and leader.
 
 Source: Ongaro & Ousterhout 2014, 5.2 and figure 2; thesis 9.6 (pre-vote), 6.2 (a leader without a quorum steps down).
 Priority orders candidates in time only; safety never depends on it.
@@ -21,19 +21,21 @@ from dwd.raft.core.waiting_reads import LeaderReads
 
 
 def may_campaign(state: State) -> bool:
-    """Whether this replica may stand. Voters of positive priority may, unless the shell keeps them from leading; one of
-    priority 0 and a witness only when their log is needed (`witness.py`).
+    """Returns whether this replica may campaign.
+
+    Voters with positive priority may, unless the host forbids them to lead. Witnesses and priority 0 voters may only
+    when their log is needed (`witness.py`).
     """
     if not state.may_lead:
         return False
-    me = state.configurations.candidate(state.replica, state.commit)
-    if me is None or state.timers.quiet > 0:
+    member = state.configurations.candidate(state.replica, state.commit)
+    if member is None or state.timers.quiet > 0:
         return False
-    return state.needed if state.witness or me.role is MemberRole.WITNESS or me.priority == 0 else True
+    return state.needed if state.witness or member.role is MemberRole.WITNESS or member.priority == 0 else True
 
 
 def stagger_ticks(state: State) -> int:
-    """Return how long to let better candidates go first: spread over STAGGER_MS by priority, then by id."""
+    """Returns the delay that lets preferred candidates go first. It is spread over STAGGER_MS by priority, then ID."""
     voters = [
         m
         for m in state.configuration.voters()
@@ -59,7 +61,7 @@ def reset_election_timer(state: State) -> None:
 
 
 def become_follower(state: State, term: Term, leader: ReplicaId) -> None:
-    """Enter `term` (or stay in it) behind `leader`, who may be unknown."""
+    """Becomes a follower in `term`. `leader` is NO_REPLICA if unknown."""
     if state.role is Role.LEADER:
         read.refuse_leader_reads(state)
         state.progress, state.tree = {}, None
@@ -83,7 +85,9 @@ def become_follower(state: State, term: Term, leader: ReplicaId) -> None:
 
 
 def report_unreachable(state: State, replica: ReplicaId) -> None:
-    """Act on a stream that broke. What was in flight to a peer may be lost; a leader is most likely dead."""
+    """Handles a broken stream. Messages in flight to the peer may be lost, and if it was the leader it is probably
+    dead.
+    """
     progress = state.progress.get(replica)
     if progress is not None and progress.state is not ProgressState.SNAPSHOT:
         progress.probe(progress.match + 1)
@@ -93,13 +97,11 @@ def report_unreachable(state: State, replica: ReplicaId) -> None:
             thrift.race(state)
             read.widen_round(state)
     elif replica == state.leader and not state.options.lease_reads:
-        _leader_gone(state)
+        _handle_lost_leader(state)
 
 
-def _leader_gone(state: State) -> None:
-    """Give up a leader whose process is dead or cut off: do not wait for its election timeout, nor ignore those who do
-    not.
-    """
+def _handle_lost_leader(state: State) -> None:
+    """Forgets a dead or partitioned leader, so this replica can campaign and vote before the election timeout."""
     state.timers.gone = state.leader
     state.leader = NO_REPLICA
     read.leader_changed(state)
@@ -107,7 +109,7 @@ def _leader_gone(state: State) -> None:
 
 
 def hurry(state: State) -> None:
-    """Stand without waiting for an election timeout, for it is known that nobody leads."""
+    """Campaigns without waiting for the election timeout, because the group is known to have no leader."""
     state.timers.hurry = state.options.election_ticks_min
     state.timers.election = 0
     state.timers.patience = stagger_ticks(state)
@@ -116,23 +118,21 @@ def hurry(state: State) -> None:
 
 
 def allow_leading(state: State, *, allowed: bool) -> None:
-    """Note whether this replica may lead. Who stands for election gives up when it may not; a leader resigns
-    (`transfer.resign`).
-    """
+    """Sets whether this replica may lead. If not, a candidate becomes a follower. A leader needs `transfer.resign`."""
     state.may_lead = allowed
     if not allowed and state.role in {Role.PRE_CANDIDATE, Role.CANDIDATE}:
         become_follower(state, state.term, NO_REPLICA)
 
 
 def forget_leader(state: State) -> None:
-    """Say that no leader is known: it has been silent for too long, and this replica cannot stand in its place."""
+    """Clears a leader that has been silent for too long, on a replica that cannot campaign."""
     state.leader = NO_REPLICA
     read.leader_changed(state)
     reset_election_timer(state)
 
 
 def campaign(state: State) -> None:
-    """Ask whether a vote would be granted, without disturbing anybody (thesis 9.6)."""
+    """Starts a pre-vote, which tests for support without changing any replica's term (thesis 9.6)."""
     state.role = Role.PRE_CANDIDATE
     if state.leader != NO_REPLICA:
         state.leader = NO_REPLICA
@@ -143,8 +143,9 @@ def campaign(state: State) -> None:
 
 
 def stand(state: State, *, transfer: bool = False) -> None:
-    """Enter a new term and vote for oneself (5.2). The own vote counts once it is durable (`gather.persisted`).
-    `transfer`: the leader asked for it.
+    """Starts an election in a new term (5.2). `transfer` means that the leader requested it.
+
+    The candidate's own vote counts once it is durable (`gather.persisted`).
     """
     if state.leader != NO_REPLICA:
         state.leader = NO_REPLICA
@@ -158,12 +159,12 @@ def stand(state: State, *, transfer: bool = False) -> None:
 
 
 def _request_votes(state: State, term: Term, *, pre: bool, transfer: bool = False) -> None:
-    own = VoteReply(
+    own_vote = VoteReply(
         source=state.replica, target=state.replica, term=term, pre=pre, granted=True, doubtful=state.doubt is not None
     )
-    state.votes = {state.replica: own} if pre else {}
+    state.votes = {state.replica: own_vote} if pre else {}
     if not pre:
-        state.outbox.held.append(own)
+        state.outbox.held.append(own_vote)
     for voter in state.configurations.voters:
         if voter != state.replica:
             request = VoteRequest(
@@ -196,7 +197,7 @@ def count_votes(state: State) -> None:
 
 
 def _is_won(state: State, half: Half) -> bool:
-    """Returns whether a majority with verified tails, or all voters, grant this half (`unverified_tail`)."""
+    """Returns whether all of this voter set, or a majority with verified log tails, voted yes (`unverified_tail`)."""
     granted = [vote for vote in state.votes.values() if vote.granted and vote.source in half]
     trusted = sum(1 for vote in granted if not vote.doubtful)
     return bool(half) and (trusted >= majority(len(half)) or len(granted) == len(half))
@@ -208,8 +209,9 @@ def _is_lost(state: State, half: Half) -> bool:
 
 
 def become_leader(state: State) -> None:
-    """Take over: start every peer from the end of the log and append a no-op, for only entries of the own term may
-    be counted (5.4.2) and reads wait for one of them (thesis 6.4).
+    """Becomes leader, starts every peer at the end of the log, and appends a no-op.
+
+    Only entries of the current term commit by counting (5.4.2), and reads wait for one of them (thesis 6.4).
     """
     if state.role is not Role.CANDIDATE or state.vote != state.replica:
         raise InvariantViolation("only a candidate that voted for itself can win", term=state.term)
@@ -218,16 +220,16 @@ def become_leader(state: State) -> None:
     state.timers.hurry = state.timers.election = state.timers.heartbeat = 0
     read.leader_changed(state)
     unverified_tail.settle(state)
-    following = LogIndex(state.log.last_index + 1)
+    next_index = LogIndex(state.log.last_index + 1)
     relay.arrange(state)
     state.leader_reads = LeaderReads()
     state.transfer_rest = state.options.election_ticks_min
     state.needed = False
     state.lease_barred = False
     state.uncommitted_bytes = total_bytes(state.log.cached_from(state.commit + 1))
-    state.term_start = state.raced_after = state.owed = following
+    state.term_start = state.raced_after = state.owed = next_index
     noop = Entry(
-        index=following, term=state.term, kind=EntryKind.NOOP, stamp=Stamp(state.log.last_stamp + 1), payload=b""
+        index=next_index, term=state.term, kind=EntryKind.NOOP, stamp=Stamp(state.log.last_stamp + 1), payload=b""
     )
     state.append((noop,))
     state.uncommitted_bytes += entry_bytes(noop)

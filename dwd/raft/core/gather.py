@@ -1,4 +1,4 @@
-"""Making one `Effects` of what gathered, and taking the report that a write is durable."""
+"""Collects pending work into an `Effects`, and handles reports of durable writes."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from dwd.raft.core.types import HardState, WriteId
 _T = TypeVar("_T")
 
 COMMIT_LAG_MAX = 1024
-"""A write of entries carries the commit index when the durable one is this far behind: it only speeds up restart."""
+"""The commit index is written along with entries once its durable copy lags this far. This only speeds up restarts."""
 
 
 def has_effects(state: State) -> bool:
@@ -28,14 +28,14 @@ def has_effects(state: State) -> bool:
         or state.log.unwritten <= state.log.last_index
         or not state.outbox.is_empty()
         or may_hand_out(state)
-        or _soft_state(state) is not None
+        or _get_changed_soft_state(state) is not None
     )
 
 
-def _soft_state(state: State) -> SoftState | None:
-    """Return the soft state, if it is news."""
-    known = state.outbox.soft_state
-    if known and known.role is state.role and known.leader == state.leader and known.term == state.term:
+def _get_changed_soft_state(state: State) -> SoftState | None:
+    """Returns the soft state if it has changed since it was last reported."""
+    last = state.outbox.soft_state
+    if last and last.role is state.role and last.leader == state.leader and last.term == state.term:
         return None
     return SoftState(role=state.role, leader=state.leader, term=state.term)
 
@@ -45,12 +45,12 @@ def take_effects(state: State) -> Effects:
         feed_peers(state)
     outbox = state.outbox
     outbox.last_write = WriteId(outbox.last_write + 1)
-    soft_state = _soft_state(state)
+    soft_state = _get_changed_soft_state(state)
     outbox.soft_state = soft_state or outbox.soft_state
     entries = state.log.take_unwritten()
     effects = Effects(
         write=outbox.last_write,
-        hard_state=_hard_state(state, has_entries=bool(entries)),
+        hard_state=_take_hard_state(state, has_entries=bool(entries)),
         entries=entries,
         snapshot=outbox.snapshot,
         messages_now=_drain(outbox.now),
@@ -64,7 +64,7 @@ def take_effects(state: State) -> Effects:
         offer=outbox.offer,
         soft_state=soft_state,
         tail_confirmed=outbox.tail_confirmed,
-        dropped=_dropped(outbox),
+        dropped=_drain_dropped(outbox),
     )
     outbox.snapshot, outbox.offer, outbox.tail_confirmed = None, None, False
     if effects.must_persist():
@@ -83,15 +83,15 @@ def _drain(items: list[_T]) -> tuple[_T, ...]:
     return drained
 
 
-def _dropped(outbox: Outbox) -> tuple[Dropped, ...]:
+def _drain_dropped(outbox: Outbox) -> tuple[Dropped, ...]:
     if not outbox.dropped:
         return ()
-    found = tuple(Dropped(refusal=why, source=source, count=n) for (why, source), n in outbox.dropped.items())
+    dropped = tuple(Dropped(refusal=refusal, source=source, count=n) for (refusal, source), n in outbox.dropped.items())
     outbox.dropped.clear()
-    return found
+    return dropped
 
 
-def _hard_state(state: State, *, has_entries: bool) -> HardState | None:
+def _take_hard_state(state: State, *, has_entries: bool) -> HardState | None:
     outbox = state.outbox
     lagging = has_entries and state.commit >= outbox.written_commit + COMMIT_LAG_MAX
     if not (outbox.hard_state_changed or outbox.held or lagging):
@@ -102,7 +102,7 @@ def _hard_state(state: State, *, has_entries: bool) -> HardState | None:
 
 
 def persisted(state: State, write: WriteId) -> None:
-    """Count what is durable now: all effects up to `write`. Votes may be written once more, and then be spoken of."""
+    """Marks all effects up to `write` as durable, and queues held vote messages behind their second write."""
     outbox = state.outbox
     if write > outbox.last_write:
         raise InvariantViolation(
@@ -119,17 +119,18 @@ def persisted(state: State, write: WriteId) -> None:
 
 
 def _release(state: State, held: list[Message]) -> None:
-    """Go on with votes and candidacies whose first write is durable. The own vote counts now, for nobody else relies on
-    it; the rest waits for the second write. What a later term has overtaken is dropped.
+    """Releases votes and vote requests whose first write is durable, and drops those from an earlier term.
+
+    The replica's own vote counts immediately, because no peer relies on it. The others wait for the second write.
     """
-    own: VoteReply | None = None
+    own_vote: VoteReply | None = None
     for message in held:
         if message.term < state.term:
             continue
         if isinstance(message, VoteReply) and message.source == message.target:
-            own = message
+            own_vote = message
             continue
         state.outbox.hard_state_changed = True
         state.outbox.durable.append(message)
-    if own is not None:
-        receive_vote_reply(state, own)
+    if own_vote is not None:
+        receive_vote_reply(state, own_vote)

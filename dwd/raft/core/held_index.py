@@ -1,6 +1,6 @@
-"""How far the log is held by data voters, so that a witness may forget it: see `witness.py`.
+"""Computes how much of the log a witness may discard (see `witness.py`).
 
-With voters that may lose f of them, an entry that f + 1 data voters hold needs no witness to survive.
+In a group that tolerates f failures, an entry on f + 1 data voters survives without a witness.
 """
 
 from __future__ import annotations
@@ -11,11 +11,11 @@ from dwd.raft.core.state import State
 
 
 def held_index(state: State) -> LogIndex:
-    """Return, on the leader, up to where more data voters than may fail hold the log."""
-    return min(_held_by(state, half) for half in state.configurations.halves)
+    """Returns the highest index that f + 1 data voters have stored. Only the leader can compute it."""
+    return min(_compute_held_index(state, half) for half in state.configurations.halves)
 
 
-def _held_by(state: State, half: Half) -> LogIndex:
+def _compute_held_index(state: State, half: Half) -> LogIndex:
     matches = sorted(
         (
             state.log.stable if replica == state.replica else state.progress[replica].match

@@ -1,5 +1,7 @@
-"""Checked after every step, cheap enough for production. Log matching, leader append-only and one leader a term are
-checked where they would break: `receive_append`, `State.truncate_after`, `LogView.append`, `step`.
+"""Checks invariants after every step, cheaply enough for production.
+
+Log matching, leader append-only and one leader per term are checked where they could break: `receive_append`,
+`State.truncate_after`, `LogView.append` and `step`.
 """
 
 from __future__ import annotations
@@ -10,9 +12,7 @@ from dwd.raft.core.types import MemberRole
 
 
 def check(state: State) -> None:
-    """Compare the state with what must always hold. Raises InvariantViolation: the group must stop serving on this
-    node.
-    """
+    """Raises InvariantViolation if the state is inconsistent. The group must then stop serving on this node."""
     ordered = state.applied <= state.handed <= state.commit <= state.log.last_index
     if not ordered or state.commit < state.checked_commit or state.term < state.checked_term:
         raise InvariantViolation(
@@ -32,7 +32,7 @@ def check(state: State) -> None:
 
 
 def _check_role(state: State) -> None:
-    """Refuse that a replica made without a state machine passes for one with data, or the other way round."""
+    """Raises InvariantViolation if the configuration lists a witness as a data replica, or the reverse."""
     state.checked_configuration = state.configurations.index
     member = state.configuration.find(state.replica)
     if member is not None and (member.role is MemberRole.WITNESS) != state.witness:

@@ -1,20 +1,20 @@
-"""Reads without a round of messages, as long as no other leader can have been elected. An option, off by default.
+"""Leader leases, which serve reads without a heartbeat round while no other leader can exist. They are off by default.
 
-A voter that answers a heartbeat promises to vote for nobody else within the shortest election timeout
-(`HeartbeatReply.lease`). Once a majority has answered heartbeats sent at time t, nobody can win before t plus that
-timeout, and until then what this leader has committed is all there is. Two ticks are taken off, since a follower counts
-ticks and its first may come at once, and DRIFT_PERCENT for clocks that run at different speeds.
+A voter that answers a heartbeat promises not to vote for another candidate within the minimum election timeout
+(`HeartbeatReply.lease`). Once a majority answers heartbeats sent at time t, no candidate can win before t plus that
+timeout. The lease is two ticks shorter, because a follower's first tick may come immediately. DRIFT_PERCENT is also
+subtracted for clock drift.
 
-What would break a promise is ruled out while the option is on: a replica that has just started promises nothing and
-votes for nobody until the timeout has passed, for it may have promised before; a broken stream does not end loyalty to
-the leader, so a dead leader is replaced only after its timeout; and once this leader has asked anybody to stand
-(TimeoutNow) there is no lease for the rest of its term. Promises of replicas without the option do not count, so a
-mixed group merely falls back to rounds.
+Three rules protect the promises. A newly started replica neither promises nor votes for one timeout, since it may have
+promised before. A broken stream does not release a follower, so a dead leader is replaced only after the timeout. A
+leader that has sent TimeoutNow has no lease for the rest of its term. Replicas without the option promise nothing, so a
+mixed group falls back to heartbeat rounds.
 
 Source: Ongaro's thesis, 6.4.1.
-Hazard: this trusts clocks. If a follower's clock runs more than DRIFT_PERCENT faster than the leader's, or the leader's
-monotonic clock stands still while others' goes on (a virtual machine that is paused or moved, a suspended laptop), a
-read may return what another leader has overwritten. Rounds (ReadIndex) need no clock; prefer them.
+
+Hazard: leases trust clocks. A read may be stale if a follower's clock runs more than DRIFT_PERCENT faster than the
+leader's. The same holds if the leader's monotonic clock stops (a paused or migrated virtual machine, a suspended
+laptop). Prefer ReadIndex, which needs no clock.
 """
 
 from __future__ import annotations
@@ -25,11 +25,11 @@ from dwd.raft.core.state import State
 DRIFT_PERCENT = 10
 MARGIN_TICKS = 2
 SENT_MAX = 64
-"""Rounds of heartbeats whose time is remembered."""
+"""The number of heartbeat rounds whose send time is remembered."""
 
 
 def sending(state: State) -> None:
-    """Number the round of heartbeats that is about to be sent, so that its answers tell when it was."""
+    """Numbers the next heartbeat round and records its send time, from which the lease is measured."""
     if state.clock is None or not state.options.lease_reads:
         return
     reads = state.leader_reads
@@ -40,7 +40,7 @@ def sending(state: State) -> None:
 
 
 def holds(state: State) -> bool:
-    """Whether the leader may answer a read from what it has committed, now."""
+    """Returns whether the lease is valid, so the leader may serve a read at its commit index."""
     if state.clock is None or not state.options.lease_reads or state.lease_barred or state.commit < state.term_start:
         return False
     sent = state.leader_reads.sent
@@ -63,5 +63,5 @@ def _lease_seconds(state: State) -> float:
 
 
 def promises(state: State) -> bool:
-    """Whether the answers of this follower to heartbeats bind it."""
+    """Returns whether this follower's heartbeat replies grant a lease."""
     return state.options.lease_reads and state.doubt is None

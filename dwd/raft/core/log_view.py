@@ -1,4 +1,4 @@
-"""What the core knows of its log: recent entries in memory, the term of every index since compaction, what is durable.
+"""The core's view of the log: cached recent entries, the term of every index since compaction, and the durable index.
 
 The newest entries stand in a list; those that are durable and applied leave it past a byte bound and are fetched from
 the log store when a slow follower needs them. Terms are kept as runs (first index, term): a run an election, so every
@@ -22,12 +22,12 @@ from dwd.raft.core.types import Entry, SnapshotMeta
 
 
 def entry_bytes(entry: Entry) -> int:
-    """Return what an entry counts against every byte bound."""
+    """Returns the size that an entry counts against byte limits."""
     return len(entry.payload) + APPEND_OVERHEAD_BYTES
 
 
 def total_bytes(entries: Sequence[Entry]) -> int:
-    """Return the sum of `entry_bytes`."""
+    """Returns the sum of `entry_bytes`."""
     return sum([len(entry.payload) for entry in entries]) + len(entries) * APPEND_OVERHEAD_BYTES
 
 
@@ -56,13 +56,13 @@ class LogView:
         self.unwritten = LogIndex(self.last_index + 1)
 
     def _reset(self) -> None:
-        """Keep nothing but the base position."""
+        """Clears everything except the base position."""
         base = self.base
         self._run_first: list[int] = [base.index]
         self._run_term: list[Term] = [base.term]
         self._entries: list[Entry] = []
         self._batches: deque[tuple[int, int]] = deque()
-        """(last index, bytes) of what was appended together, so that eviction does not count entry by entry."""
+        """The (last index, bytes) of each appended batch, so eviction need not measure every entry."""
         self.cache_first = LogIndex(base.index + 1)
         self.cache_bytes = 0
         self._cache_stamp = base.stamp
@@ -70,12 +70,12 @@ class LogView:
         self.last_term: Term = base.term
         self.last_stamp: Stamp = base.stamp
         self.stable = LogIndex(0)
-        """The last index that is durable here and still what the log holds."""
+        """The last index that is locally durable and has not been truncated since."""
         self.unwritten = self.cache_first
         """The first index that was not handed out for writing."""
 
     def term_of(self, index: int) -> Term | None:
-        """Return the term of the entry at `index`; None below the compacted position and past the end."""
+        """Returns the term at `index`, or None below the compacted position or past the end."""
         if index > self.last_index or index < self.base.index:
             return None
         if index >= self._run_first[-1]:
@@ -86,19 +86,19 @@ class LogView:
         """Find the last position at or below `index` whose term is at most `term`. Where that lies below the compacted
         position its term is unknown and given as 0.
         """
-        at = min(index, self.last_index)
-        run = bisect_right(self._run_first, at) - 1
+        position = min(index, self.last_index)
+        run = bisect_right(self._run_first, position) - 1
         while run >= 0 and self._run_term[run] > term:
-            at = self._run_first[run] - 1
+            position = self._run_first[run] - 1
             run -= 1
-        return LogIndex(max(at, 0)), self._run_term[run] if run >= 0 else Term(0)
+        return LogIndex(max(position, 0)), self._run_term[run] if run >= 0 else Term(0)
 
     def is_up_to_date(self, last_index: int, last_term: int) -> bool:
-        """Whether a log ending there is at least as up-to-date as this one (figure 2, RequestVote; 5.4.1)."""
+        """Returns whether a log with this last entry is at least as up-to-date as the local one (figure 2; 5.4.1)."""
         return last_term > self.last_term or (last_term == self.last_term and last_index >= self.last_index)
 
     def append(self, entries: Sequence[Entry]) -> None:
-        """Put `entries` right after the last one."""
+        """Appends entries. Raises InvariantViolation if they leave a gap or their terms decrease."""
         if not entries:
             return
         last = entries[-1]
@@ -123,7 +123,7 @@ class LogView:
                 self._run_term.append(term)
 
     def truncate_after(self, index: int) -> None:
-        """Drop everything above `index`, which is at or above the last one evicted."""
+        """Drops the entries above `index`, none of which may have been evicted."""
         keep = index + 1 - self.cache_first
         if keep < 0 or index > self.last_index:
             raise InvariantViolation("settled log entries would be truncated", index=index, first=self.cache_first)
@@ -138,12 +138,12 @@ class LogView:
         self.unwritten = LogIndex(min(self.unwritten, index + 1))
 
     def reset(self, base: SnapshotMeta) -> None:
-        """Empty the log to a snapshot's position; `stable` follows when the install is durable."""
+        """Empties the log at a snapshot's position. `stable` advances once the snapshot is durable."""
         self.base = base
         self._reset()
 
     def compact(self, base: SnapshotMeta) -> None:
-        """Forget what is cached of the entries up to `base.index`, which are going away."""
+        """Drops the cached entries and terms up to `base.index`."""
         run = bisect_right(self._run_first, base.index) - 1
         if run > 0:
             del self._run_first[:run]
@@ -155,9 +155,9 @@ class LogView:
             self._recount(self.last_index)
 
     def evict(self, upto: int, bytes_max: int) -> None:
-        """Forget cached entries at or below `upto` while more than `bytes_max` are cached.
+        """Evicts entries at or below `upto` while more than `bytes_max` are cached.
 
-        Works only once a quarter more has gathered, so that moving the list costs nothing an entry.
+        It waits until the cache is 25% over the limit, to amortize the cost of shifting the list.
         """
         if self.cache_bytes <= bytes_max + bytes_max // 4:
             return
@@ -168,7 +168,7 @@ class LogView:
         self._drop(last)
 
     def _drop(self, upto: int) -> None:
-        """Forget cached entries up to `upto`; the batches are the caller's."""
+        """Drops cached entries up to `upto`. The caller must update `_batches`."""
         count = upto + 1 - self.cache_first
         if count > 0:
             self._cache_stamp = self._entries[count - 1].stamp
@@ -176,25 +176,25 @@ class LogView:
             self.cache_first = LogIndex(upto + 1)
 
     def _recount(self, last: LogIndex) -> None:
-        """Make one batch of all that is cached."""
+        """Recomputes the cache size and records the whole cache as one batch."""
         self.cache_bytes = total_bytes(self._entries)
         self._batches.clear()
         if self._entries:
             self._batches.append((last, self.cache_bytes))
 
     def slice(self, first: int, last: int, *, count_max: int, bytes_max: int) -> tuple[tuple[Entry, ...], int]:
-        """Return cached entries [first, last] within the bounds (at least one if there is one), and their bytes."""
+        """Returns cached entries [first, last] and their size. The limits apply, but always allow one entry."""
         start = first - self.cache_first
         chosen = self._entries[start : min(last - self.cache_first + 1, start + count_max)]
         return bounded(chosen, bytes_max)
 
     def may_equal(self, entry: Entry) -> bool:
-        """Whether the log may hold this very entry: False only if a cached one at the same index is another."""
-        place = entry.index - self.cache_first
-        return not 0 <= place < len(self._entries) or self._entries[place] == entry
+        """Returns False only if a different entry is cached at the same index."""
+        offset = entry.index - self.cache_first
+        return not 0 <= offset < len(self._entries) or self._entries[offset] == entry
 
     def take_unwritten(self) -> tuple[Entry, ...]:
-        """Return the entries to be made durable, each handed out once."""
+        """Returns the entries that need to be written. Each is returned only once."""
         if self.unwritten > self.last_index:
             return ()
         entries = tuple(self._entries[self.unwritten - self.cache_first :])
@@ -202,12 +202,12 @@ class LogView:
         return entries
 
     def cached_from(self, first: int) -> list[Entry]:
-        """Return the cached entries from `first` on; all there are if none was evicted above it."""
+        """Returns the entries from `first` onward that are still cached."""
         return self._entries[max(0, first - self.cache_first) :]
 
 
 def bounded(entries: Sequence[Entry], bytes_max: int) -> tuple[tuple[Entry, ...], int]:
-    """Return the longest start of `entries` within `bytes_max`, at least one entry, and its bytes."""
+    """Returns the longest prefix that fits in `bytes_max`, but at least one entry, and its size."""
     total = total_bytes(entries)
     if total <= bytes_max or len(entries) <= 1:
         return tuple(entries), total

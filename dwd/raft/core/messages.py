@@ -1,4 +1,4 @@
-"""What replicas of one group say to each other. Every message names sender, receiver and the sender's term.
+"""The messages between replicas of one group. Each names its sender, its receiver and the sender's term.
 
 Source: Ongaro & Ousterhout 2014, figure 2 (votes, appends); thesis 9.6 (pre-vote), 6.4 (ReadIndex), 3.10 (transfer).
 """
@@ -10,12 +10,12 @@ from dwd.base.ids import LogIndex, ReplicaId, Term
 from dwd.raft.core.types import NO_REPLICA, ZERO_INDEX, Entry, ReadId, SnapshotMeta
 
 Report = tuple[tuple[ReplicaId, LogIndex], ...]
-"""The learners that answer below a relay, each with the last index it has (`relay.py`)."""
+"""The responsive learners below a relay, each with its last index (`relay.py`)."""
 
 
 @frozen
 class VoteRequest:
-    """`pre` asks whether a vote would be granted and changes nothing; its `term` is the term to be stood for."""
+    """Requests a vote. With `pre`, it is a pre-vote that changes nothing, and `term` is the proposed term."""
 
     source: ReplicaId
     target: ReplicaId
@@ -24,7 +24,7 @@ class VoteRequest:
     last_index: LogIndex
     last_term: Term
     transfer: bool = False
-    """The leader itself asked the candidate to stand (TimeoutNow): nobody need be loyal to it (thesis 4.2.3)."""
+    """The leader requested this election (TimeoutNow), so voters may vote although it is alive (thesis 4.2.3)."""
 
 
 @frozen
@@ -48,13 +48,15 @@ class Append:
     entries: tuple[Entry, ...]
     commit: LogIndex
     leader: ReplicaId = NO_REPLICA
-    """From a relay: the leader it speaks for. 0 from the leader itself."""
+    """The leader on whose behalf a relay sends this, or 0 if the leader sends it."""
 
 
 @frozen
 class AppendReply:
-    """`match` is the last index known durable and equal. Refused: `hint_index`/`hint_term` name the follower's
-    last entry at or before the conflict, so that a whole term is skipped at a time.
+    """Answers an Append. `match` is the last index known to be durable and equal to the leader's.
+
+    On rejection, `hint_index` and `hint_term` name the follower's last entry at or before the conflict. This lets the
+    leader skip a whole term at a time.
     """
 
     source: ReplicaId
@@ -76,13 +78,13 @@ class Heartbeat:
     commit: LogIndex
     round: int
     held: LogIndex = ZERO_INDEX
-    """To a witness: enough data voters hold everything up to here, it may forget it (`witness.py`)."""
+    """A witness may discard entries up to this index, because enough data voters have them (`witness.py`)."""
     leader: ReplicaId = NO_REPLICA
     """As in `Append`."""
     fan_out: int = 0
-    """Of the relay tree; 0 while the leader feeds everybody."""
+    """The relay tree's fan-out, or 0 if the leader replicates to every member directly."""
     roll_call: bool = False
-    """The answer is to say who answers below its sender."""
+    """Asks the receiver to report the responsive learners below it."""
 
 
 @frozen
@@ -92,7 +94,7 @@ class HeartbeatReply:
     term: Term
     round: int
     reluctant: bool = False
-    """The sender cannot write well for now and should not be made leader."""
+    """The sender currently has trouble writing and should not be made leader."""
     lease: bool = False
     """The sender will vote for nobody else within the shortest election timeout (`lease.py`)."""
     below: Report = ()
@@ -100,20 +102,22 @@ class HeartbeatReply:
 
 @frozen
 class ReadRequest:
-    """A follower or learner asks whoever feeds it for a read index; many local reads share one request."""
+    """Asks the leader or upstream relay for a read index. Many local reads share one request."""
 
     source: ReplicaId
     target: ReplicaId
     term: Term
     read: ReadId
     doubtful: bool = False
-    """The sender lost its log's tail: the answer is the leader's last index, and what it acknowledged is void."""
+    """The sender lost its log tail. The leader discards its acknowledgments and replies with its own last index."""
 
 
 @frozen
 class ReadReply:
-    """`index` 0 with `refused`: the leader could not confirm; the reader asks again. `refused` with an index, to a
-    doubtful reader only: not confirmed, but the reader's doubtful vote was among those the leader won with.
+    """Answers a ReadRequest. `refused` with index 0 means that leadership was not confirmed, so the reader retries.
+
+    `refused` with an index goes only to a reader with an unverified log tail. Leadership was not confirmed, but that
+    reader's unverified vote helped elect this leader.
     """
 
     source: ReplicaId
@@ -126,7 +130,7 @@ class ReadReply:
 
 @frozen
 class SnapshotOffer:
-    """The target is too far behind for the log; its shell is to fetch this snapshot from the sender's node."""
+    """Tells a target that is too far behind the log to fetch this snapshot from the sender's node."""
 
     source: ReplicaId
     target: ReplicaId
@@ -138,7 +142,7 @@ class SnapshotOffer:
 
 @frozen
 class TimeoutNow:
-    """The leader asks a caught-up voter to stand at once (thesis 3.10)."""
+    """Asks a caught-up voter to start an election immediately (thesis 3.10)."""
 
     source: ReplicaId
     target: ReplicaId

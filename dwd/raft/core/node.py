@@ -1,7 +1,7 @@
-"""One replica of one group: the thin surface over the rules, one per module of this package.
+"""One replica of one Raft group: a thin facade over the other modules of this package.
 
-Who calls: the host's one loop, never two calls at once. Nothing here blocks, and nothing is done until the effects
-are taken: after any call, while `has_effects()`, take them and follow the duties stated at `Effects`.
+Only the host's loop calls it, never concurrently. Nothing here blocks or performs I/O. After any call, take the effects
+while `has_effects()` is true, and process them as `Effects` describes.
 """
 
 from __future__ import annotations
@@ -66,9 +66,9 @@ class Node:
         witness: bool = False,
         clock: Clock | None = None,
     ) -> None:
-        """Start a replica from what is durable. `snapshot` is the compacted position, `entries` all that the log holds
-        after it. `applied` and `applied_configuration` are the state machine's; `applied` must lie within
-        [snapshot.index, last entry]: a database ahead of its log resets the log to its own position first.
+        """Starts a replica from its durable state. `snapshot` is the compacted position, and `entries` is the log after
+        it. `applied` and `applied_configuration` come from the state machine. `applied` must lie within
+        [snapshot.index, last entry], so a database that is ahead of its log must reset the log first.
 
         A new group starts everywhere with the same `snapshot`: index 0, term 0 and the first configuration; a replica
         that is to be added as a learner starts with EMPTY_SNAPSHOT. Raises InvariantViolation when these contradict
@@ -91,58 +91,67 @@ class Node:
         reset_election_timer(self._state)
 
     def step(self, message: Message) -> None:
-        """Take a message from a peer. One that is stale, misdirected or from a stranger is dropped."""
+        """Handles a peer's message. Drops it if it is stale, misdirected or from an unknown sender."""
         step.step(self._state, message)
         check(self._state)
 
     def tick(self, *, hindered: bool = False, missed: int = 0) -> None:
-        """Let `options.tick_ms` pass. After a pause of this process call it once, and tell how many were `missed`: they
-        do not count for a follower's election timeout, but for a leader's contact with the others they do. `hindered`:
-        this node cannot write its log or its state for now (a full disk). It leads no longer than others can do without
-        it, and stands late.
+        """Advances time by `options.tick_ms`.
+
+        After a process pause, call it once with the number of `missed` ticks. They count toward a leader's quorum
+        check, but not toward a follower's election timeout.
+
+        `hindered` means that this node cannot write its log or state, for example because the disk is full. It then
+        campaigns late, and leads only while the others cannot replace it.
         """
         tick.tick(self._state, hindered=hindered, missed=missed)
         check(self._state)
 
     def propose(self, items: Sequence[tuple[ProposalId, bytes]], *, unix_ms: int) -> None:
-        """Append commands; each id appears in the next effects' `accepted` or `refused` (NotLeader, Busy)."""
+        """Appends commands. Each ID appears in the next effects' `accepted` or `refused` (NotLeader, Busy)."""
         propose.propose(self._state, items, unix_ms=unix_ms)
         check(self._state)
 
     def propose_configuration(
         self, proposal: ProposalId, change: ConfigurationChange | JointChange, *, unix_ms: int
     ) -> None:
-        """Append a change of members, as `propose` does with commands. It is refused with Conflict while another is in
-        flight, SafetyRefused when it endangers the quorum, InvalidArgument, NotFound or AlreadyExists when it makes no
-        sense. The entry's payload is the whole new configuration: `configuration_codec.decode_configuration`.
+        """Appends a membership change, and reports the outcome as `propose` does.
+
+        It is refused with Conflict while another is in flight, and with SafetyRefused if it endangers the quorum. An
+        invalid change gets InvalidArgument, NotFound or AlreadyExists. The entry holds the whole new configuration
+        (`configuration_codec.decode_configuration`).
         """
         configure.propose_configuration(self._state, proposal, change, unix_ms=unix_ms)
         check(self._state)
 
     def read_index(self, read: ReadId) -> None:
-        """Ask for the index at which a linearizable read may be answered; any role. Every read ends in `reads` or
-        `reads_refused` (NotLeader, Busy, Unavailable) within an election timeout of ticks.
+        """Requests the index at which a linearizable read may be served. It works in any role.
+
+        Every read appears in `reads` or `reads_refused` (NotLeader, Busy, Unavailable) within an election timeout.
         """
         reading.read_index(self._state, read)
         check(self._state)
 
     def transfer_leadership(self, target: ReplicaId | None) -> None:
-        """Hand leadership to `target`, or to whoever can take over soonest: it is brought up to date first. Given up
-        after the shortest election timeout; `transferring` is 0 again then. To this replica itself: give up now. Raises
-        NotLeader, NotFound, Conflict (another one is under way), SafetyRefused (it cannot lead, or is out of reach;
-        nobody can).
+        """Transfers leadership to `target`, or to the voter that can take over soonest, after catching it up.
+
+        The transfer is aborted after the minimum election timeout, and `transferring` returns to 0. Naming this replica
+        aborts it immediately. Raises NotLeader, NotFound, Conflict (another transfer is running) or SafetyRefused (no
+        eligible, reachable target).
         """
         transfer.begin(self._state, target)
         check(self._state)
 
     @property
     def transferring(self) -> ReplicaId:
-        """Return to whom leadership is being handed: nothing is taken meanwhile. Mostly 0."""
+        """The target of the running leadership transfer, or 0. No proposals are accepted during a transfer."""
         return NO_REPLICA if self._state.transfer is None else self._state.transfer.target
 
     def allow_leading(self, *, allowed: bool) -> None:
-        """Whether this replica may stand for election and lead. One that may not still votes and acknowledges; hand
-        leadership over first: a leader told so steps down at once. May be called on every tick.
+        """Sets whether this replica may campaign and lead. It votes and acknowledges either way.
+
+        A leader steps down immediately when disallowed, so transfer leadership first. It is safe to call this on every
+        tick.
         """
         if allowed != self._state.may_lead:
             elect.allow_leading(self._state, allowed=allowed)
@@ -151,7 +160,7 @@ class Node:
             check(self._state)
 
     def allow_relays(self, *, allowed: bool) -> None:
-        """Whether every member runs a release that knows relays, and groups of the size that needs them."""
+        """Records whether every member's release supports relays and the large groups that need them."""
         self._state.may_relay = allowed
 
     @property
@@ -165,67 +174,69 @@ class Node:
         return self._state.tree is not None or self._state.in_tree
 
     def hurry(self) -> None:
-        """Tell a replica of a group that has just been founded that there is no leader to wait for."""
+        """Campaigns early, because a newly created group has no leader to wait for."""
         elect.hurry(self._state)
         check(self._state)
 
     def report_unreachable(self, replica: ReplicaId) -> None:
-        """Tell that the stream to or from `replica` broke. A leader probes it; a follower whose leader it is stops
-        waiting.
-        """
+        """Reports a broken stream to or from `replica`. A leader probes it, and its followers stop waiting for it."""
         elect.report_unreachable(self._state, replica)
         check(self._state)
 
     def report_snapshot(self, replica: ReplicaId, *, ok: bool) -> None:
-        """Tell the leader that the peer took the offered snapshot whole, or that the transfer ended without that."""
+        """Reports to the leader whether the peer received the whole offered snapshot."""
         snapshot.reported(self._state, replica, ok=ok)
         check(self._state)
 
     def fetched(self, target: ReplicaId, entries: Sequence[Entry]) -> None:
-        """Answer one of `Effects.fetches`, from its `first` on, as far as `bytes_max` goes. Empty: the log no longer
-        has the entries, or could not be read, and the peer gets a snapshot.
+        """Supplies the entries for one of `Effects.fetches`, starting at `first` and limited to `bytes_max`.
+
+        Pass no entries if they are compacted or unreadable. The peer then gets a snapshot.
         """
         replicate.fetched(self._state, target, entries)
         check(self._state)
 
     def snapshot_fetched(self, meta: SnapshotMeta) -> None:
-        """Tell that the file of `Effects.offer` is here, whole and verified; `meta` is its own position. If it is still
-        wanted, the next effects carry it as `snapshot`, else nothing happens and the shell drops the file.
+        """Reports that the file for `Effects.offer` is downloaded and verified. `meta` is the file's position.
+
+        If it is still needed, the next effects carry it as `snapshot`. Otherwise the host deletes the file.
         """
         snapshot.fetched(self._state, meta)
         check(self._state)
 
     def machine_replaces(self, meta: SnapshotMeta) -> bool:
-        """Whether a state machine at `meta` may take the place of the present one without touching the log: its
-        position is at or after what is applied, and durable in this very log.
+        """Returns whether a state machine at `meta` may replace the current one without changing the log.
+
+        Its position must be at or after the applied index, and durable in this log.
         """
         return snapshot.replaces(self._state, meta)
 
     def machine_replaced(self, meta: SnapshotMeta) -> tuple[tuple[LogIndex, Configuration], ...]:
-        """Tell that it has taken that place: entries up to `meta.index` need not be applied any more; those already
-        handed out that follow must. Returns the configurations among what is skipped. Raises InvariantViolation unless
-        `machine_replaces`.
+        """Reports that the state machine was replaced, and returns the configurations among the skipped entries.
+
+        Entries up to `meta.index` are skipped. Later ones that were already handed out must still be applied. Raises
+        InvariantViolation unless `machine_replaces` is true.
         """
         skipped = snapshot.replaced(self._state, meta)
         check(self._state)
         return skipped
 
     def snapshot_abandoned(self) -> None:
-        """Tell that fetching the offer failed; the leader will offer again."""
+        """Reports that fetching the offered snapshot failed. The leader will offer it again."""
         self._state.offer = None
 
     def compacted(self, meta: SnapshotMeta) -> None:
-        """Tell that the log up to `meta.index` is going away, which is never above what is applied."""
+        """Reports that the log is being compacted up to `meta.index`, which must not exceed the applied index."""
         snapshot.compacted(self._state, meta)
         check(self._state)
 
     def persisted(self, write: WriteId) -> None:
-        """Tell that all effects up to `write` are durable."""
+        """Reports that all effects up to `write` are durable."""
         gather.persisted(self._state, write)
         check(self._state)
 
     def applied(self, index: LogIndex) -> None:
-        """Tell that the state machine has applied everything up to `index`."""
+        """Reports that the state machine has applied everything up to `index`."""
         apply.applied(self._state, index)
         check(self._state)
 
@@ -234,11 +245,11 @@ class Node:
         return quiescence.may_quiesce(self._state, away)
 
     def may_rest_behind(self, leader: ReplicaId, term: Term, index: LogIndex) -> bool:
-        """Whether, on a follower, it stands exactly there, and nothing is under way."""
+        """Returns whether this follower may quiesce: it is idle, with exactly this leader, term and index."""
         return quiescence.may_quiesce_behind(self._state, leader, term, index)
 
     def woken(self, *, silent_ticks: int, alive: Collection[ReplicaId]) -> None:
-        """Tell that `tick` was not called for a while and is again (`dwd.raft.core.quiescence`)."""
+        """Reports that ticks are resuming after quiescence (`dwd.raft.core.quiescence`)."""
         quiescence.woken(self._state, silent_ticks=silent_ticks, alive=alive)
 
     def is_steady(self) -> bool:
@@ -246,18 +257,18 @@ class Node:
         return quiescence.is_steady(self._state)
 
     def count_silence(self, ticks: int) -> None:
-        """Tells a follower that was not ticked that its leader has been silent for at least so long."""
+        """Tells a follower that was not ticked that its leader has been silent for at least `ticks`."""
         quiescence.count_silence(self._state, ticks)
 
     def forget_entries(self) -> None:
-        """Give back the memory of entries that are durable and applied."""
+        """Frees cached entries that are durable and applied."""
         quiescence.forget_entries(self._state)
 
     def has_effects(self) -> bool:
         return gather.has_effects(self._state)
 
     def take_effects(self) -> Effects:
-        """Return what has gathered since the last call; see `Effects` for the duties."""
+        """Returns the work accumulated since the last call. `Effects` describes how to process it."""
         return gather.take_effects(self._state)
 
     def commit(self) -> LogIndex:

@@ -1,4 +1,4 @@
-"""What a replica may be told about its timing and its bounds."""
+"""A replica's timing options and limits."""
 
 from __future__ import annotations
 
@@ -9,9 +9,7 @@ from dwd.base.units import MIB
 
 @frozen
 class NodeOptions:
-    """How a replica behaves. All durations are in ticks; `tick_ms` says how long one is and only scales the 200 ms
-    priority stagger.
-    """
+    """A replica's settings. Durations are in ticks. `tick_ms` only scales the 200 ms priority stagger and the lease."""
 
     tick_ms: int = 100
     election_ticks_min: int = 10
@@ -20,10 +18,10 @@ class NodeOptions:
     heartbeat_ticks: int = 2
     append_entries_max: int = 256
     append_bytes_max: int = 1 * MIB
-    """One Append; at least one entry always goes."""
+    """The size limit of one Append. At least one entry is always sent."""
     inflight_messages_max: int = 64
     inflight_bytes_max: int = 8 * MIB
-    """Appends to one peer that are not answered yet."""
+    """The limit on unacknowledged appends to one peer."""
     uncommitted_bytes_max: int = 32 * MIB
     """Proposals past this are refused with Busy `raft.uncommitted_full`."""
     apply_bytes_max: int = 16 * MIB
@@ -35,13 +33,13 @@ class NodeOptions:
     lease_reads: bool = False
     """Answer reads within a lease instead of after a round of heartbeats: trusts clocks, see `lease.py`."""
     thrifty_appends: bool = False
-    """Feed only the quickest majority at once, and the other voters once a tick: see `thrift.py`."""
+    """Replicates immediately to the fastest majority only, and to other voters once per tick (`thrift.py`)."""
     thrifty_reads: bool = False
-    """Have reads confirmed by as few voters as will do: see `thrift.py` and `read.py`."""
+    """Confirms reads with the fewest voters needed (`thrift.py` and `read.py`)."""
     caught_up_entries: int = 64
     """A learner this close to the leader's commit index may be promoted (thesis 4.2.1)."""
     relay_above: int = 50
-    """In a group of more members than this, learners feed each other by a tree: see `relay.py`."""
+    """In groups with more members than this, learners relay the log through a tree (`relay.py`)."""
     relay_fan_out: int = 16
 
     def __post_init__(self) -> None:
