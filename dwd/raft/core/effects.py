@@ -35,7 +35,7 @@ class Accepted:
 
 @frozen
 class Refused:
-    """The proposal is in no log. NotLeader, Busy, or Conflict (a configuration change is in flight)."""
+    """The proposal was not appended, due to NotLeader, Busy, or Conflict (a configuration change is in flight)."""
 
     proposal: ProposalId
     error: DwError

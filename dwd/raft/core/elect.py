@@ -183,7 +183,7 @@ def _request_votes(state: State, term: Term, *, pre: bool, transfer: bool = Fals
 
 
 def count_votes(state: State) -> None:
-    """Count the votes there are and act once they decide. While joint both halves have to be won (thesis 4.3)."""
+    """Counts the votes and acts on a certain result. A joint configuration needs both majorities (thesis 4.3)."""
     halves = state.configurations.halves
     if all(_is_won(state, half) for half in halves):
         if state.role is Role.PRE_CANDIDATE:

@@ -170,7 +170,7 @@ class Node:
 
     @property
     def hears_of_others(self) -> bool:
-        """Whether this replica has a part in a relay tree, where messages tell of more replicas than their senders."""
+        """Whether this replica is in a relay tree, where messages also report on other replicas."""
         return self._state.tree is not None or self._state.in_tree
 
     def hurry(self) -> None:
@@ -241,7 +241,7 @@ class Node:
         check(self._state)
 
     def may_rest(self, away: Collection[ReplicaId]) -> bool:
-        """Whether, on the leader, nothing is under way and everybody but those `away` has applied all of the log."""
+        """Returns whether the leader may quiesce: it is idle, and all peers not `away` have the whole log."""
         return quiescence.may_quiesce(self._state, away)
 
     def may_rest_behind(self, leader: ReplicaId, term: Term, index: LogIndex) -> bool:

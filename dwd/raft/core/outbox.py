@@ -1,8 +1,8 @@
-"""Gathers what the rules want done until the shell takes it, and remembers which writes are under way.
+"""Buffers the core's output until the host takes it, and tracks the writes in flight.
 
-A vote and a candidacy are written twice, in two batches of the log, before they are spoken of: the log's recovery may
-have to cut its last batch without knowing whether it had been synced, and what can be cut there
-must never be a promise others rely on. Acknowledged entries can be fetched again; a vote cannot (`unverified_tail`).
+A vote or candidacy is written twice, in separate log batches, before it is sent. Recovery may truncate the last batch
+without knowing whether it was synced, so that batch must not hold a promise's only copy. Acknowledged entries can be
+fetched again, but a vote cannot (`unverified_tail`).
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ DROPPED_MAX = 64
 
 @dataclass(slots=True, kw_only=True)
 class PendingWrite:
-    """One write the shell has taken and not reported. `last` falls when the log is cut below it meanwhile."""
+    """A write that the host has not yet reported durable. Truncating the log lowers `last`."""
 
     write: WriteId
     term: Term
@@ -46,7 +46,7 @@ class Outbox:
     tail_confirmed: bool = False
     dropped: dict[tuple[Refusal, ReplicaId], int] = field(default_factory=dict)
     soft_state: SoftState | None = None
-    """The one last published."""
+    """The soft state that was last published."""
     writes: deque[PendingWrite] = field(default_factory=deque)
     last_write: WriteId = ZERO_WRITE
     durable_term: Term = ZERO_TERM
@@ -70,13 +70,13 @@ class Outbox:
         )
 
     def drop(self, refusal: Refusal, source: ReplicaId) -> None:
-        """Note that a message was not looked at. Senders past DROPPED_MAX share a line."""
+        """Counts a dropped message. Senders beyond DROPPED_MAX share one counter."""
         key = (refusal, source)
         if key not in self.dropped and len(self.dropped) >= DROPPED_MAX:
             key = (refusal, NO_REPLICA)
         self.dropped[key] = self.dropped.get(key, 0) + 1
 
     def clip_writes(self, last: int) -> None:
-        """Note that the log was cut after `last`: writes under way prove nothing above it."""
+        """Caps pending writes at `last` after a truncation, so they cannot mark later indexes as durable."""
         for pending in self.writes:
             pending.last = LogIndex(min(pending.last, last))

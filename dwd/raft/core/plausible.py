@@ -1,7 +1,7 @@
-"""Whether a message can be meant: what no correct replica would send is dropped and counted, not believed.
+"""Validates incoming messages. Those that no correct replica would send are dropped and counted.
 
-A peer is authenticated, not infallible: bad memory or a bad release must not make this replica allocate without bound,
-run its term to the end of its range, or stop with a broken invariant that is not its own.
+An authenticated peer can still have faulty memory or a buggy release. Its messages must not cause unbounded allocation,
+overflow the term, or trip this replica's invariants.
 """
 
 from __future__ import annotations
@@ -36,23 +36,23 @@ class Refusal(StrEnum):
     MISDIRECTED = "misdirected"
     """It is meant for another replica, comes from this one, or comes to a voter from a relay."""
     STALE = "stale"
-    """Its term is over."""
+    """It is from an earlier term."""
     STRANGER = "stranger"
-    """Its sender is no member and has nothing to say here."""
+    """Its sender is not a member."""
     IMPLAUSIBLE = "implausible"
     """No correct replica sends this."""
 
 
 def is_plausible(message: Message, term: int) -> bool:
-    """Whether such a message can be: `term` is the receiver's, and no term jumps far."""
-    return 0 <= message.term <= term + TERM_JUMP_MAX and _CHECKS.get(type(message), _anything)(message)
+    """Returns whether the message's fields are valid, and its term is not too far ahead of the local `term`."""
+    return 0 <= message.term <= term + TERM_JUMP_MAX and _CHECKS.get(type(message), _accept_any)(message)
 
 
-def _anything(_: Message) -> bool:
+def _accept_any(_: Message) -> bool:
     return True
 
 
-def _append(append: Append) -> bool:
+def _is_valid_append(append: Append) -> bool:
     if not 0 <= append.previous_index < INDEX_MAX or not 0 <= append.previous_term <= append.term:
         return False
     entries = append.entries
@@ -60,15 +60,13 @@ def _append(append: Append) -> bool:
         len(entries) <= ENTRIES_MAX
         and entries[0].index == append.previous_index + 1
         and entries[-1].index == append.previous_index + len(entries)
-        and _terms_rise(append)
+        and _are_terms_ordered(append)
         and sum([len(entry.payload) for entry in entries]) <= ENTRIES_BYTES_MAX
     )
 
 
-def _terms_rise(append: Append) -> bool:
-    """Whether terms rise from the entry before to the last, and to the sender's own. Nearly always all entries are of
-    one.
-    """
+def _are_terms_ordered(append: Append) -> bool:
+    """Returns whether terms never decrease from `previous_term`, through the entries, to the sender's term."""
     term = append.previous_term
     first, last = append.entries[0].term, append.entries[-1].term
     if not term <= first <= last <= append.term:
@@ -83,7 +81,7 @@ def _terms_rise(append: Append) -> bool:
 
 
 _CHECKS: dict[type, Callable[[Any], bool]] = {
-    Append: _append,
+    Append: _is_valid_append,
     VoteRequest: lambda m: 0 <= m.last_index < INDEX_MAX and 0 <= m.last_term <= m.term,
     AppendReply: lambda m: 0 <= m.match < INDEX_MAX and 0 <= m.hint_index < INDEX_MAX,
     Heartbeat: lambda m: 0 <= m.commit < INDEX_MAX and m.round >= 0 and 0 <= m.fan_out <= MEMBERS_MAX,

@@ -1,4 +1,4 @@
-"""What a leader believes of one peer, and how much it may send it.
+"""Tracks a peer's replication progress, and limits how much the leader sends to it.
 
 Invariants: match < next. PROBE has at most one Append out, REPLICATE as many as the bounds allow, SNAPSHOT none.
 Source: Ongaro & Ousterhout 2014, figure 2 (nextIndex, matchIndex); thesis 10.2.1 (pipelining).
@@ -13,8 +13,9 @@ from dwd.raft.core.options import NodeOptions
 from dwd.raft.core.status import ProgressState
 
 STALLED_ROUNDS_MAX = 2
-"""Ticks in which a peer answered a heartbeat without any progress of Appends in flight, after which one of them counts
-as lost. Rounds of reads bring many answers a tick, and say nothing about time."""
+"""An Append counts as lost after this many ticks in which the peer answers heartbeats but makes no progress. Ticks are
+counted instead of replies, because reads cause many replies per tick.
+"""
 
 
 class Progress:
@@ -42,7 +43,7 @@ class Progress:
         self.next: LogIndex = following
         self.state = ProgressState.PROBE
         self.paused = False
-        """A probe is out."""
+        """A probe is in flight."""
         self.fetching = False
         """Entries for it are being read from the log store."""
         self.inflight: deque[tuple[LogIndex, int]] = deque()
@@ -55,22 +56,23 @@ class Progress:
         self.promised_round = 0
         """The last round whose answer promised to vote for nobody else."""
         self.silent_ticks = 0
-        """Since it last answered."""
+        """Ticks since the peer last replied."""
         self.reluctant = False
-        """It said that it should not lead for now."""
+        """The peer reported that it should not lead for now."""
         self.spared = False
-        """The last commit did not need it (`thrift.py`)."""
+        """The last commit did not need this peer, so its appends may be delayed (`thrift.py`)."""
         self.reading = False
-        """It asked for a read in this interval of heartbeats, so somebody there waits for entries."""
+        """The peer requested a read in this heartbeat interval, so it needs entries promptly."""
 
     def answers(self, options: NodeOptions) -> bool:
-        """Whether the peer was heard of within the shortest election timeout, at any moment: not only since the last
-        look of check-quorum, when one that answers every heartbeat would count as silent until the next.
+        """Returns whether the peer replied within the minimum election timeout.
+
+        The window slides. A flag reset by check-quorum would make a healthy peer look silent until its next reply.
         """
         return self.silent_ticks <= options.election_ticks_min
 
     def unheard(self, options: NodeOptions) -> None:
-        """Believe nothing of what was heard of the peer so far."""
+        """Marks the peer as unresponsive until it replies again."""
         self.silent_ticks = options.election_ticks_min + 1
 
     def may_send(self, options: NodeOptions) -> bool:
@@ -81,7 +83,7 @@ class Progress:
         return len(self.inflight) < options.inflight_messages_max and self.inflight_bytes < options.inflight_bytes_max
 
     def sent(self, last: LogIndex, size: int) -> None:
-        """Note that an Append with entries up to `last` went out."""
+        """Records that an Append with entries up to `last` was sent."""
         if self.state is ProgressState.PROBE:
             self.paused = True
             return
@@ -90,7 +92,7 @@ class Progress:
         self.inflight_bytes += size
 
     def acknowledged(self, match: LogIndex) -> bool:
-        """Note that the peer has everything up to `match`; whether that is news."""
+        """Records that the peer has the log up to `match`. Returns whether its match index advanced."""
         while self.inflight and self.inflight[0][0] <= match:
             self.inflight_bytes -= self.inflight.popleft()[1]
         self.stalled_rounds = 0
@@ -101,7 +103,7 @@ class Progress:
         return True
 
     def probe(self, following: int) -> None:
-        """Go back to one Append at a time, starting at `following` or after what is known to match."""
+        """Switches to one Append at a time, starting at `following` but never at or before the match index."""
         self._enter(ProgressState.PROBE)
         self.next = LogIndex(max(following, self.match + 1))
 
@@ -113,7 +115,7 @@ class Progress:
         self._enter(ProgressState.SNAPSHOT)
 
     def forget(self) -> None:
-        """Count nothing that the peer ever acknowledged: it lost its log's tail."""
+        """Discards the peer's acknowledgments, because it lost its log tail."""
         self.match = LogIndex(0)
         self._enter(ProgressState.PROBE)
 

@@ -1,4 +1,4 @@
-"""Putting commands into the leader's log. Source: Ongaro & Ousterhout 2014, 5.3."""
+"""Appends commands to the leader's log. Source: Ongaro & Ousterhout 2014, 5.3."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from dwd.raft.core.types import Entry, EntryKind, ProposalId, Role
 
 
 def propose(state: State, items: Sequence[tuple[ProposalId, bytes]], *, unix_ms: int) -> None:
-    """Append each item at an index of its own, or refuse it; an oversized one is taken when nothing else waits."""
+    """Appends each item as one entry, or refuses it. An oversized item is accepted if nothing is uncommitted."""
     if state.role is not Role.LEADER:
         refuse(state, [proposal for proposal, _ in items], state.not_leader())
         return
@@ -24,30 +24,30 @@ def propose(state: State, items: Sequence[tuple[ProposalId, bytes]], *, unix_ms:
         return
     log, term = state.log, state.term
     index, stamp = log.last_index, max(stamp_of(unix_ms) - 1, log.last_stamp)
-    room = _room(state)
+    free_bytes = _compute_free_bytes(state)
     entries: list[Entry] = []
     accepted = state.outbox.accepted
-    for place, (proposal, payload) in enumerate(items):
+    for position, (proposal, payload) in enumerate(items):
         size = len(payload) + APPEND_OVERHEAD_BYTES
-        if size > room and (entries or state.uncommitted_bytes or room <= 0):
-            refuse(state, [proposal for proposal, _ in items[place:]], _full(state))
+        if size > free_bytes and (entries or state.uncommitted_bytes or free_bytes <= 0):
+            refuse(state, [proposal for proposal, _ in items[position:]], _make_full_error(state))
             break
-        room -= size
+        free_bytes -= size
         index, stamp = LogIndex(index + 1), Stamp(stamp + 1)
         entries.append(Entry(index=index, term=term, kind=EntryKind.COMMAND, stamp=stamp, payload=payload))
         accepted.append(Accepted(proposal=proposal, index=index, term=term))
-    take(state, entries, _room(state) - room)
+    take(state, entries, _compute_free_bytes(state) - free_bytes)
 
 
-def _room(state: State) -> int:
-    """Return how many bytes may be proposed: what is not committed is bounded, and what is not applied yet too."""
+def _compute_free_bytes(state: State) -> int:
+    """Returns how many more bytes may be proposed. Both uncommitted and unapplied entries are limited."""
     options = state.options
     backlog = state.log.cache_bytes - 2 * options.cache_bytes_max - options.apply_bytes_max
     return options.uncommitted_bytes_max - max(state.uncommitted_bytes, backlog)
 
 
 def take(state: State, entries: Sequence[Entry], size: int) -> None:
-    """Append to the own log; it is written and sent when the effects are taken."""
+    """Appends entries to the leader's log. The next effects write and replicate them."""
     if entries:
         state.append(entries)
         state.uncommitted_bytes += size
@@ -59,13 +59,13 @@ def refuse(state: State, proposals: Sequence[ProposalId], error: DwError) -> Non
 
 
 def why_not_now(state: State) -> Busy | None:
-    """Return why nothing is taken now: leadership is being handed on (thesis 3.10), or this is a witness."""
+    """Returns the error for proposals during a leadership transfer (thesis 3.10) or on a witness, else None."""
     if state.transfer is None and not state.witness:
         return None
     return Busy(TRANSFERRING, "a leadership transfer is in progress", hint="try again", group=state.group)
 
 
-def _full(state: State) -> Busy:
+def _make_full_error(state: State) -> Busy:
     return Busy(
         UNCOMMITTED_FULL,
         f"{format_bytes(state.uncommitted_bytes)} of commands are waiting to be committed",

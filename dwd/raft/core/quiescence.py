@@ -29,7 +29,7 @@ def may_quiesce(state: State, away: Collection[ReplicaId]) -> bool:
     reads = state.leader_reads
     if (
         state.role is not Role.LEADER
-        or not _settled(state)
+        or not _is_idle(state)
         or state.commit < state.term_start
         or state.configurations.index > state.commit
         or state.configuration.is_joint
@@ -54,7 +54,7 @@ def may_quiesce_behind(state: State, leader: ReplicaId, term: Term, index: LogIn
         and state.leader == leader
         and state.term == term
         and state.log.last_index == index
-        and _settled(state)
+        and _is_idle(state)
         and state.offer is None
         and not state.peer_reads.waiting
         and not state.peer_reads.joined
@@ -62,7 +62,7 @@ def may_quiesce_behind(state: State, leader: ReplicaId, term: Term, index: LogIn
 
 
 def is_steady(state: State) -> bool:
-    """Returns whether this replica needs ticks only for heartbeats and reads: its group is led, whole and in step."""
+    """Returns whether ticks are needed only for heartbeats and reads, because the group is healthy and in sync."""
     last, silence_max = state.log.last_index, 2 * state.options.heartbeat_ticks
     if not state.commit == state.applied == state.log.stable == last or not state.may_lead:
         return False
@@ -75,7 +75,7 @@ def is_steady(state: State) -> bool:
     )
 
 
-def _settled(state: State) -> bool:
+def _is_idle(state: State) -> bool:
     """Returns whether the whole log is durable, committed and applied, and no work is pending."""
     last = state.log.last_index
     return (

@@ -1,4 +1,4 @@
-"""Counting: how many are a majority, and what a majority has. Pure functions over numbers.
+"""Pure functions for quorum arithmetic.
 
 A joint configuration has two halves, the voters of the new and of the old configuration; what is decided needs a
 majority of each. An ordinary one has a single half.
@@ -17,21 +17,21 @@ Half = tuple[ReplicaId, ...]
 
 
 def majority(voters: int) -> int:
-    """Return the smallest number such that any two sets of that size share a member."""
+    """Returns the smallest number such that any two sets of that size share a member."""
     return voters // 2 + 1
 
 
 def agreed_index(matches: Iterable[int]) -> LogIndex:
-    """Return the highest index that a majority of `matches` (one a voter) has reached; 0 without voters."""
+    """Returns the highest index that a majority has reached, given one match index per voter, or 0 if empty."""
     ordered = sorted(matches, reverse=True)
     return LogIndex(ordered[majority(len(ordered)) - 1] if ordered else 0)
 
 
 def jointly_agreed(halves: Iterable[Half], match: Callable[[ReplicaId], int]) -> LogIndex:
-    """Return the highest number that a majority of every half has reached."""
+    """Returns the highest number that a majority of every half has reached."""
     return min(agreed_index(map(match, half)) for half in halves)
 
 
 def holds_majority(halves: Iterable[Half], has: Callable[[ReplicaId], bool]) -> bool:
-    """Whether a majority of every half `has` it. Never without voters."""
+    """Returns whether `has` is true for a majority of every voter set. An empty set has no majority."""
     return all(sum(map(has, half)) >= majority(len(half)) for half in halves)

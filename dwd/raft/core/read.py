@@ -1,17 +1,18 @@
-"""Linearizable reads without writing: ReadIndex.
+"""Implements ReadIndex: linearizable reads that do not write to the log.
 
-A leader answers with its commit index of the moment a round of heartbeats began, once a majority has answered that
-round: so it still led after the read arrived, and nothing can have been committed elsewhere. A read joins only a round
-begun after it arrived; the next round takes all who came meanwhile. Before an entry of the own term is committed the
-leader does not know what is (thesis 6.4 step 1): reads wait for it. Followers and learners ask the leader.
+The leader notes its commit index, sends a round of heartbeats, and returns that index once a majority replies. This
+proves that it was still leader after the read arrived. A read therefore joins only a round that starts after its
+arrival. Reads wait until an entry of the current term is committed, since the commit index may be stale before (thesis
+6.4 step 1). Followers and learners ask the leader.
 
-With `thrifty_reads` a voter's request counts as its answer, for that read alone: it was sent in this term after the
-read arrived, so its sender had voted in no later one by then. Of three voters, a follower's read needs no round.
+With `thrifty_reads`, a voter's request counts as its heartbeat reply for that read only. The request was sent in this
+term after the read arrived, so its sender had not voted in a later term. With three voters, a follower's read needs no
+round.
 
-A learner in a relay tree asks its relay, whose next request carries that read too. For others a relay asks at most once
-a tick, so the leader gets the same number of requests however many learners read.
+A learner in a relay tree asks its relay, which batches the read into its next request. A relay forwards others' reads
+at most once per tick, so the leader's load does not grow with the number of learners.
 
-Within a lease, if that option is on, the round is skipped (`lease.py`). A witness serves nothing.
+A valid lease skips the round (`lease.py`). A witness serves no reads.
 
 Source: Ongaro's thesis, 6.4.
 """
@@ -34,23 +35,23 @@ SLOW_LEADER_TIMEOUTS = 4
 
 
 def read_index(state: State, read: ReadId) -> None:
-    """Begin a read of this node."""
-    own = WaitingRead(state.replica, read, LogIndex(0))
+    """Starts a local read."""
+    local_read = WaitingRead(state.replica, read, LogIndex(0))
     if state.witness:
         _refuse(
             state,
-            (own,),
+            (local_read,),
             Unavailable("raft.witness", "a witness stores no data and cannot serve reads", hint="use another node"),
         )
     elif state.role is Role.LEADER:
-        _wait(state, own)
+        _wait(state, local_read)
     elif state.leader == NO_REPLICA:
-        _refuse(state, (own,), state.not_leader())
+        _refuse(state, (local_read,), state.not_leader())
     else:
-        _pass_on(state, own)
+        _pass_on(state, local_read)
 
 
-def _full() -> Busy:
+def _make_full_error() -> Busy:
     return Busy("raft.reads_full", "too many reads are waiting for a read index", hint="try again")
 
 
@@ -68,7 +69,7 @@ def _refuse(state: State, reads: Iterable[WaitingRead], error: DwError) -> None:
 def receive_read_request(state: State, request: ReadRequest) -> None:
     """Begins a read for a follower or learner, or the confirmation of its log (`unverified_tail`)."""
     if state.role is not Role.LEADER or request.source not in state.progress:
-        _receive_elsewhere(state, request)
+        _receive_relayed_request(state, request)
         return
     index_min = LogIndex(0)
     if state.witness and not request.doubtful:
@@ -86,8 +87,8 @@ def receive_read_request(state: State, request: ReadRequest) -> None:
     _wait(state, WaitingRead(request.source, request.read, index_min))
 
 
-def _receive_elsewhere(state: State, request: ReadRequest) -> None:
-    """Take a read that did not go from a peer to the leader that feeds it. That is right only in a relay tree."""
+def _receive_relayed_request(state: State, request: ReadRequest) -> None:
+    """Handles a request that did not come to the leader from a direct peer. Only relay trees allow that."""
     waiting = WaitingRead(request.source, request.read, LogIndex(0))
     if state.tree is None or request.doubtful or state.witness or request.source not in state.configurations.members:
         _reply(state, waiting, LogIndex(0), refused=True)
@@ -116,14 +117,14 @@ def _wait(state: State, waiting: WaitingRead) -> None:
         _answer(state, waiting, state.commit)
         return
     if len(reads.waiting) + len(reads.joined) >= state.options.pending_reads_max:
-        _refuse(state, (waiting,), _full())
+        _refuse(state, (waiting,), _make_full_error())
         return
     reads.waiting.append(waiting)
     begin_round(state)
 
 
 def begin_round(state: State) -> None:
-    """Start a round for all that wait, unless one is under way or nothing of this term is committed."""
+    """Starts a round for the waiting reads, unless one is running or nothing is committed in this term."""
     reads = state.leader_reads
     if reads.joined or not reads.waiting or state.commit < state.term_start:
         return
@@ -133,7 +134,7 @@ def begin_round(state: State) -> None:
     reads.round_index = state.commit
     reads.round_ticks = 0
     if state.options.thrifty_reads:
-        reads.askers = sorted({_asker(state, waiting) for waiting in reads.joined})
+        reads.askers = sorted({_get_confirming_replica(state, waiting) for waiting in reads.joined})
         send_heartbeats_to(state, thrift.whom_to_ask(state))
     else:
         reads.askers = [state.replica]
@@ -141,13 +142,13 @@ def begin_round(state: State) -> None:
     settle_round(state)
 
 
-def _asker(state: State, waiting: WaitingRead) -> ReplicaId:
-    """Return who confirms the leader by asking for this read. A replica cannot help to vouch for its own tail."""
+def _get_confirming_replica(state: State, waiting: WaitingRead) -> ReplicaId:
+    """Returns the replica whose request counts as confirming the leader. One with an unverified tail does not count."""
     return state.replica if waiting.index_min else waiting.source
 
 
 def widen_round(state: State) -> None:
-    """Ask all who have not answered the open round, for one of those who were chosen may be slow or gone."""
+    """Sends the open round to all peers that have not replied, in case a chosen one is slow or down."""
     reads = state.leader_reads
     if reads.joined and state.options.thrifty_reads:
         late = [peer for peer, progress in state.progress.items() if progress.acked_round < reads.joined_round]
@@ -156,7 +157,7 @@ def widen_round(state: State) -> None:
 
 
 def settle_round(state: State) -> None:
-    """Answer those whose round a majority has acknowledged, and begin the next."""
+    """Answers the current round's reads once a majority has acknowledged it, and starts the next round."""
     reads = state.leader_reads
     answered = [peer for peer, progress in state.progress.items() if progress.acked_round >= reads.joined_round]
     if not reads.joined or not all(thrift.confirm(state, asker, answered) for asker in reads.askers):
@@ -175,8 +176,9 @@ def _answer(state: State, waiting: WaitingRead, index: LogIndex) -> None:
 
 
 def tick_leader(state: State) -> None:
-    """A round may outlast an election timeout. Without a majority the leader steps down anyway, and with a slow one,
-    giving up would throw every answer away.
+    """Fails the waiting reads after several election timeouts.
+
+    One timeout would discard every reply from a slow majority. Without a majority, the leader steps down anyway.
     """
     reads = state.leader_reads
     if reads.joined or reads.waiting:
@@ -186,7 +188,7 @@ def tick_leader(state: State) -> None:
 
 
 def refuse_leader_reads(state: State) -> None:
-    """Refuse all reads that wait: no majority answers, or this replica leads no more."""
+    """Refuses all waiting reads, because no majority replies or this replica is no longer leader."""
     reads = state.leader_reads
     error = Unavailable("raft.read_unconfirmed", "no majority confirmed the leader", hint="try again")
     _refuse(state, (*reads.joined, *reads.waiting), error)
@@ -199,17 +201,17 @@ def refuse_leader_reads(state: State) -> None:
 def _pass_on(state: State, waiting: WaitingRead) -> None:
     reads = state.peer_reads
     if len(reads.waiting) + len(reads.joined) >= state.options.pending_reads_max:
-        _refuse(state, (waiting,), _full())
+        _refuse(state, (waiting,), _make_full_error())
     else:
         reads.waiting.append(waiting)
-        _request(state)
+        _start_request(state)
 
 
-def _request(state: State) -> None:
-    """Send one request for all that wait, unless one is under way.
+def _start_request(state: State) -> None:
+    """Sends one request for all waiting reads, unless one is in flight.
 
-    A request for others alone gets an id of its own. They repeat theirs, and a late answer to an earlier request of
-    that id would be taken for reads that arrived since.
+    A request with only relayed reads gets a fresh ID. Learners reuse their IDs on retry, so a late reply could
+    otherwise answer reads that arrived after it.
     """
     reads = state.peer_reads
     if reads.joined or not reads.waiting:
@@ -240,23 +242,23 @@ def receive_read_reply(state: State, reply: ReadReply) -> None:
     if reply.refused:
         _refuse(state, joined, Unavailable("raft.read_unconfirmed", "the leader could not confirm its leadership"))
     else:
-        # The leader has committed up to there, and the log equals its own up to `verified`: no need to wait for news.
+        # The read index is committed, and this log matches the leader's up to `verified`, so commit now.
         state.commit_to(min(reply.index, state.verified))
         reads.told = reply.index
         for waiting in joined:
             _answer(state, waiting, reply.index)
-    _request(state)
+    _start_request(state)
 
 
 def tick_peer(state: State) -> None:
-    """Ask again with the same id, for requests and answers get lost; give up after an election timeout.
+    """Resends the request with the same ID in case it was lost, and gives up after an election timeout.
 
-    A leader that is heard gets longer. If it is only slow, giving up would throw every one of its answers away.
+    A leader that still sends heartbeats gets longer. Otherwise every reply from a slow leader would be discarded.
     """
     reads = state.peer_reads
     reads.asked_lately = False
     if reads.request is None:
-        _request(state)
+        _start_request(state)
         return
     reads.request_ticks += 1
     timeout = state.options.election_ticks_min
@@ -268,7 +270,7 @@ def tick_peer(state: State) -> None:
 
 
 def leader_changed(state: State) -> None:
-    """Refuse the reads that wait for a leader that answers no more."""
+    """Refuses the reads that are waiting for a former or unresponsive leader."""
     reads = state.peer_reads
     if reads.joined or reads.waiting:
         error = Unavailable("raft.leader_changed", "the leader changed or is not responding", hint="try again")

@@ -1,4 +1,4 @@
-"""A leader sends entries.
+"""Handles an Append on a follower or learner.
 
 Source: Ongaro & Ousterhout 2014, figure 2 (AppendEntries), 5.3; conflicts are answered with the last position at or
 before them whose term is not above the leader's, so that a whole term is skipped at a time (5.3 end).
@@ -18,7 +18,7 @@ def receive_append(state: State, append: Append) -> None:
     state.timers.election = 0
     log, entries = state.log, append.entries
     if append.previous_index < state.commit:
-        # Stale or resent: what is committed here equals what any leader has (5.4), so say that much.
+        # Stale or resent: what is committed here equals what any leader has (5.4), so acknowledge that.
         unverified_tail.acknowledge(state, state.commit)
         return
     if log.term_of(append.previous_index) != append.previous_term:
@@ -37,20 +37,20 @@ def receive_append(state: State, append: Append) -> None:
         return
     last = LogIndex(append.previous_index + len(entries))
     if entries:
-        _take(state, entries)
+        _merge_entries(state, entries)
     unverified_tail.acknowledge(state, last)
     state.commit_to(min(max(append.commit, state.peer_reads.told), last))
 
 
-def _take(state: State, entries: tuple[Entry, ...]) -> None:
-    """Append what is new, first dropping what conflicts (figure 2, AppendEntries 3 and 4)."""
+def _merge_entries(state: State, entries: tuple[Entry, ...]) -> None:
+    """Truncates any conflicting entries, then appends the new ones (figure 2, AppendEntries 3 and 4)."""
     log = state.log
     overlap = min(log.last_index - entries[0].index + 1, len(entries))
-    for place in range(overlap):
-        entry = entries[place]
+    for offset in range(overlap):
+        entry = entries[offset]
         if log.term_of(entry.index) != entry.term:
             state.truncate_after(entry.index - 1)
-            state.append(entries[place:])
+            state.append(entries[offset:])
             return
         if not log.may_equal(entry):
             raise InvariantViolation("two entries of one term at one index (log matching)", index=entry.index)

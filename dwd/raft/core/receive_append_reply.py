@@ -1,4 +1,4 @@
-"""A follower tells how far it is. Source: Ongaro & Ousterhout 2014, figure 2 (Rules for leaders), 5.3."""
+"""Handles an AppendReply. Source: Ongaro & Ousterhout 2014, figure 2 (Rules for leaders), 5.3."""
 
 from __future__ import annotations
 
@@ -18,17 +18,17 @@ def receive_append_reply(state: State, reply: AppendReply) -> None:
         return
     state.feed = True
     if not reply.accepted:
-        _refused(state, progress, reply)
+        _handle_rejection(state, progress, reply)
         return
     progress.silent_ticks = 0
     leads = state.role is Role.LEADER
     if leads and reply.match > state.log.last_index:
         raise InvariantViolation("a follower has more of this term than its leader", match=reply.match)
-    news = progress.acknowledged(min(reply.match, state.feeds_up_to))  # a learner may be ahead of its relay
+    advanced = progress.acknowledged(min(reply.match, state.feeds_up_to))  # a learner may be ahead of its relay
     in_log = progress.match >= state.log.base.index
     if progress.state is ProgressState.PROBE or (progress.state is ProgressState.SNAPSHOT and in_log):
         progress.replicate()
-    if not (news and leads):
+    if not (advanced and leads):
         return
     if progress.match > state.commit:
         advance_commit(state)
@@ -37,13 +37,15 @@ def receive_append_reply(state: State, reply: AppendReply) -> None:
     transfer.advance(state)
 
 
-def _refused(state: State, progress: Progress, reply: AppendReply) -> None:
-    """Probe where both logs can agree. A replica with an unverified tail refuses too and says how far it is: it is
-    fed on from there, and asked again only at the next heartbeat once there is nothing new for it.
+def _handle_rejection(state: State, progress: Progress, reply: AppendReply) -> None:
+    """Probes at the last position where the logs can match.
+
+    A replica with an unverified tail also rejects, and reports its position. Replication continues from there. If that
+    position has not changed, the next probe waits for a heartbeat.
     """
     if progress.state is ProgressState.SNAPSHOT and reply.hint_index < state.log.base.index:
         return
     index, _ = state.log.last_at_or_below(reply.hint_index, reply.hint_term)
-    before = progress.next if progress.state is ProgressState.PROBE else 0
+    previous_probe = progress.next if progress.state is ProgressState.PROBE else 0
     progress.probe(min(index, state.feeds_up_to) + 1)
-    progress.paused = progress.next == before
+    progress.paused = progress.next == previous_probe

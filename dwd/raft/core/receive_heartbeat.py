@@ -1,4 +1,4 @@
-"""A leader says that it is alive, what is committed, and which round of reads it wants confirmed.
+"""Handles a heartbeat, which carries the leader's commit index and the read round to confirm.
 
 Source: Ongaro & Ousterhout 2014, 5.2; thesis 6.4. Heartbeats carry no entries, so a full append stream cannot make a
 leader look dead.

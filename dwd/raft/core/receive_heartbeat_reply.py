@@ -1,4 +1,4 @@
-"""A peer is alive, and still follows. Source: thesis 6.2 (check-quorum), 6.4 (rounds of reads)."""
+"""Handles a HeartbeatReply. Source: thesis 6.2 (check-quorum), 6.4 (rounds of reads)."""
 
 from __future__ import annotations
 
@@ -13,15 +13,13 @@ from dwd.raft.core.types import Role
 
 
 def receive_heartbeat_reply(state: State, reply: HeartbeatReply) -> None:
-    """Count an answer for its round. It is also the clock for what may be lost: probes, Appends in flight, snapshot
-    offers.
-    """
+    """Counts the reply toward its read round, and retries probes, Appends and snapshot offers that may be lost."""
     progress = state.progress.get(reply.source)
     if progress is None:
         return
     state.feed = True
     if reply.round == 0:
-        # Its tail is unverified: an acknowledgement from before may have come after its request to forget it.
+        # Its tail is unverified: an old acknowledgment may have arrived after its request to discard them.
         progress.forget()
         return
     progress.silent_ticks = 0
@@ -32,13 +30,13 @@ def receive_heartbeat_reply(state: State, reply: HeartbeatReply) -> None:
         state.leader_reads.quickest.append(reply.source)
     if reply.lease:
         progress.promised_round = max(progress.promised_round, reply.round)
-    _repeat_what_is_lost(state, reply.source, progress)
+    _retry_lost_messages(state, reply.source, progress)
     if state.role is Role.LEADER and reply.round > progress.acked_round:
         progress.acked_round = reply.round
         settle_round(state)
 
 
-def _repeat_what_is_lost(state: State, peer: ReplicaId, progress: Progress) -> None:
+def _retry_lost_messages(state: State, peer: ReplicaId, progress: Progress) -> None:
     if progress.state is ProgressState.SNAPSHOT:
         offer(state, peer)
     elif progress.state is ProgressState.PROBE:

@@ -1,4 +1,4 @@
-"""The leader asks this replica to take over: it stands at once, without asking first whether it would win.
+"""Handles TimeoutNow, with which the leader tells this replica to start an election without a pre-vote.
 
 Source: Ongaro's thesis, 3.10.
 """

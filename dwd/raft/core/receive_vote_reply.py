@@ -1,4 +1,7 @@
-"""A voter answers. Source: Ongaro & Ousterhout 2014, 5.2; a later term in a refusal is handled before (`step`)."""
+"""Handles a VoteReply. `step` has already handled any later term.
+
+Source: Ongaro & Ousterhout 2014, 5.2.
+"""
 
 from __future__ import annotations
 
@@ -9,14 +12,14 @@ from dwd.raft.core.types import Role
 
 
 def receive_vote_reply(state: State, reply: VoteReply) -> None:
-    """Count a vote that answers the present attempt: granted pre-votes name the term to be stood for."""
+    """Counts a vote if it belongs to the current campaign. A granted pre-vote carries the proposed term."""
     if reply.pre:
         expected = state.term + 1 if reply.granted else state.term
         if state.role is not Role.PRE_CANDIDATE or reply.term != expected:
             return
     elif state.role is not Role.CANDIDATE or reply.term != state.term:
         return
-    known = state.votes.get(reply.source)
-    if known is None or not known.granted:
+    previous = state.votes.get(reply.source)
+    if previous is None or not previous.granted:
         state.votes[reply.source] = reply
         count_votes(state)

@@ -1,9 +1,10 @@
-"""A candidate asks for this replica's vote, or whether it would get it.
+"""Handles a request for a vote or pre-vote.
 
-Source: Ongaro & Ousterhout 2014, figure 2 (RequestVote), 5.4.1; thesis 9.6 (pre-vote), 4.2.3 (who hears from a leader
-ignores candidates, so removed and partitioned replicas cannot disturb). A replica answers candidates that are not in
-its configuration: its configuration may be the older one (thesis 4.1). One whom the leader itself asked to stand is
-heard in any case (thesis 4.2.3).
+A replica with a live leader ignores candidates, so removed or partitioned replicas cannot disrupt the group. Leadership
+transfers are exempt (thesis 4.2.3). Candidates outside the local configuration are answered, because that configuration
+may be outdated (thesis 4.1).
+
+Source: Ongaro & Ousterhout 2014, figure 2 (RequestVote), 5.4.1; thesis 9.6 (pre-vote).
 """
 
 from __future__ import annotations
@@ -33,8 +34,8 @@ def receive_vote_request(state: State, request: VoteRequest) -> None:
         return
     if request.term > state.term:
         become_follower(state, request.term, NO_REPLICA)
-    free = state.vote in {NO_REPLICA, request.source} and state.leader == NO_REPLICA
-    if not (free and up_to_date):
+    may_vote = state.vote in {NO_REPLICA, request.source} and state.leader == NO_REPLICA
+    if not (may_vote and up_to_date):
         _answer(state, request, state.term, granted=False)
         return
     if state.vote == NO_REPLICA:
@@ -46,8 +47,9 @@ def receive_vote_request(state: State, request: VoteRequest) -> None:
 
 
 def _is_sticky(state: State) -> bool:
-    """Whether a leader is alive as far as this replica knows: itself (check-quorum bounds that), or one heard of
-    within the shortest election timeout.
+    """Returns whether this replica leads, or may have heard from a leader within the minimum election timeout.
+
+    Check-quorum limits how long an isolated leader believes that it leads.
     """
     if state.role is Role.LEADER or state.timers.quiet > 0:
         return True

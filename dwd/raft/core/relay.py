@@ -1,4 +1,5 @@
-"""Who feeds whom. A leader feeds all members; in a large group it feeds the voters and the top of a tree of learners.
+"""Decides which peers a replica replicates to. In a large group, the leader serves only the voters and the top of a
+tree of learners.
 
 A relay is a learner with children in that tree (`tree.py`). It feeds them by the rules of a leader (`replicate.py`,
 `snapshot.py`), in its leader's name, and gathers their reads into its own (`read.py`). It reports upwards who answers
@@ -20,41 +21,41 @@ from dwd.raft.core.tree import Tree
 from dwd.raft.core.types import NO_REPLICA, Role
 
 REPORTS_A_TIMEOUT = 3
-"""So many times in the shortest election timeout a relay is asked for its report, if heartbeats are that frequent."""
+"""How often a relay is asked to report per minimum election timeout, if heartbeats are frequent enough."""
 
 
 def arrange(state: State) -> None:
-    """Feed exactly those whom this replica should feed now."""
-    fan_out, leads = _fan_out(state), state.role is Role.LEADER
+    """Updates `state.progress` to hold exactly the peers that this replica should replicate to."""
+    fan_out, leads = _get_fan_out(state), state.role is Role.LEADER
     orphans: set[ReplicaId] = set()
     if fan_out:
         tree = state.tree = state.tree or Tree(NO_REPLICA if leads else state.leader)
         tree.shape(state.configuration, state.replica, fan_out)
         orphans.update(tree.orphans(state.options.election_ticks_min))
-        fed = orphans.union(tree.children, state.configurations.voters if leads else ())
+        targets = orphans.union(tree.children, state.configurations.voters if leads else ())
     else:
         state.tree = None
-        fed = set(state.configurations.members if leads else ())
-    state.progress = {replica: known for replica, known in state.progress.items() if replica in fed}
-    for replica in sorted(fed.difference(state.progress, {state.replica})):
+        targets = set(state.configurations.members if leads else ())
+    state.progress = {replica: tracked for replica, tracked in state.progress.items() if replica in targets}
+    for replica in sorted(targets.difference(state.progress, {state.replica})):
         progress = state.progress[replica] = Progress(LogIndex(state.feeds_up_to + 1))
         if replica in orphans or not leads:
             progress.unheard(state.options)
         state.feed = True
 
 
-def _fan_out(state: State) -> int:
-    """Return the fan-out of the tree that this replica is to feed its part of; 0 for none. The leader decides it."""
+def _get_fan_out(state: State) -> int:
+    """Returns the relay tree's fan-out, which the leader chooses, or 0 if this replica should not use a tree."""
     if state.role is Role.LEADER:
         large = state.may_relay and len(state.configurations.members) > state.options.relay_above
         return state.options.relay_fan_out if large else 0
-    sound = state.may_lead and not state.hindered and state.doubt is None
-    return state.fan_out if sound and state.leader != NO_REPLICA and state.in_tree else 0
+    healthy = state.may_lead and not state.hindered and state.doubt is None
+    return state.fan_out if healthy and state.leader != NO_REPLICA and state.in_tree else 0
 
 
 def tick(state: State) -> None:
-    """Begin or end feeding by the tree, and follow its changes."""
-    tree, fan_out = state.tree, _fan_out(state)
+    """Starts or stops relaying, and rebuilds the tree when the configuration or fan-out changes."""
+    tree, fan_out = state.tree, _get_fan_out(state)
     if tree is None:
         if fan_out:
             arrange(state)
@@ -65,7 +66,7 @@ def tick(state: State) -> None:
 
 
 def roll_call(state: State) -> bool:
-    """Whether the heartbeats that are about to go ask for reports. The last reports decide first who is fed."""
+    """Returns whether the next heartbeats request reports. If so, it first updates the replication targets."""
     tree = state.tree
     if tree is None or tree.ticks - tree.asked < state.options.election_ticks_min // REPORTS_A_TIMEOUT:
         return False
@@ -75,7 +76,7 @@ def roll_call(state: State) -> bool:
 
 
 def due_heartbeats(state: State) -> list[ReplicaId]:
-    """Return who gets a heartbeat. A silent orphan gets one in each election timeout: most are simply dead."""
+    """Returns the peers due a heartbeat. Silent orphans are usually dead, so they get one per election timeout."""
     tree, options = state.tree, state.options
     if tree is None:
         return list(state.progress)
@@ -89,14 +90,14 @@ def due_heartbeats(state: State) -> list[ReplicaId]:
 
 
 def report(state: State) -> Report:
-    """Return who answers below this relay, and how far each is."""
+    """Returns the responsive learners below this relay, with their match indexes."""
     if state.tree is None:
         return ()
-    found = {replica: match for replica in state.tree.distant if (match := reported(state, replica)) is not None}
-    found.update((replica, fed.match) for replica, fed in state.progress.items() if fed.answers(state.options))
-    return tuple(found.items())
+    matches = {replica: match for replica in state.tree.distant if (match := reported(state, replica)) is not None}
+    matches.update((replica, peer.match) for replica, peer in state.progress.items() if peer.answers(state.options))
+    return tuple(matches.items())
 
 
 def reported(state: State, replica: ReplicaId) -> LogIndex | None:
-    """Return how far a learner is that answers a relay further down; None if no report has named it lately."""
+    """Returns a relayed learner's match index, or None if no recent report names it."""
     return None if state.tree is None else state.tree.heard(replica, state.options.election_ticks_min)

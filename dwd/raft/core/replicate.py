@@ -1,4 +1,4 @@
-"""Feeding peers: entries as far as the bounds allow, the commit index when there is nothing else, heartbeats.
+"""Sends entries, commit index updates and heartbeats to peers, within the flow control limits.
 
 Source: Ongaro & Ousterhout 2014, 5.3; thesis 10.2.1 (Appends go out in parallel with the leader's own write, and are
 pipelined). A leader's term is always durable, so all of this leaves at once. A relay feeds by the same rules.
@@ -22,14 +22,14 @@ from dwd.raft.core.types import ZERO_INDEX, Entry, Role
 
 
 def feed_peers(state: State) -> None:
-    """Send every peer what it lacks. Called once when effects are taken, so that proposals share messages."""
+    """Sends each peer the entries that it lacks. It runs once per `take_effects`, so proposals are batched."""
     state.feed = False
     for replica, progress in state.progress.items():
         if not thrift.may_wait(state, progress):
-            _feed(state, replica, progress)
+            _replicate_to(state, replica, progress)
 
 
-def _feed(state: State, replica: ReplicaId, progress: Progress) -> None:
+def _replicate_to(state: State, replica: ReplicaId, progress: Progress) -> None:
     log, options, end = state.log, state.options, state.feeds_up_to
     while progress.may_send(options):
         if progress.next > end:
@@ -54,9 +54,7 @@ def _feed(state: State, replica: ReplicaId, progress: Progress) -> None:
 
 
 def _send_empty(state: State, replica: ReplicaId, progress: Progress) -> None:
-    """Send an Append without entries: a probe of where the logs agree, or the news of a commit when nothing later will
-    bring it.
-    """
+    """Sends an empty Append, either as a probe or to announce a commit that no later Append will carry."""
     commit = min(state.commit, progress.match)
     if progress.state is ProgressState.PROBE or (progress.commit_sent < commit and not progress.inflight):
         previous_term = state.log.term_of(progress.next - 1)
@@ -87,7 +85,7 @@ def _send(
 
 
 def fetched(state: State, target: ReplicaId, entries: Sequence[Entry]) -> None:
-    """Send entries that had left memory. The peer may have moved on meanwhile: then they are dropped."""
+    """Sends entries that were read back from the log store, unless the peer's next index has changed."""
     progress = state.progress.get(target)
     if progress is None or not progress.fetching:
         return
@@ -106,7 +104,7 @@ def fetched(state: State, target: ReplicaId, entries: Sequence[Entry]) -> None:
 
 
 def send_heartbeats(state: State) -> None:
-    """Send a heartbeat to every peer. The order of their answers tells who is quickest."""
+    """Sends the periodic heartbeats. The order of the replies shows which peers are fastest."""
     state.timers.heartbeat = 0
     state.leader_reads.quickest.clear()
     roll_call = relay.roll_call(state)
@@ -114,9 +112,9 @@ def send_heartbeats(state: State) -> None:
 
 
 def send_heartbeats_to(state: State, peers: Iterable[ReplicaId], *, roll_call: bool = False) -> None:
-    """Send a heartbeat to each of `peers`, which hears of no commit above what it is known to have."""
+    """Sends a heartbeat to each of `peers`, with the commit index capped at the peer's match index."""
     lease.sending(state)
-    held = _held(state)
+    held = _get_held_index(state)
     fan_out = 0 if state.tree is None else state.tree.fan_out
     for replica in peers:
         progress = state.progress[replica]
@@ -135,6 +133,6 @@ def send_heartbeats_to(state: State, peers: Iterable[ReplicaId], *, roll_call: b
         )
 
 
-def _held(state: State) -> LogIndex:
-    """Return what witnesses may forget."""
+def _get_held_index(state: State) -> LogIndex:
+    """Returns the index up to which witnesses may compact their logs."""
     return held_index(state) if state.configurations.witnesses and state.role is Role.LEADER else ZERO_INDEX

@@ -1,7 +1,8 @@
-"""Bringing a peer up to date that the log no longer reaches back to.
+"""Uses snapshots to catch up a peer that needs compacted entries.
 
-Source: Ongaro & Ousterhout 2014, section 7 and figure 13 (InstallSnapshot). Here the core only decides; the shell
-fetches the file in the background, then the install takes its place in the order of writes (`Effects`).
+The core only decides. The host fetches the file in the background, and installs it in write order (`Effects`).
+
+Source: Ongaro & Ousterhout 2014, section 7 and figure 13 (InstallSnapshot).
 """
 
 from __future__ import annotations
@@ -16,8 +17,9 @@ from dwd.raft.core.types import NO_REPLICA, Configuration, Role, SnapshotMeta
 
 
 def offer(state: State, target: ReplicaId) -> None:
-    """Offer the compacted position or anything later; the file's own position is what counts. A witness has no file, so
-    only another witness can take its offer.
+    """Offers a snapshot at the compacted position. The file may be newer, and then its own position applies.
+
+    A witness has no file, so it offers only to other witnesses.
     """
     if state.witness and target not in state.configurations.witnesses:
         return
@@ -26,7 +28,7 @@ def offer(state: State, target: ReplicaId) -> None:
 
 
 def receive_offer(state: State, message: SnapshotOffer) -> None:
-    """Have the offered snapshot fetched, unless the log has what it holds."""
+    """Asks the host to fetch the offered snapshot, unless the log already covers it."""
     state.timers.election = 0
     meta = message.snapshot
     if meta.index <= state.commit:
@@ -42,16 +44,14 @@ def receive_offer(state: State, message: SnapshotOffer) -> None:
 
 
 def _supersedes(new: SnapshotOffer, running: SnapshotOffer | None) -> bool:
-    """Whether to fetch `new` instead. Two relays may feed one learner: neither ends the other's transfer."""
+    """Returns whether `new` replaces the running transfer. One relay never cancels another's transfer."""
     if running is None:
         return True
     return running.snapshot.index < new.snapshot.index if running.source == new.source else new.leader == NO_REPLICA
 
 
 def fetched(state: State, meta: SnapshotMeta) -> None:
-    """Install the fetched file, if it is still wanted. Its position is committed, for a state machine holds nothing
-    else.
-    """
+    """Installs the fetched snapshot if it is still needed. A snapshot's position is always committed."""
     state.offer = None
     if state.role is Role.LEADER or meta.index <= state.commit:
         return
@@ -72,13 +72,14 @@ def fetched(state: State, meta: SnapshotMeta) -> None:
 
 
 def replaces(state: State, meta: SnapshotMeta) -> bool:
-    """Whether a state machine at `meta` may take the place of the one here, the log going on behind it as it is."""
+    """Returns whether a state machine at `meta` may replace the local one without changing the log."""
     return state.applied <= meta.index <= state.log.stable and state.log.term_of(meta.index) == meta.term
 
 
 def replaced(state: State, meta: SnapshotMeta) -> tuple[tuple[LogIndex, Configuration], ...]:
-    """Go on from a state machine that was replaced. Its position is committed, for a state machine holds nothing else.
-    Returns the configurations of the entries that need not be applied any more.
+    """Continues from a replaced state machine, whose position is always committed.
+
+    Returns the configurations among the skipped entries.
     """
     if not replaces(state, meta):
         raise InvariantViolation("the log does not continue from the state machine's position", index=meta.index)
@@ -90,7 +91,7 @@ def replaced(state: State, meta: SnapshotMeta) -> tuple[tuple[LogIndex, Configur
 
 
 def reported(state: State, replica: ReplicaId, *, ok: bool) -> None:
-    """Go on after a transfer ended: probe at once where the snapshot leaves off, or where the peer was before."""
+    """Resumes probing after a transfer: from the snapshot on success, otherwise from the match index."""
     progress = state.progress.get(replica)
     if progress is not None and progress.state is ProgressState.SNAPSHOT:
         progress.probe(state.log.base.index + 1 if ok else progress.match + 1)
@@ -98,7 +99,7 @@ def reported(state: State, replica: ReplicaId, *, ok: bool) -> None:
 
 
 def compacted(state: State, meta: SnapshotMeta) -> None:
-    """Forget the log up to `meta`, which goes away."""
+    """Discards the log up to `meta`. Raises InvariantViolation if that is unapplied or does not match the log."""
     if meta.index > state.applied:
         raise InvariantViolation(
             "the log would be compacted past the applied index", index=meta.index, applied=state.applied

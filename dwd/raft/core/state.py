@@ -1,6 +1,7 @@
-"""Everything one replica knows, in one mutable object that the rules of this package work on.
+"""The mutable state of one replica.
 
-The rules are functions over it, one module a message or decision; it only keeps its own parts in step with each other.
+The Raft rules are functions over it, with one module per message or decision. Its own methods only keep its fields
+consistent.
 """
 
 from __future__ import annotations
@@ -40,25 +41,25 @@ class UnverifiedTail:
     voted_term: Term = ZERO_TERM
     """The last term in which a vote was granted for the first time since this start."""
     request: ReadId | None = None
-    """The confirmation under way."""
+    """The confirmation request in flight."""
     request_ticks: int = 0
     confirm_at: LogIndex | None = None
-    """A leader of the present term vouched: the tail is verified once its log is matched up to here."""
+    """The index that the current leader confirmed. The tail is verified once the log matches up to it."""
 
 
 @dataclass(slots=True)
 class Transfer:
-    """A leader's handing over of leadership to `target`; see `transfer.py`."""
+    """A leadership transfer to `target` (`transfer.py`)."""
 
     target: ReplicaId
     ticks: int = 0
     asked: bool = False
-    """It was told to stand."""
+    """TimeoutNow was sent to the target."""
 
 
 @dataclass(slots=True)
 class Timers:
-    """Counts of ticks."""
+    """Timers, in ticks. `patience` is the current randomized election timeout."""
 
     election: int = 0
     patience: int = 0
@@ -66,9 +67,9 @@ class Timers:
     hurry: int = 0
     """While positive the leader is known to be gone: no stickiness, short election timeout."""
     gone: ReplicaId = NO_REPLICA
-    """The leader that was lost last: it is not waited for."""
+    """The most recently lost leader. Candidates do not wait for it to campaign first."""
     quiet: int = 0
-    """While positive this replica may have made a promise before it started: it votes for nobody (`lease.py`)."""
+    """While positive, this replica does not vote, since it may have granted a lease before restarting (`lease.py`)."""
     lateness: int = 0
     """It grows while ticks come late, and falls while they do not (`tick.py`)."""
 
@@ -91,53 +92,53 @@ class State:
     witness: bool = False
     """It has no state machine (`witness.py`)."""
     needed: bool = False
-    """Of a witness: a data voter cannot be elected without what this log has."""
+    """On a witness, whether a data voter needs entries from this log to win an election."""
     held: LogIndex = ZERO_INDEX
-    """Of a witness: enough data voters hold everything up to here, as the leader last said."""
+    """On a witness, the index that enough data voters have stored, according to the leader."""
     clock: Clock | None = None
-    """Read for leases alone."""
+    """Used only for leases."""
     role: Role = Role.FOLLOWER
     may_lead: bool = True
-    """The shell says no while this replica's state or clock cannot be trusted; its vote counts all the same."""
+    """False while the host distrusts this replica's state or clock. Its vote still counts."""
     leader: ReplicaId = NO_REPLICA
     feeder: ReplicaId = NO_REPLICA
-    """Who last spoke for that leader: the leader itself, or a relay. Answers and reads go there."""
+    """The upstream replica, either the leader or a relay. Replies and read requests go there."""
     may_relay: bool = True
-    """The shell says no while some member may run a release that knows no relays."""
+    """False while any member may run a release without relay support."""
     fan_out: int = 0
-    """Of the relay tree, as the last heartbeat told it."""
+    """The relay tree's fan-out, from the last heartbeat."""
     tree: Tree | None = None
-    """While this replica feeds its part of a relay tree (`relay.py`)."""
+    """The relay subtree that this replica replicates to, if any (`relay.py`)."""
     verified: LogIndex = ZERO_INDEX
-    """A follower's log equals its present leader's up to here, as far as it knows."""
+    """The last index at which this follower's log is known to match the current leader's."""
     handed_bytes: int = 0
     handed_sizes: list[tuple[LogIndex, int]] = field(default_factory=list)
     timers: Timers = field(default_factory=Timers)
     outbox: Outbox = field(default_factory=Outbox)
     votes: dict[ReplicaId, VoteReply] = field(default_factory=dict)
     sworn: frozenset[ReplicaId] = frozenset()
-    """Of a leader: doubtful replicas whose votes it won with."""
+    """On a leader, the replicas with unverified tails whose votes elected it."""
     progress: dict[ReplicaId, Progress] = field(default_factory=dict)
-    """The peers that this replica feeds. Of a leader: every other member, but for those whom relays feed."""
+    """The peers that this replica replicates to. On a leader, these are all members not served by a relay."""
     term_start: LogIndex = ZERO_INDEX
-    """Of a leader: its no-op; nothing is read and no configuration changed before that is committed."""
+    """The index of the leader's no-op. Reads and configuration changes wait until it is committed."""
     uncommitted_bytes: int = 0
     feed: bool = False
-    """Of a leader or relay: peers may have something to be sent."""
+    """On a leader or relay, whether there may be something to send to peers."""
     owed: LogIndex = ZERO_INDEX
-    """A leader sends the entries up to here also to the voters it spares (`thrift.py`)."""
+    """Entries up to this index are sent even to voters whose appends are delayed (`thrift.py`)."""
     raced_after: LogIndex = ZERO_INDEX
-    """A leader spares nobody until an entry after this one is committed."""
+    """The leader delays no appends until an entry after this index is committed."""
     leader_reads: LeaderReads = field(default_factory=LeaderReads)
     transfer: Transfer | None = None
     transfer_rest: int = 0
     """Ticks until this leader may hand over on its own initiative."""
     lease_barred: bool = False
-    """Somebody was asked to stand in this term: no lease of it holds any more."""
+    """TimeoutNow was sent in this term, which invalidates the term's leases."""
     hindered: bool = False
     """This node could not write at the last tick."""
     offer: SnapshotOffer | None = None
-    """The snapshot that the shell is fetching."""
+    """The snapshot that the host is fetching."""
     peer_reads: PeerReads = field(default_factory=PeerReads)
     checked_configuration: LogIndex | None = None
     checked_commit: LogIndex = ZERO_INDEX
@@ -154,23 +155,23 @@ class State:
 
     @property
     def feeds_up_to(self) -> LogIndex:
-        """Return the last index that peers get from here: a relay passes on only what is committed."""
+        """The last index that may be sent to peers. A relay forwards only committed entries."""
         return self.log.last_index if self.role is Role.LEADER else self.commit
 
     @property
     def speaks_for(self) -> ReplicaId:
-        """Return the leader in whose name a relay feeds; 0 on the leader."""
+        """The leader on whose behalf this relay replicates, or 0 on the leader."""
         return NO_REPLICA if self.tree is None else self.tree.leader
 
     def send(self, message: Message) -> None:
-        """Send as soon as the term it speaks for is durable, which it mostly is already."""
+        """Queues a message to be sent once the current term is durable, which it usually is already."""
         if self.outbox.durable_term >= self.term:
             self.outbox.now.append(message)
         else:
             self.outbox.durable.append(message)
 
     def send_durable(self, message: Message) -> None:
-        """Send once all that was decided up to now is durable."""
+        """Queues a message to be sent once all earlier state changes are durable."""
         self.outbox.durable.append(message)
 
     def set_term(self, term: Term, vote: ReplicaId) -> None:
@@ -183,7 +184,7 @@ class State:
         self.term, self.vote = term, vote
 
     def commit_to(self, index: int) -> None:
-        """Count everything up to `index` as committed."""
+        """Advances the commit index to `index`. It never decreases."""
         if index <= self.commit:
             return
         if index > self.log.last_index:
@@ -197,12 +198,12 @@ class State:
             self.feed = True
 
     def append(self, entries: Sequence[Entry]) -> None:
-        """Put entries at the end; configurations among them are in force at once (thesis 4.1)."""
+        """Appends entries. Configurations among them take effect immediately (thesis 4.1)."""
         self.log.append(entries)
         self.configurations.note(entries)
 
     def truncate_after(self, index: int) -> None:
-        """Drop a conflicting tail, and the configurations in it (thesis 4.1)."""
+        """Drops a conflicting tail, and the configurations in it (thesis 4.1)."""
         if index < self.commit:
             raise InvariantViolation("a committed entry would be replaced", commit=self.commit, after=index)
         if self.role is Role.LEADER:
@@ -214,10 +215,10 @@ class State:
 
     def not_leader(self) -> NotLeader:
         member = self.configuration.find(self.leader)
-        known = f"the leader is replica {self.leader:x}" if member else "the leader is unknown"
+        leader_text = f"the leader is replica {self.leader:x}" if member else "the leader is unknown"
         return NotLeader(
             "raft.not_leader",
-            f"this replica is not the leader of group {self.group}; {known}",
+            f"this replica is not the leader of group {self.group}; {leader_text}",
             leader_node=member.node if member else 0,
             group=self.group,
         )
@@ -241,7 +242,7 @@ def start(
     witness: bool,
     clock: Clock | None,
 ) -> State:
-    """Make a replica as it comes back from what is durable. Raises InvariantViolation when that contradicts itself."""
+    """Restores a replica from its durable state. Raises InvariantViolation if that state is inconsistent."""
     log = LogView(snapshot, entries)
     if not snapshot.index <= applied <= log.last_index:
         raise InvariantViolation(

@@ -1,4 +1,4 @@
-"""What a replica tells people and the membership reconciler about itself. Values only; nothing here decides."""
+"""The status that a replica reports to operators and the membership reconciler."""
 
 from __future__ import annotations
 
@@ -10,14 +10,14 @@ from dwd.raft.core.types import Configuration, Role
 
 
 class ProgressState(Enum):
-    """How the leader feeds one peer."""
+    """How the leader replicates to one peer."""
 
     PROBE = "probe"
     """Its match is not known: one Append at a time until an answer."""
     REPLICATE = "replicate"
     """Its match is known: Appends are pipelined."""
     SNAPSHOT = "snapshot"
-    """The log no longer reaches back to it: nothing is sent until it has the snapshot."""
+    """The peer needs compacted entries, so none are sent until it has a snapshot."""
 
 
 @frozen
@@ -27,13 +27,13 @@ class PeerStatus:
     match: LogIndex
     next: LogIndex
     answers: bool
-    """Whether it was heard of within the shortest election timeout."""
+    """Whether the peer replied within the minimum election timeout."""
     caught_up: bool
     """A learner that may be promoted now."""
     reluctant: bool
-    """It said that it would rather not lead."""
+    """The peer reported that it prefers not to lead."""
     relayed: bool = False
-    """A relay feeds it, and what is known of it comes from reports (`relay.py`)."""
+    """A relay replicates to this peer, so these values come from relay reports (`relay.py`)."""
 
 
 @frozen
@@ -51,19 +51,19 @@ class NodeStatus:
     """The first index the log still has."""
     last: LogIndex
     last_term: Term
-    """Of the entry at `last`."""
     configuration: Configuration
     configuration_index: LogIndex = LogIndex(0)
     configuration_pending: bool = False
     """The entry at `configuration_index` is not committed yet."""
     tail_doubt: bool
-    """The log lost its tail: the votes of this replica count only beside those of all voters, and it acknowledges
-    nothing until a leader has confirmed its log. A group where this lasts has lost its quorum (`unverified_tail`)."""
+    """The log tail is unverified. This replica's vote counts only in a unanimous election, and it acknowledges nothing
+    until a leader confirms its log. If this persists, the group has lost quorum (`unverified_tail`).
+    """
     uncommitted_bytes: int
     witness: bool
     held: LogIndex
-    """Of a witness: up to here its log may be compacted."""
+    """The index up to which a witness may compact its log."""
     transferring: ReplicaId
-    """To whom leadership is being handed, or 0."""
+    """The target of the running leadership transfer, or 0."""
     peers: tuple[PeerStatus, ...]
-    """Of a leader; empty otherwise."""
+    """Empty unless this replica is the leader."""

@@ -1,4 +1,4 @@
-"""A message from a peer: whose term counts, then the rule for its kind.
+"""Checks an incoming message's sender and term, then dispatches it to its handler.
 
 Source: Ongaro & Ousterhout 2014, 5.1 and figure 2 (Rules for servers: a later term makes a follower; a stale one is
 refused). Replies of strangers are dropped, so a removed replica's later term deposes nobody (thesis 4.2.3).
@@ -55,15 +55,15 @@ FromLeader = Append | Heartbeat | SnapshotOffer | TimeoutNow
 
 
 def step(state: State, message: Message) -> None:
-    refusal = _judge(state, message)
+    refusal = _admit(state, message)
     if refusal is not None:
         state.outbox.drop(refusal, message.source)
         return
     _RULES[type(message)](state, message)
 
 
-def _judge(state: State, message: Message) -> Refusal | None:
-    """Return why `message` is not looked at; else this replica is in its term afterwards, if it carries one."""
+def _admit(state: State, message: Message) -> Refusal | None:
+    """Returns the reason to drop `message`, or None. Adopts the sender's term where Raft requires it."""
     if message.target != state.replica or message.source == state.replica:
         return Refusal.MISDIRECTED
     if not is_plausible(message, state.term):
@@ -76,21 +76,22 @@ def _judge(state: State, message: Message) -> Refusal | None:
         return Refusal.STALE
     if isinstance(message, FromLeader):
         return _follow(state, message)
-    return _judge_reply(state, message)
+    return _admit_reply(state, message)
 
 
-def _judge_reply(state: State, message: Message) -> Refusal | None:
-    """Judge an answer: a later term of a member is entered; that of a stranger deposes nobody (thesis 4.2.3)."""
-    if message.source not in state.configurations.members and not _is_answered(state, message):
+def _admit_reply(state: State, message: Message) -> Refusal | None:
+    """Adopts a member's later term. Drops non-members' replies, so they cannot depose a leader (thesis 4.2.3)."""
+    if message.source not in state.configurations.members and not _is_allowed_from_non_member(state, message):
         return Refusal.STRANGER
-    if message.term > state.term and not _names_a_term(message):
+    if message.term > state.term and not _is_granted_pre_vote(message):
         become_follower(state, message.term, NO_REPLICA)
     return None
 
 
 def _follow(state: State, message: FromLeader) -> Refusal | None:
-    """Follow the leader who sent this, or in whose name a relay did: whoever is candidate in its term, or of an earlier
-    one, gives up. A relay may not know yet that a learner votes by now, or leads.
+    """Becomes a follower of the leader that sent this message, directly or through a relay.
+
+    Voters and the leader drop relayed messages. A relay may not know yet that its learner was promoted.
     """
     leader = message.source
     if not isinstance(message, TimeoutNow) and message.leader != NO_REPLICA:
@@ -108,7 +109,7 @@ def _follow(state: State, message: FromLeader) -> Refusal | None:
 
 
 def _refuse_stale(state: State, message: FromLeader) -> None:
-    """Let a leader that does not know it yet learn of the later term."""
+    """Tells a stale leader about the later term."""
     state.send(
         AppendReply(
             source=state.replica,
@@ -122,13 +123,11 @@ def _refuse_stale(state: State, message: FromLeader) -> None:
     )
 
 
-def _is_answered(state: State, message: Message) -> bool:
-    """Whether a message of a stranger gets an answer: a read of a replica that is no member any more, or not yet known
-    as one, is told so.
-    """
+def _is_allowed_from_non_member(state: State, message: Message) -> bool:
+    """Returns whether this is a current-term read request, which gets an explicit refusal instead of being dropped."""
     return isinstance(message, ReadRequest) and message.term == state.term
 
 
-def _names_a_term(message: Message) -> bool:
-    """Whether a message only names a term that is not there yet, as a granted pre-vote does (thesis 9.6)."""
+def _is_granted_pre_vote(message: Message) -> bool:
+    """Returns whether this is a granted pre-vote, whose term is only proposed (thesis 9.6)."""
     return isinstance(message, VoteReply) and message.pre and message.granted

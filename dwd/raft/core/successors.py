@@ -37,4 +37,4 @@ def successors(state: State, *, reluctant: bool = False) -> Iterator[tuple[Membe
 
 def furthest(found: Iterator[tuple[Member, Progress]]) -> Member | None:
     """Returns the member that can take over soonest: the one with the longest log, then the highest priority."""
-    return max(found, key=lambda heir: (heir[1].match, heir[0].priority, heir[0].replica), default=(None, None))[0]
+    return max(found, key=lambda pair: (pair[1].match, pair[0].priority, pair[0].replica), default=(None, None))[0]

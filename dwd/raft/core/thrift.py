@@ -1,15 +1,16 @@
-"""Speaking at once to the quickest majority only, because messages and syncs are what a commit and a read cost.
+"""Sends immediately only to the fastest majority, to save messages and syncs.
 
-**Appends.** A voter that the last commit did not need is spared: it gets its entries in one Append at the next tick.
-After each interval of heartbeats one Append goes to everybody, so that the quickest are found again. The news of a
-commit rides with the next entries, or waits for the tick too. A peer that serves reads is not spared.
+**Appends.** A voter that the last commit did not need is `spared`: it gets its entries in one Append at the next tick.
+After each heartbeat interval, one Append goes to all voters to find the fastest again. Commit index updates wait for
+the next entries or the next tick. A peer that serves reads is never delayed.
 
-**Reads.** A round asks the voters that were first to answer the last heartbeat to all. A round that is still open at
-the next tick asks everybody.
+**Reads.** A round asks the voters that first answered the last broadcast heartbeat. If it is still open at the next
+tick, it asks all of them.
 
-Invariant: this only delays messages, by a tick at most, as any network may.
-Source: the "thrifty" mode of Moraru, Andersen and Kaminsky, "There Is More Consensus in Egalitarian Parliaments",
-SOSP 2013.
+Invariant: this only delays messages, by at most one tick, as any network may.
+
+Source: the "thrifty" mode of Moraru, Andersen and Kaminsky, "There Is More Consensus in Egalitarian Parliaments", SOSP
+2013.
 """
 
 from __future__ import annotations
@@ -25,16 +26,17 @@ from dwd.raft.core.types import MemberRole
 
 
 def committed(state: State) -> None:
-    """Spare the voters that were not needed for the commit just made.
+    """Marks the voters that the latest commit did not need, so their appends can be delayed.
 
-    Learners are to catch up, and a voter of higher priority is to take over: neither is spared. Where there are
-    witnesses only they are, so that a data voter can follow a dead leader without their help. Nobody is spared
-    while the commit rests on a voter that would not stand: it would refuse its vote to all who know less.
+    Learners and higher-priority voters are never delayed, since they must catch up or take over. If the group has
+    witnesses, only they are delayed, so a data voter can replace a dead leader without their entries. No peer is
+    delayed while the commit depends on a voter that would not campaign. That voter would reject every candidate with a
+    shorter log.
     """
     if not state.options.thrifty_appends or state.commit <= state.raced_after:
         return
-    own = state.configuration.find(state.replica)
-    if own is None:
+    leader = state.configuration.find(state.replica)
+    if leader is None:
         return
     role = MemberRole.WITNESS if state.configurations.witnesses else MemberRole.VOTER
     peers = [(m, state.progress[m.replica]) for m in state.configuration.members if m.replica in state.progress]
@@ -45,15 +47,15 @@ def committed(state: State) -> None:
     )
     for member, progress in peers:
         behind = progress.match < state.commit
-        progress.spared = willing and behind and member.role is role and member.priority <= own.priority
+        progress.spared = willing and behind and member.role is role and member.priority <= leader.priority
 
 
 def may_wait(state: State, progress: Progress) -> bool:
-    """Whether what a peer lacks may wait: it is little, came since the last tick, and nobody needs it there."""
+    """Returns whether a peer's missing entries can wait: they are few, recent, and not needed for reads."""
     if not state.options.thrifty_appends or progress.state is not ProgressState.REPLICATE or state.speaks_for:
         return False
     log, due = state.log, max(state.owed, state.configurations.index)
-    if progress.next > log.last_index:  # it lacks only the news of a commit
+    if progress.next > log.last_index:  # it lacks only the new commit index
         return due < log.last_index
     return (
         progress.spared
@@ -65,14 +67,14 @@ def may_wait(state: State, progress: Progress) -> bool:
 
 
 def tick(state: State) -> None:
-    """Have the spared voters fed with all that the log holds now."""
+    """Schedules the whole current log for sending to the delayed voters."""
     if state.options.thrifty_appends and state.owed != state.log.last_index:
         state.owed = state.log.last_index
         state.feed = True
 
 
 def race(state: State) -> None:
-    """Spare nobody until an entry that is yet to come is committed."""
+    """Stops delaying appends until a future entry is committed, to find the fastest voters again."""
     state.raced_after = state.log.last_index
     for progress in state.progress.values():
         state.feed = state.feed or progress.spared
@@ -80,19 +82,21 @@ def race(state: State) -> None:
 
 
 def confirm(state: State, asker: ReplicaId, others: Collection[ReplicaId]) -> bool:
-    """Whether this leader, the replica that asked for a read, and `others` are a majority."""
+    """Returns whether this leader, the replica that requested a read, and `others` form a quorum."""
     own = state.replica
     return holds_majority(state.configurations.halves, lambda voter: voter in (own, asker) or voter in others)
 
 
 def whom_to_ask(state: State) -> list[ReplicaId]:
-    """Choose the quickest voters that can confirm the round of reads, or all peers if too few have answered lately."""
+    """Returns the fastest voters that can confirm the read round, or all peers if too few replied recently."""
     chosen: list[ReplicaId] = []
     voters = state.configurations.voters
     for asker in state.leader_reads.askers:
-        left = [peer for peer in state.leader_reads.quickest if peer != asker and peer in voters and peer not in chosen]
+        spare = [
+            peer for peer in state.leader_reads.quickest if peer != asker and peer in voters and peer not in chosen
+        ]
         while not confirm(state, asker, chosen):
-            if not left:
+            if not spare:
                 return list(state.progress)
-            chosen.append(left.pop(0))
+            chosen.append(spare.pop(0))
     return chosen
