@@ -1,4 +1,7 @@
-"""Time passing. Source: Ongaro & Ousterhout 2014, 5.2; thesis 6.2 (a leader without a majority steps down)."""
+"""Advances the election, heartbeat and check-quorum timers.
+
+Source: Ongaro & Ousterhout 2014, 5.2; thesis 6.2 (a leader without a majority steps down).
+"""
 
 from __future__ import annotations
 
@@ -10,16 +13,16 @@ from dwd.raft.core.state import State
 from dwd.raft.core.types import NO_REPLICA, Role
 
 HINDERED_PATIENCE = 3
-"""How many times longer a replica waits before it stands while it cannot write."""
+"""The election timeout multiplier for a replica that cannot write."""
 
 
 PROOF_HEARTBEATS = 2
-"""Within so many intervals of heartbeats a leader must hear of a majority after its process stood still."""
+"""After a process pause, a leader must hear from a majority within this many heartbeat intervals."""
 
 BUSY_PATIENCE = 3
-"""How many times longer a leader waits for a majority while its ticks keep coming late: answers wait in its queues."""
+"""The check-quorum timeout multiplier while ticks keep arriving late, because replies may be queued locally."""
 LATE_TICK, BUSY_LATENESS, LATENESS_MAX = 4, 10, 40
-"""Each late tick adds the first to `Timers.lateness`, and each other takes 1 away. One pause makes nobody busy."""
+"""A late tick adds LATE_TICK to `Timers.lateness`, and any other subtracts 1. One pause never counts as busy."""
 
 
 def tick(state: State, *, hindered: bool, missed: int) -> None:
@@ -43,7 +46,7 @@ def _tick_leader(state: State, *, hindered: bool) -> None:
         return
     timers.election += 1
     read.tick_leader(state)
-    _tick_fed(state)
+    _tick_progress(state)
     if timers.election >= options.election_ticks_min:
         timers.election = 0
         if not _has_quorum(state):
@@ -64,12 +67,12 @@ def _tick_leader(state: State, *, hindered: bool) -> None:
 
 def _tick_relay(state: State) -> None:
     if state.progress:
-        _tick_fed(state)
+        _tick_progress(state)
         if state.timers.heartbeat >= state.options.heartbeat_ticks:
             send_heartbeats(state)
 
 
-def _tick_fed(state: State) -> None:
+def _tick_progress(state: State) -> None:
     state.timers.heartbeat += 1
     for progress in state.progress.values():
         progress.stall_due = True
@@ -77,8 +80,9 @@ def _tick_fed(state: State) -> None:
 
 
 def _note_pause(state: State, missed: int) -> None:
-    """Forget what a leader heard before its process stood still: others may have given it up. Followers are told of no
-    pause, or their own would make them stand.
+    """Ages a leader's peer contacts after a process pause, because the peers may have elected another leader.
+
+    Followers ignore their own pauses, which would otherwise trigger elections.
     """
     if not missed:
         return
@@ -95,11 +99,11 @@ def _note_pause(state: State, missed: int) -> None:
 
 
 def _has_quorum(state: State) -> bool:
-    """Whether a majority answered since the last look (check-quorum)."""
+    """Returns whether a majority replied recently (check-quorum)."""
     progress, own = state.progress, state.replica
-    patience = state.options.election_ticks_min * (BUSY_PATIENCE if state.timers.lateness >= BUSY_LATENESS else 1)
+    timeout = state.options.election_ticks_min * (BUSY_PATIENCE if state.timers.lateness >= BUSY_LATENESS else 1)
     return holds_majority(
-        state.configurations.halves, lambda voter: voter == own or progress[voter].silent_ticks <= patience
+        state.configurations.halves, lambda voter: voter == own or progress[voter].silent_ticks <= timeout
     )
 
 
@@ -111,8 +115,8 @@ def _tick_peer(state: State, *, hindered: bool) -> None:
     read.tick_peer(state)
     if state.doubt is not None:
         state.doubt.request_ticks -= 1
-    patience = timers.patience * HINDERED_PATIENCE if hindered else timers.patience
-    if timers.election >= patience:
+    timeout = timers.patience * HINDERED_PATIENCE if hindered else timers.patience
+    if timers.election >= timeout:
         if may_campaign(state):
             campaign(state)
         elif state.leader != NO_REPLICA:

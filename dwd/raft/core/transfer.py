@@ -1,11 +1,12 @@
-"""Handing leadership to a voter of one's choice.
+"""Transfers leadership to a chosen voter.
 
-The leader takes no proposals meanwhile, brings the target to the end of its log, and asks it to stand at once
-(TimeoutNow); the target's vote requests say so, since nobody would otherwise vote while hearing from a leader. What
-does not succeed within the shortest election timeout is given up, and proposals are taken again.
+The leader refuses proposals, catches the target up, and sends it TimeoutNow. The target flags its vote requests as a
+transfer, since voters with a live leader would otherwise ignore them. After the minimum election timeout, the leader
+aborts the transfer and accepts proposals again.
 
-Source: Ongaro's thesis, 3.10; 4.2.3 (the flag that lifts loyalty).
-Hazard: a target that was asked may stand long after the leader gave up: so leases end for this term (`lease.py`).
+Source: Ongaro's thesis, 3.10; 4.2.3 (the transfer flag).
+
+Hazard: the target may campaign long after the transfer was aborted, so leases end for this term (`lease.py`).
 """
 
 from __future__ import annotations
@@ -21,12 +22,13 @@ from dwd.raft.core.successors import furthest, may_lead, successors
 from dwd.raft.core.types import NO_REPLICA, Role
 
 REST_TIMEOUTS = 10
-"""Election timeouts without a handover on the leader's own initiative after one that came to nothing."""
+"""After a failed transfer, the leader starts no automatic one for this many election timeouts."""
 
 
 def begin(state: State, target: ReplicaId | None) -> None:
-    """Hand leadership to `target`, or to whoever can take over soonest; to this replica itself: end what is under way.
-    Raises NotLeader, NotFound, Conflict, SafetyRefused.
+    """Starts a transfer to `target`, or to the voter that can take over soonest. Naming this replica aborts it.
+
+    Raises NotLeader, NotFound, Conflict or SafetyRefused.
     """
     if state.role is not Role.LEADER:
         raise state.not_leader()
@@ -34,18 +36,18 @@ def begin(state: State, target: ReplicaId | None) -> None:
         state.transfer = None
         return
     if target is None:
-        heir = furthest(successors(state))
-        if heir is None:
+        successor = furthest(successors(state))
+        if successor is None:
             raise SafetyRefused("raft.no_heir", "no other reachable voter can lead the group")
-        target = heir.replica
-    _judge(state, target)
+        target = successor.replica
+    _validate_target(state, target)
     if state.transfer is None:
         state.transfer = Transfer(target=target)
         thrift.race(state)
     advance(state)
 
 
-def _judge(state: State, target: ReplicaId) -> None:
+def _validate_target(state: State, target: ReplicaId) -> None:
     member = state.configuration.find(target)
     if member is None:
         raise NotFound("raft.no_member", f"replica {target:x} is not a member")
@@ -63,7 +65,7 @@ def _judge(state: State, target: ReplicaId) -> None:
 
 
 def advance(state: State) -> None:
-    """Ask the target to stand as soon as its log is as long as the leader's."""
+    """Sends TimeoutNow once the target has the leader's whole log."""
     transfer = state.transfer
     if transfer is None or transfer.asked:
         return
@@ -72,15 +74,15 @@ def advance(state: State) -> None:
         return
     transfer.asked = True
     state.lease_barred = True
-    _ask(state, transfer.target)
+    _send_timeout_now(state, transfer.target)
 
 
-def _ask(state: State, target: ReplicaId) -> None:
+def _send_timeout_now(state: State, target: ReplicaId) -> None:
     state.send(TimeoutNow(source=state.replica, target=target, term=state.term))
 
 
 def tick(state: State) -> None:
-    """Give up what takes too long; ask again meanwhile, for messages get lost."""
+    """Aborts a transfer that timed out, and until then resends TimeoutNow in case it was lost."""
     state.transfer_rest = max(0, state.transfer_rest - 1)
     transfer = state.transfer
     if transfer is None:
@@ -90,36 +92,35 @@ def tick(state: State) -> None:
         state.transfer = None
         state.transfer_rest = REST_TIMEOUTS * state.options.election_ticks_min
     elif transfer.asked and transfer.ticks % state.options.heartbeat_ticks == 0:
-        _ask(state, transfer.target)
+        _send_timeout_now(state, transfer.target)
 
 
 def resign(state: State) -> None:
-    """Lead no more: tell the others what is committed, and the most suitable voter to stand at once."""
+    """Steps down, after announcing the commit index and sending TimeoutNow to the best successor."""
     send_heartbeats(state)
-    heir = furthest((member, progress) for member, progress in successors(state) if progress.match >= state.commit)
-    if heir is not None:
+    successor = furthest((member, progress) for member, progress in successors(state) if progress.match >= state.commit)
+    if successor is not None:
         state.lease_barred = True
-        _ask(state, heir.replica)
+        _send_timeout_now(state, successor.replica)
     elect.become_follower(state, state.term, NO_REPLICA)
 
 
 def hand_over(state: State) -> None:
-    """Begins a transfer, on the leader, if a voter of higher priority is reachable and caught up.
+    """Starts a transfer if a voter of higher priority is reachable and caught up.
 
-    Only time and comfort depend on it, never safety. A handover that comes to nothing is not tried again for a
-    while, and one that has just begun to lead does not hand over at once, so a voter that can be reached but cannot
-    lead costs little.
+    Safety never depends on this. The leader waits after its election and after a failed transfer, so a reachable voter
+    that cannot lead costs little.
 
     Source: Ongaro's thesis 3.10.
     """
     settled = state.configurations.index <= state.commit and not state.configuration.is_joint
     if state.transfer is not None or state.transfer_rest > 0 or not settled or state.commit < state.term_start:
         return
-    own = state.configuration.find(state.replica)
+    leader = state.configuration.find(state.replica)
     better = [
         member
         for member, progress in successors(state)
-        if (own is None or member.priority > own.priority)
+        if (leader is None or member.priority > leader.priority)
         and progress.state is ProgressState.REPLICATE
         and progress.match >= state.commit
     ]

@@ -1,10 +1,10 @@
-"""The relay tree of a large group: its shape, and what one replica has heard of the learners below it.
+"""The shape of a large group's relay tree, and the reports on the learners below one replica.
 
-Learners stand in order of replica id, as in a heap. The leader feeds the first `fan_out` of them, and the learner at
-place p feeds those from (p + 1) * fan_out on. Voters are no part of the tree, so an election does not change it.
+Learners are ordered by replica ID, as in a heap. The leader replicates to the first `fan_out`, and the children of
+position p start at (p + 1) * fan_out. Voters are not in the tree, so elections do not change it.
 
-Invariant: a learner feeds only learners of higher ids. So replicas that go by different configurations never feed each
-other in a circle, and no word of a dead leader or of a dead learner goes round for ever.
+Invariant: a learner relays only to higher IDs, so replicas with different configurations never form a cycle. Stale
+messages about a dead leader or learner therefore cannot circulate forever.
 """
 
 from __future__ import annotations
@@ -23,13 +23,13 @@ class Distant:
 
     level: int
     named: int
-    """The tick at which a report last named it, or at which it came here."""
+    """The tick at which it was last reported, or added to this subtree."""
     match: LogIndex | None = None
-    """What that report said; None before the first."""
+    """Its last reported match index, or None before the first report."""
 
 
 class Tree:
-    """The part of the tree below one replica, in one term. `leader` is whom a relay speaks for; 0 on the leader."""
+    """The subtree below one replica in one term. `leader` is the relay's leader, or 0 on the leader itself."""
 
     __slots__ = ("asked", "children", "configuration", "distant", "fan_out", "leader", "ticks")
 
@@ -44,41 +44,43 @@ class Tree:
         """The tick at which reports were last asked for."""
 
     def shape(self, configuration: Configuration, own: ReplicaId, fan_out: int) -> None:
-        """Go by this configuration. What was heard of learners that stay below is kept."""
+        """Rebuilds the subtree for a configuration, keeping the reports on learners that remain in it."""
         if configuration is self.configuration and fan_out == self.fan_out:
             return
         self.configuration, self.fan_out = configuration, fan_out
         voting = {member.replica for member in configuration.voters()}.union(configuration.outgoing)
         learners = sorted(member.replica for member in configuration.members if member.replica not in voting)
         levels = levels_below(learners, NO_REPLICA if self.leader == NO_REPLICA else own, fan_out)
-        self.children, known, self.distant = list(levels[0]) if levels else [], self.distant, {}
+        self.children, previous, self.distant = list(levels[0]) if levels else [], self.distant, {}
         for level, replicas in enumerate(levels[1:], 2):
             for replica in replicas:
-                self.distant[replica] = known.get(replica) or Distant(level, self.ticks)
+                self.distant[replica] = previous.get(replica) or Distant(level, self.ticks)
                 self.distant[replica].level = level
 
     def take(self, report: Report) -> None:
-        """Note who answers further down."""
+        """Records a child's report of its responsive descendants."""
         for replica, match in report:
             distant = self.distant.get(replica)
             if distant is not None:
                 distant.named, distant.match = self.ticks, match
 
     def heard(self, replica: ReplicaId, patience: int) -> LogIndex | None:
-        """Return how far a distant learner is; None unless a report named it within `patience` ticks."""
+        """Returns a distant learner's match index, or None if it was not reported within `patience` ticks."""
         distant = self.distant.get(replica)
         return distant.match if distant is not None and self.ticks - distant.named <= patience else None
 
     def orphans(self, patience: int) -> Iterable[ReplicaId]:
-        """Return the learners that nobody reports. Each level waits `patience` ticks longer than the one above it: when
-        a relay dies, its children are taken over and report theirs before those are missed.
+        """Returns the learners that no relay reports.
+
+        Each level waits `patience` ticks longer than the one above. A dead relay's children are thus adopted, and
+        report their own children before those time out.
         """
         now = self.ticks
-        return [replica for replica, one in self.distant.items() if now - one.named > patience * (one.level - 1)]
+        return [replica for replica, peer in self.distant.items() if now - peer.named > patience * (peer.level - 1)]
 
 
 def levels_below(learners: Sequence[ReplicaId], root: ReplicaId, fan_out: int) -> list[Sequence[ReplicaId]]:
-    """Return the children of `root`, then theirs, and so on. Root 0 is the leader; a stranger has nobody below it."""
+    """Returns the descendants of `root`, level by level. Root 0 is the leader, and an unknown root has none."""
     if root != NO_REPLICA and root not in learners:
         return []
     first = last = -1 if root == NO_REPLICA else learners.index(root)

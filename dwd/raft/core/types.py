@@ -1,4 +1,4 @@
-"""Values the core speaks in: entries, configurations, and what a replica must remember.
+"""The core's value types: entries, configurations and persistent state.
 
 Source: Ongaro & Ousterhout 2014, figure 2; Ongaro's thesis, chapter 4 (configurations are log entries).
 """
@@ -12,9 +12,9 @@ from dwd.base.frozen import frozen
 from dwd.base.ids import LogIndex, NodeId, ReplicaId, Stamp, Term
 
 ProposalId = NewType("ProposalId", int)
-"""Chosen by the shell, unique on this replica since boot; names a proposal until its fate is known."""
+"""Identifies a proposal until its outcome is known. The host keeps it unique per replica since boot."""
 ReadId = NewType("ReadId", int)
-"""Chosen by the shell; carries the boot id so that a read of an earlier life is never answered."""
+"""Identifies a read. The host includes its boot ID, so replies from before a restart never match."""
 WriteId = NewType("WriteId", int)
 """Numbers the `Effects` of one node since boot, from 1."""
 
@@ -59,33 +59,33 @@ class Member:
 
 @frozen
 class Configuration:
-    """Who is a member, in order of replica id. Takes effect when appended, as the thesis (4.1) has it.
+    """A group's members, sorted by replica ID. It takes effect when appended (thesis 4.1).
 
-    While joint (thesis 4.3) it is two configurations at once: `voters()` are those of the new one, `outgoing` names
-    the voters of the old one, and every decision needs a majority of both. `leaving` are members until it ends.
+    In a joint configuration (thesis 4.3), `voters()` returns the new voters and `outgoing` lists the old ones. Every
+    decision needs a majority of both. Replicas in `leaving` remain members until the joint phase ends.
     """
 
     members: tuple[Member, ...]
     outgoing: tuple[ReplicaId, ...] = ()
     """The voters of the old configuration while joint, in order; some of them may vote in the new one too."""
     leaving: tuple[ReplicaId, ...] = ()
-    """Those of `outgoing` that are no members of the new configuration. They keep the role they had."""
+    """The `outgoing` voters that the new configuration removes. They keep their old role."""
 
     @property
     def is_joint(self) -> bool:
         return bool(self.outgoing)
 
     def voters(self) -> tuple[Member, ...]:
-        """Return who votes, witnesses included; while joint, in the new configuration."""
+        """Returns the voters, including witnesses. In a joint configuration, these are the new voters."""
         return tuple(m for m in self.members if m.role is not MemberRole.LEARNER and m.replica not in self.leaving)
 
     def find(self, replica: ReplicaId) -> Member | None:
         return next((m for m in self.members if m.replica == replica), None)
 
     def on_node(self, node: NodeId) -> Member | None:
-        """Return the node's member; while joint, rather the one that stays."""
-        found = [m for m in self.members if m.node == node]
-        return next((m for m in found if m.replica not in self.leaving), found[0] if found else None)
+        """Returns the node's member, preferring one that is not leaving."""
+        members = [m for m in self.members if m.node == node]
+        return next((m for m in members if m.replica not in self.leaving), members[0] if members else None)
 
 
 class ChangeKind(IntEnum):
@@ -104,7 +104,7 @@ class ChangeKind(IntEnum):
 
 @frozen
 class ConfigurationChange:
-    """One step: voters before and after differ in one at most (thesis 4.1)."""
+    """A single membership change, which affects at most one voter (thesis 4.1)."""
 
     kind: ChangeKind
     member: Member
@@ -112,8 +112,9 @@ class ConfigurationChange:
 
 @frozen
 class JointChange:
-    """Any number of steps at once, in order. If more than one voter changes the group goes through a joint
-    configuration, which it leaves by itself (thesis 4.3).
+    """Several membership changes, applied in order as one.
+
+    If more than one voter changes, the group enters a joint configuration and leaves it automatically (thesis 4.3).
     """
 
     changes: tuple[ConfigurationChange, ...]
@@ -121,7 +122,7 @@ class JointChange:
 
 @frozen
 class HardState:
-    """What must be durable before anything of this term leaves. `commit` may lag: it only speeds up restart."""
+    """The state that must be durable before sending in this term. `commit` may lag, as it only speeds up restart."""
 
     term: Term
     vote: ReplicaId

@@ -52,7 +52,7 @@ def acknowledge(state: State, match: LogIndex) -> None:
     """Acknowledges the log up to `match` once that is durable. An unverified replica only reports its position."""
     state.verified = LogIndex(max(state.verified, match))
     if state.doubt is not None:
-        _check(state)
+        _settle_if_matched(state)
     doubtful = state.doubt is not None
     state.send_durable(
         AppendReply(
@@ -67,7 +67,7 @@ def acknowledge(state: State, match: LogIndex) -> None:
     )
 
 
-def _check(state: State) -> None:
+def _settle_if_matched(state: State) -> None:
     doubt = state.doubt
     if doubt is not None and doubt.confirm_at is not None and state.verified >= doubt.confirm_at:
         settle(state)
@@ -94,7 +94,7 @@ def receive_answer(state: State, reply: ReadReply) -> bool:
         return False
     if not reply.refused or (reply.index > 0 and doubt.voted_term == state.term):
         doubt.confirm_at = reply.index
-        _check(state)
+        _settle_if_matched(state)
     if not reply.refused or reply.index == 0:
         doubt.request = None
     return True

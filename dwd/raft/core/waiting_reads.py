@@ -1,4 +1,4 @@
-"""Reads waiting for an index: on the leader for a round of heartbeats, elsewhere for its answer. Values only."""
+"""The state of reads that wait for a heartbeat round on the leader, or for the leader's reply elsewhere."""
 
 from __future__ import annotations
 
@@ -12,40 +12,40 @@ from dwd.raft.core.types import ZERO_INDEX, ReadId
 
 @frozen(kw_only=False)
 class WaitingRead:
-    """`source` is the replica that asked; this replica's own reads carry its own id."""
+    """A pending read. `source` is the requesting replica, which is this one for a local read."""
 
     source: ReplicaId
     read: ReadId
     index_min: LogIndex
-    """Answer at least this index: the last one, for a replica that lost its tail."""
+    """The minimum index to reply with. For a replica that lost its tail, it is the leader's last index."""
 
 
 @dataclass(slots=True)
 class LeaderReads:
-    """One round is under way at a time; who arrives meanwhile joins the next (thesis 6.4)."""
+    """The leader's pending reads. One round runs at a time, and new reads join the next (thesis 6.4)."""
 
     round: int = 1
     """The newest round begun; heartbeats carry it. 0 in a reply acknowledges none."""
     joined_round: int = 0
     """The first round begun after those in `joined` arrived."""
     sent: deque[tuple[int, float]] = field(default_factory=deque)
-    """With leases: rounds, and when they were sent, on the leader's monotonic clock."""
+    """Each round's send time on the leader's monotonic clock. Only leases use it."""
     round_index: LogIndex = ZERO_INDEX
-    """The commit index when it began."""
+    """The commit index when `joined_round` began."""
     joined: list[WaitingRead] = field(default_factory=list)
     """Answered once a majority has acknowledged `joined_round`."""
     askers: list[ReplicaId] = field(default_factory=list)
-    """For each of these the round needs a majority, in which that replica counts without being asked."""
+    """The requesting replicas. Each needs its own majority, in which its request counts as its reply."""
     quickest: list[ReplicaId] = field(default_factory=list)
-    """The peers that have answered since the last heartbeat to all, in that order."""
+    """The peers that have replied since the last broadcast heartbeat, fastest first."""
     waiting: list[WaitingRead] = field(default_factory=list)
     round_ticks: int = 0
-    """How long the oldest of them has waited."""
+    """How many ticks the oldest read has waited."""
 
 
 @dataclass(slots=True)
 class PeerReads:
-    """Reads at a follower or learner: one request to its feeder carries all that gathered before it."""
+    """The pending reads of a follower or learner. One upstream request covers all reads queued before it."""
 
     request: ReadId | None = None
     joined: list[WaitingRead] = field(default_factory=list)
@@ -54,4 +54,4 @@ class PeerReads:
     """A request went out since the last tick."""
     request_ticks: int = 0
     told: LogIndex = ZERO_INDEX
-    """The index of the last answer. It is committed, also where the answer overtook the entries."""
+    """The last read index received. It is committed, even if the reply arrived before the entries."""

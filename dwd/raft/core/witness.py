@@ -1,23 +1,19 @@
-"""Voters that lead only for others: above all the witness, a voter with a log and without data.
+"""Handles voters that lead only temporarily: witnesses, which have a log but no data, and priority 0 voters.
 
-It votes and acknowledges as any voter. It proposes nothing and answers no read. It stands for election only after it
-had to refuse its vote to a data voter whose log lacks entries this one has: nobody else may have them. As leader it
-brings a data voter to the end of its log and hands over at once. So with two of three alive there is a leader,
-whichever two they are.
+A witness votes and acknowledges like any voter, but serves no proposals or reads. It campaigns only after rejecting a
+data voter with an outdated log, since it may hold the only copy of some entries. As leader, it catches a data voter up
+and transfers leadership immediately. Any two of three replicas can therefore elect a leader. A priority 0 voter stores
+and serves data, but campaigns and transfers in the same way.
 
-**What it keeps.** An entry may be committed by one data voter and witnesses alone; then it is the witness's log that
-saves it when that data voter dies. So a witness forgets an entry only when more data voters hold it than the group may
-lose (all of them, if there are not so many): with two data voters and a witness, once the second one has it. The leader
-says so in its heartbeats (`Heartbeat.held`, `held_index.py`).
+**Log retention.** An entry may be committed by one data voter plus witnesses. If that voter dies, only the witnesses
+have it. A witness therefore keeps an entry until f + 1 data voters have it, or all if there are fewer. Here f is the
+number of failures that the group tolerates. The leader sends this index in `Heartbeat.held` (`held_index.py`).
 
-A snapshot of a witness is its position and nothing else, so it takes an offer without fetching anything, and it can
-offer one to nobody but another witness.
+A witness's snapshot is only a position. It accepts an offer without fetching anything, and can offer only to another
+witness.
 
-A voter of priority 0 holds data and serves, but is not to lead; it too stands only when its log is needed and hands
-over at once, else two of three alive might again mean no leader.
-
-Source: the idea is older than Raft: J.-F. Paris, "Voting with Witnesses", ICDCS 1986; B. Liskov and
-others, "Replication in the Harp File System", SOSP 1991 (witnesses keep a log while a copy is down).
+Source: J.-F. Paris, "Voting with Witnesses", ICDCS 1986; B. Liskov and others, "Replication in the Harp File System",
+SOSP 1991 (witnesses keep a log while a copy is down).
 """
 
 from __future__ import annotations
@@ -31,29 +27,27 @@ from dwd.raft.core.types import MemberRole
 
 
 def stands_in(state: State) -> bool:
-    """Whether this replica leads only for others: a witness, or one of priority 0."""
+    """Returns whether this replica leads only temporarily, because it is a witness or has priority 0."""
     if state.witness:
         return True
-    me = state.configuration.find(state.replica)
-    return me is not None and (me.role is MemberRole.WITNESS or me.priority == 0)
+    member = state.configuration.find(state.replica)
+    return member is not None and (member.role is MemberRole.WITNESS or member.priority == 0)
 
 
 def refused(state: State, candidate: ReplicaId) -> None:
-    """Note that a vote was refused to a candidate whose log lacks something that this one has: it cannot win without
-    it.
-    """
+    """Allows this replica to campaign after it rejected a data voter that needs entries from its log."""
     member = state.configuration.find(candidate)
     if member is not None and member.role is MemberRole.VOTER and member.priority > 0 and stands_in(state):
         state.needed = True
 
 
 def hand_over(state: State) -> None:
-    """Begin, on a leader that stands in, to hand over to whoever is furthest."""
+    """Starts a transfer from a temporary leader to the eligible voter with the longest log."""
     if state.transfer is not None:
         return
     ready = (
         (m, progress) for m, progress in successors(state, reluctant=True) if progress.state is ProgressState.REPLICATE
     )
-    heir = furthest(ready)
-    if heir is not None:
-        transfer.begin(state, heir.replica)
+    successor = furthest(ready)
+    if successor is not None:
+        transfer.begin(state, successor.replica)

@@ -1,15 +1,16 @@
-"""One group's state machine and the only work queue on which it is touched.
+"""Applies committed entries to one group's state machine, on a dedicated work queue.
 
-Entries are applied in batches: what is committed while a batch runs joins the next. Longer work on the machine
-(checkpoint, copy, install) takes its turn on the same work queue, so the machine never sees two calls at once.
-Where nobody waits for the results - on followers, unless a read does - a batch begins at most every GATHER_SECONDS: one
-transaction for several commits, and none that competes with the log for the processor while a leader waits for that.
-Entries that the machine expects to be costly do not gather, as the next read would have to wait for all of them.
-Invariant: entries are applied in order, each once; results are reported in that order on the event loop.
+Entries committed during a batch join the next batch. Checkpoints, copies and installs use the same queue, so the
+machine never sees concurrent calls.
 
-A bounded number of state machines have their files open, and the least recently used is closed first.
-A database that nobody touches costs a page cache and file handles, a few hundred KiB a group. Closing and opening are
-work on the machine's queue like any other, so a machine that is used again meanwhile simply reopens.
+If nothing waits for the results, as on a follower without reads, a batch starts at most every GATHER_SECONDS. This
+shares one transaction among several commits, and leaves the CPU to the log writes that the leader waits for. Entries
+that the machine expects to be costly are not delayed, because the next read would wait for all of them.
+
+An open database costs file handles and a few hundred KiB of page cache, so the least recently used ones are closed.
+Closing runs on the machine's queue, and the next use reopens it.
+
+Invariant: entries are applied once each, in order. Results are reported in that order on the event loop.
 """
 
 from __future__ import annotations
@@ -35,17 +36,18 @@ from dwd.runtime.serial import Lane
 SPACE_RETRY_SECONDS = 0.5
 GATHER_SECONDS = 0.1
 CONTROL_GATHER_SECONDS = 0.02
-"""Control gathers for less long, because nodes go by their copies of it without a read that would hurry it."""
+"""The control group's delay is shorter, because nodes use their local copies without a read that would flush it."""
 GATHER_ENTRIES = 128
-"""So many are worth a batch of their own."""
+"""A batch starts without delay once this many entries are queued."""
 
 T = TypeVar("T")
 _log = structlog.get_logger("dwd.raft")
 
 
 class Applier:
-    """`on_applied(entries, results)` and `on_failed(error)` run on the event loop. A batch that finds the disk full, or
-    no descriptor left, is tried again; until it succeeds `refusal` says so.
+    """Applies entries in batches, and calls `on_applied` and `on_failed` on the event loop.
+
+    A batch that runs out of disk space or file descriptors is retried. `refusal` holds the error until it succeeds.
     """
 
     def __init__(
@@ -68,7 +70,7 @@ class Applier:
         self.refused_at = float("-inf")
         """When the refusal began, in monotonic seconds."""
         self._halted = machine.quarantined() is not None
-        """Nothing is applied to a state that is not to be trusted; what waits for a snapshot that replaces it."""
+        """A quarantined state machine applies nothing. Entries stay queued until a snapshot replaces it."""
         self._is_costly = machine.expects_costly_entries if isinstance(machine, CostlyEntries) else None
         self._group = group
         self._lane = lane
@@ -91,23 +93,23 @@ class Applier:
         self._gathering: asyncio.TimerHandle | None = None
 
     def add(self, entries: Sequence[Entry], *, soon: bool = True) -> None:
-        """Apply `entries` after all added before. `soon`: somebody waits for it."""
+        """Queues `entries`. `soon` skips the batching delay because a caller is waiting."""
         self._queue.extend(entries)
         self._soon = self._soon or soon
-        self._consider()
+        self._schedule_batch()
 
     def hurry(self) -> None:
-        """Somebody waits for what was added."""
+        """Applies the queued entries without the batching delay."""
         self._soon = True
-        self._consider()
+        self._schedule_batch()
 
     async def run(self, work: Callable[[], T]) -> T:
-        """Run `work` on the machine's work queue, after the batch that is being applied."""
+        """Runs `work` on the machine's work queue, after the batch that is being applied."""
         self._open_machines.used(self)
         return await self._lane.submit(work)
 
     async def install(self, source: Path, meta: SnapshotMeta) -> None:
-        """Replace the machine's state by a snapshot; what waits to be applied and lies in it is skipped."""
+        """Replaces the machine's state with a snapshot, and skips the queued entries that it covers."""
         self._installing = True
         try:
             await self.run(partial(self.machine.install_snapshot, source, meta))
@@ -120,21 +122,21 @@ class Applier:
         self.go_on()
 
     def halt(self) -> None:
-        """Apply nothing more after the batch under way until `go_on` or an install."""
+        """Stops applying after the current batch, until `go_on` or an install."""
         self._halted = True
 
     def go_on(self) -> None:
         self._halted = False
-        self._launch()
+        self._start_batch()
 
     def rest(self) -> None:
-        """Close the machine's files after what is under way; whatever comes opens them again. Does not wait."""
+        """Queues closing the machine's files, without waiting. The next use reopens them."""
         if not self._closed:
             self._open_machines.closed(self)
-            self._lane.submit(self.machine.rest).add_done_callback(self._rested)
+            self._lane.submit(self.machine.rest).add_done_callback(self._on_files_closed)
 
     def close(self) -> None:
-        """Apply nothing more and close the machine once its work queue is free; does not wait."""
+        """Stops applying, and closes the machine once its work queue is idle. It does not wait."""
         self._closed = True
         self._open_machines.closed(self)
         self._queue.clear()
@@ -143,25 +145,25 @@ class Applier:
         self._lane.close(self.machine.close)
 
     async def closed(self) -> None:
-        """After `close`: once the machine is closed."""
+        """Waits until `close` has finished closing the machine."""
         await self._lane.closed()
 
-    def _consider(self) -> None:
-        """Begin a batch now, or when enough has gathered."""
+    def _schedule_batch(self) -> None:
+        """Starts a batch now, or after the batching delay."""
         if self._soon or len(self._queue) >= GATHER_ENTRIES or (self._is_costly and self._is_costly()):
-            self._launch()
+            self._start_batch()
         elif self._queue and self._gathering is None:
             wait = self._batch_began + self._gather_seconds - self._clock.monotonic()
             if wait <= 0:
-                self._launch()
+                self._start_batch()
             else:
                 self._gathering = self._loop.call_later(wait, self._gathered)
 
     def _gathered(self) -> None:
         self._gathering = None
-        self._launch()
+        self._start_batch()
 
-    def _launch(self) -> None:
+    def _start_batch(self) -> None:
         if self._halted or self._running or self._installing or self._closed or self._pausing or not self._queue:
             return
         batch = self._take()
@@ -170,7 +172,7 @@ class Applier:
         self._soon = self._soon and bool(self._queue)
         self._batch_began = self._clock.monotonic()
         future = self._lane.submit(partial(self._apply, batch))
-        future.add_done_callback(partial(self._ended, batch))
+        future.add_done_callback(partial(self._finish_batch, batch))
 
     def _take(self) -> list[Entry]:
         queue, batch, size = self._queue, list[Entry](), 0
@@ -188,7 +190,7 @@ class Applier:
             raise InvariantViolation("the state machine must return one result per entry", group=self._group)
         return results
 
-    def _ended(self, batch: list[Entry], done: asyncio.Future[Sequence[object]]) -> None:
+    def _finish_batch(self, batch: list[Entry], done: asyncio.Future[Sequence[object]]) -> None:
         self._running = False
         error = done.exception()
         if self._closed:
@@ -205,15 +207,15 @@ class Applier:
         self.applied = max(self.applied, batch[-1].index)
         changes.notify()
         self._on_applied(batch, done.result())
-        self._consider()
+        self._schedule_batch()
 
-    def _rested(self, done: asyncio.Future[None]) -> None:
+    def _on_files_closed(self, done: asyncio.Future[None]) -> None:
         error = done.exception()
         if error is not None and not isinstance(error, Busy) and not self._closed:
             self._on_failed(error)
 
     def _pause(self, batch: list[Entry], error: NoSpace | Busy) -> None:
-        """Nothing of the batch took effect: it is tried again a little later."""
+        """Requeues a batch that had no effect, and retries it shortly."""
         if self.refusal is None:
             self.refused_at = self._clock.monotonic()
             _log.error(
@@ -229,12 +231,12 @@ class Applier:
 
     def _resume(self) -> None:
         self._pausing = False
-        self._launch()
+        self._start_batch()
 
 
 class Evictable(Protocol):
     def rest(self) -> None:
-        """Close the files after what is under way. Does not wait."""
+        """Closes the files after the current work, without waiting."""
         ...
 
 
@@ -247,7 +249,7 @@ class OpenMachines:
         return len(self._open)
 
     def used(self, machine: Evictable) -> None:
-        """It is open from now on; the one that was not used for longest may have to close."""
+        """Marks a machine as recently used, and closes the least recently used ones above the limit."""
         self._open[id(machine)] = machine
         self._open.move_to_end(id(machine))
         while len(self._open) > self._limit:

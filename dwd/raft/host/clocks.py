@@ -1,9 +1,7 @@
-"""Asks the other voters of this node's groups what time it is, has the guard judge once a second, and hands the
-groups over that are led here when the own clock turns out to be wrong.
+"""Polls the other voters' clocks, checks for skew once a second, and transfers leadership if the local clock is wrong.
 
-Cheap: one small call to each of at most PEERS_MAX nodes; of more voters those with the lowest ids are asked, the same
-on every node. Asked at once, and more often, while no quorum of clocks is known: a node that just started must learn
-that its clock is wrong before it can win an election.
+It polls at most PEERS_MAX nodes, choosing the lowest IDs so that all nodes use the same ones. Polling is faster while
+no quorum of clocks is known. A newly started node must detect its skew before it can win an election.
 """
 
 from __future__ import annotations
@@ -27,21 +25,21 @@ _log = structlog.get_logger("dwd.raft")
 PEERS_MAX = 32
 PROBE_SECONDS = 1.0
 HASTE_SECONDS = 0.25
-"""Between questions while a quorum's clocks are not known."""
+"""The polling interval while no quorum of clocks is known."""
 ANSWER_SECONDS = 0.5
-"""A slower answer would tell too little."""
+"""The timeout of one poll. A slower reply would be too imprecise."""
 
 
 class PeerClocks(Protocol):
-    """The way to other nodes' clocks."""
+    """Reads other nodes' clocks."""
 
     async def unix_ms(self, node: NodeId, *, seconds: float) -> int:
-        """What the node's clock says. Raises DwError."""
+        """Returns the node's wall clock time. Raises DwError."""
         ...
 
 
 class ClockProbe:
-    """`hand_over(group, deadline)` has another voter lead. Raises DwError."""
+    """Polls peer clocks. `hand_over(group, deadline)` must transfer leadership or raise DwError."""
 
     def __init__(
         self,
@@ -59,29 +57,29 @@ class ClockProbe:
         self._engine = engine
         self._guard = guard
         self._hand_over = hand_over
-        self._hurry = asyncio.Event()
+        self._poll_now = asyncio.Event()
         self._quiet_at = float("-inf")
 
     async def run(self) -> None:
-        """Until cancelled."""
-        self._guard.on_suspicion(self._suspect)
+        """Polls until canceled."""
+        self._guard.on_suspicion(self._on_clock_jump)
         while True:
-            self._hurry.clear()
-            nodes = self._voters()
-            self._judge(nodes)
+            self._poll_now.clear()
+            nodes = self._list_peers()
+            self._check_skew(nodes)
             self._follow_quiet()
-            if wanted := [node for node in nodes if self._guard.wants(node)]:
-                async with asyncio.TaskGroup() as asking:
-                    for node in wanted:
-                        _ = asking.create_task(self._ask(node))
-                self._judge(nodes)
+            if due_nodes := [node for node in nodes if self._guard.wants(node)]:
+                async with asyncio.TaskGroup() as polls:
+                    for node in due_nodes:
+                        _ = polls.create_task(self._ask(node))
+                self._check_skew(nodes)
             if self._engine.pulse.is_quiet:
                 await self._engine.pulse.wait()
                 continue
-            haste = bool(nodes) and self._guard.status().offset_seconds is None
+            lacks_quorum = bool(nodes) and self._guard.status().offset_seconds is None
             try:
-                async with asyncio.timeout(HASTE_SECONDS if haste else PROBE_SECONDS):
-                    _ = await self._hurry.wait()
+                async with asyncio.timeout(HASTE_SECONDS if lacks_quorum else PROBE_SECONDS):
+                    _ = await self._poll_now.wait()
             except TimeoutError:
                 continue
 
@@ -92,27 +90,27 @@ class ClockProbe:
             self._quiet_at = now
         self._guard.is_quiet = now < self._quiet_at + RENEW_SECONDS
 
-    def _suspect(self) -> None:
+    def _on_clock_jump(self) -> None:
         """Keeps all nodes active until they have asked again, since most clocks may have jumped."""
         self._engine.quiet.resume(seconds=RENEW_SECONDS + PROBE_SECONDS)
-        self._hurry.set()
+        self._poll_now.set()
 
-    def _voters(self) -> list[NodeId]:
-        """Of all groups of this node, but this node; in a relay tree, neighbours stand in for them."""
-        found: set[NodeId] = set()
+    def _list_peers(self) -> list[NodeId]:
+        """Returns the other voters of this node's groups. In a relay tree, neighbors are used instead."""
+        nodes: set[NodeId] = set()
         for replica in self._engine.replicas.values():
-            found.update(reference_nodes(replica))
-        return sorted(found - {self._node})[:PEERS_MAX]
+            nodes.update(reference_nodes(replica))
+        return sorted(nodes - {self._node})[:PEERS_MAX]
 
     async def _ask(self, node: NodeId) -> None:
         asked_at = self._clock.monotonic()
         try:
             unix_ms = await self._peers.unix_ms(node, seconds=ANSWER_SECONDS)
         except DwError:
-            return  # it has no say for now
+            return  # the estimate goes without this sample
         self._guard.heard(node, unix_ms, asked_at=asked_at, answered_at=self._clock.monotonic())
 
-    def _judge(self, nodes: list[NodeId]) -> None:
+    def _check_skew(self, nodes: list[NodeId]) -> None:
         was_off = self._guard.off
         self._guard.judge(nodes)
         if self._guard.off and not was_off:
@@ -122,12 +120,10 @@ class ClockProbe:
                 replica.heed_clock(now)
                 self._engine.stir(group)
                 if replica.soft.role is Role.LEADER:
-                    self._engine.spawn(group, self._give_away(group), name="clock")
+                    self._engine.spawn(group, self._transfer_leadership(group), name="clock")
 
-    async def _give_away(self, group: GroupId) -> None:
-        """Where nobody takes over the replica steps down at its next tick (`ClockGuard.bars`), for which it must be
-        awake.
-        """
+    async def _transfer_leadership(self, group: GroupId) -> None:
+        """Transfers leadership. On failure, wakes the replica so that it steps down (`ClockGuard.bars`)."""
         try:
             _ = await self._hand_over(group, self._clock.monotonic() + HANDOVER_SECONDS)
         except DwError as error:

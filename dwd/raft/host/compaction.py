@@ -1,8 +1,8 @@
-"""When and how far a group's log is cut: never above what the machine's database holds durably.
+"""Decides when and how far to compact a group's log, never past what the state machine holds durably.
 
-The database is checkpointed first, and the log cut only if that moved everything; a tail stays for followers that lag.
-What follows a copy that is being sent stays too: else a follower whose transfer takes longer than the log needs to grow
-by its tail would need another copy, for ever. Only the log's byte budget overrides that.
+The log is compacted only after a complete database checkpoint, and a tail is kept for lagging followers. Entries after
+a snapshot in transit are also kept, or a slow follower would need new snapshots forever. Only the log's byte budget
+overrides that.
 """
 
 from __future__ import annotations
@@ -24,12 +24,13 @@ from dwd.raft.status import CompactionReport
 _log = structlog.get_logger("dwd.raft")
 
 RETRY_SECONDS = 5.0
-"""After a checkpoint that a long reader or a full disk kept from finishing."""
+"""The delay after a checkpoint that a long read or a full disk prevented."""
 
 
 class Compaction:
-    """All groups of one host; at most one cut a group at a time. `copies` are those that are being sent,
-    `last_contact` says how many seconds ago a node was heard of.
+    """Compacts the logs of a host's groups, with at most one run per group at a time.
+
+    `copies` holds the outgoing snapshots. `last_contact` returns the seconds since a node was last heard from.
     """
 
     def __init__(
@@ -48,7 +49,7 @@ class Compaction:
         self._not_before: dict[int, float] = {}
 
     def due(self, replica: Replica, now: float, *, pinned: bool) -> bool:
-        """Whether to run `compact` now. `pinned`: the group keeps old segments alive while the log is over budget."""
+        """Returns whether to compact now. `pinned` means that the group retains old segments of an over-budget log."""
         group = replica.group
         if replica.quarantined is not None or group in self._running or now < self._not_before.get(group, now):
             return False
@@ -59,7 +60,7 @@ class Compaction:
         return (
             applied - first >= self._options.compaction_entries
             or self._log.bytes_held(group) >= self._options.compaction_bytes
-        ) and self._target(replica, applied, pinned=False) > first
+        ) and self._choose_index(replica, applied, pinned=False) > first
 
     async def compact(self, replica: Replica, now: float, *, pinned: bool) -> None:
         group = replica.group
@@ -68,7 +69,9 @@ class Compaction:
             try:
                 durable = await replica.applier.run(replica.applier.machine.checkpoint)
                 if durable is not None:
-                    await self._cut(replica, self._target(replica, _free(replica, durable), pinned=pinned))
+                    await self._compact_to(
+                        replica, self._choose_index(replica, _cap_for_witness(replica, durable), pinned=pinned)
+                    )
             except (NoSpace, Busy) as error:
                 self._not_before[group] = now + RETRY_SECONDS
                 _log.warning("log compaction deferred", **replica.names(), error=error.message)
@@ -80,8 +83,9 @@ class Compaction:
             self._running.discard(group)
 
     async def on_demand(self, replica: Replica) -> CompactionReport:
-        """Cut as far as the state is durable, leaving what followers that answer have not read and what follows a copy
-        that is being sent; a follower's log knows of no others. Raises Busy, NoSpace.
+        """Compacts up to the durable state, keeping what responsive followers and outgoing snapshots need.
+
+        A follower does not know its peers' progress, so it keeps nothing for them. Raises Busy or NoSpace.
         """
         group = replica.group
         if group in self._running:
@@ -91,20 +95,20 @@ class Compaction:
             durable = await replica.applier.run(replica.applier.machine.checkpoint)
             if durable is None:
                 raise Busy("raft.checkpoint_held_up", "a long-running read is blocking the checkpoint", group=group)
-            first, held = replica.configurations_from(), self._log.bytes_held(group)
-            await self._cut(replica, self._wanted_by_followers(replica, _free(replica, durable)))
+            first, bytes_before = replica.configurations_from(), self._log.bytes_held(group)
+            await self._compact_to(replica, self._cap_for_followers(replica, _cap_for_witness(replica, durable)))
         finally:
             self._running.discard(group)
-        now = replica.configurations_from()
+        new_first = replica.configurations_from()
         return CompactionReport(
             group=group,
-            first=LogIndex(now + 1),
+            first=LogIndex(new_first + 1),
             applied=replica.applier.applied,
-            entries_removed=now - first,
-            bytes_removed=max(0, held - self._log.bytes_held(group)),
+            entries_removed=new_first - first,
+            bytes_removed=max(0, bytes_before - self._log.bytes_held(group)),
         )
 
-    async def _cut(self, replica: Replica, index: LogIndex) -> None:
+    async def _compact_to(self, replica: Replica, index: LogIndex) -> None:
         if index <= replica.configurations_from():
             return
         try:
@@ -118,31 +122,31 @@ class Compaction:
         await self._log.compact(replica.group, position)
         _log.info("log compacted", **replica.names(), index=index)
 
-    def _wanted_by_followers(self, replica: Replica, durable: LogIndex) -> LogIndex:
+    def _cap_for_followers(self, replica: Replica, durable: LogIndex) -> LogIndex:
         peers = replica.core.status().peers
-        patience = 2 * self._options.election_ticks * self._options.tick_ms / 1000
+        timeout = 2 * self._options.election_ticks * self._options.tick_ms / 1000
         needed = [
             peer.match
             for peer in peers
-            if peer.state is not ProgressState.SNAPSHOT and self._silence(replica.node_of(peer.replica)) < patience
+            if peer.state is not ProgressState.SNAPSHOT and self._silence(replica.node_of(peer.replica)) < timeout
         ]
         copied = self._copies.oldest(replica.group, sending=True)
         return min([durable, *needed] if copied is None else [durable, copied, *needed])
 
-    def _target(self, replica: Replica, durable: LogIndex, *, pinned: bool) -> LogIndex:
-        """`durable` minus the tail that is left for followers, in entries and (by their mean size) in bytes."""
+    def _choose_index(self, replica: Replica, durable: LogIndex, *, pinned: bool) -> LogIndex:
+        """Returns `durable` minus the tail kept for followers, which is limited in entries and estimated bytes."""
         first = replica.configurations_from()
-        held = max(1, replica.core.status().last - first)
-        mean_bytes = max(1, self._log.bytes_held(replica.group) // held)
+        entry_count = max(1, replica.core.status().last - first)
+        mean_bytes = max(1, self._log.bytes_held(replica.group) // entry_count)
         trailing = min(self._options.trailing_entries, self._options.trailing_bytes // mean_bytes)
         copied = self._copies.oldest(replica.group)
-        wanted = durable - trailing if copied is None else min(durable - trailing, copied)
+        index = durable - trailing if copied is None else min(durable - trailing, copied)
         if pinned:
             last_pinned = getattr(self._log, "last_pinned", lambda _: durable)  # a store written for 1.2 lacks it
-            wanted = max(wanted, min(durable, last_pinned(replica.group)))
-        return LogIndex(max(first, wanted))
+            index = max(index, min(durable, last_pinned(replica.group)))
+        return LogIndex(max(first, index))
 
 
-def _free(replica: Replica, durable: LogIndex) -> LogIndex:
-    """A witness keeps what too few data voters have (`dwd.raft.core.witness`), whatever its log weighs."""
+def _cap_for_witness(replica: Replica, durable: LogIndex) -> LogIndex:
+    """Caps the index so that a witness keeps entries that too few data voters have, regardless of log size."""
     return LogIndex(min(durable, replica.core.status().held)) if replica.witness else durable

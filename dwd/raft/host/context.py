@@ -37,19 +37,19 @@ class RejectionLog:
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
-        self._next: dict[str, float] = {}
-        self._unsaid: dict[str, int] = {}
+        self._next_log_at: dict[str, float] = {}
+        self._unlogged: dict[str, int] = {}
 
     def note(self, reason: str, *, group: GroupId, source: ReplicaId, node: NodeId, count: int = 1) -> None:
         REFUSED.add(count, reason=reason)
-        unsaid = self._unsaid[reason] = self._unsaid.get(reason, 0) + count
+        unlogged = self._unlogged[reason] = self._unlogged.get(reason, 0) + count
         now = self._clock.monotonic()
-        if now < self._next.get(reason, now):
+        if now < self._next_log_at.get(reason, now):
             return
-        self._next[reason] = now + LOG_SECONDS
-        self._unsaid[reason] = 0
+        self._next_log_at[reason] = now + LOG_SECONDS
+        self._unlogged[reason] = 0
         _log.warning(
-            "messages rejected", reason=reason, count=unsaid, group=group, source=source, from_node=hex_id(node)
+            "messages rejected", reason=reason, count=unlogged, group=group, source=source, from_node=hex_id(node)
         )
 
 
@@ -67,7 +67,7 @@ class HostContext:
     """Random bits that tell this run from earlier ones."""
     clock: Clock
     guard: ClockGuard
-    """What time goes into the log, and whether a wrong clock keeps this node from leading."""
+    """Supplies log timestamps, and prevents leading while the clock is skewed."""
     pace: DiskLatency
     """The latency of the log disk. Replicas on a slow disk campaign late."""
     departing: Callable[[], bool]

@@ -1,9 +1,10 @@
-"""The sender's side: copies of databases, each made once, shared by all who ask, and deleted soon after.
+"""Creates and serves outgoing snapshots. Each database copy is made once, shared by receivers, and soon deleted.
 
-A copy is made on a thread of its own, from a read transaction of its own, so the group goes on applying meanwhile; its
-pages' hashes are written beside it, for whoever has an older copy sends theirs and gets only what differs.
-Invariants: at most `snapshot_copies_max` copies exist at a time; one that somebody reads is never deleted; a copy
-idle for IDLE_SECONDS is (until then a broken transfer may resume from it).
+A copy uses its own thread and read transaction, so the group keeps applying entries. Page hashes are stored beside it.
+A receiver with an older copy sends its hashes and gets only the pages that differ.
+
+Invariants: at most `snapshot_copies_max` copies exist, and one in use is never deleted. A broken transfer can resume
+until its copy has been idle for IDLE_SECONDS.
 """
 
 from __future__ import annotations
@@ -40,7 +41,7 @@ from dwd.runtime.pacing import TokenBucket
 from dwd.runtime.serial import Lanes
 
 MakeCopy = Callable[[Path], SnapshotMeta]
-"""Blocking: writes a complete, consistent copy of the machine; its position."""
+"""Writes a complete, consistent copy of the state machine and returns its position. It blocks."""
 
 IDLE_SECONDS = 60.0
 TOKEN_BITS = 62
@@ -49,7 +50,7 @@ PACE_BURST_CHUNKS = 4
 
 @dataclass(slots=True, kw_only=True)
 class Copy:
-    """A finished copy. `users` read it now."""
+    """A finished snapshot file. `users` counts its current readers."""
 
     token: int
     group: GroupId
@@ -62,12 +63,12 @@ class Copy:
 
     @property
     def hashes(self) -> Path:
-        return _hashes_of(self.path)
+        return _get_hashes_path(self.path)
 
 
 @dataclass(slots=True, kw_only=True)
-class _Sending:
-    """How far one receiver is."""
+class _Transfer:
+    """One receiver's progress."""
 
     token: int
     bytes_total: int
@@ -76,12 +77,12 @@ class _Sending:
 
 
 class Copies:
-    """All copies of one node, in a directory that holds nothing else of value."""
+    """A node's outgoing snapshots, stored in a scratch directory."""
 
     def __init__(
         self, directory: Path, *, node: NodeId, lanes: Lanes, options: HostOptions, clock: Clock, rng: Rng
     ) -> None:
-        """`lanes` do the copying, hashing and reading."""
+        """`lanes` are the work queues for copying, hashing and reading."""
         self._directory = directory
         self._node = node
         self._lanes = lanes
@@ -90,25 +91,25 @@ class Copies:
         self._rng = rng
         self._copies: dict[int, Copy] = {}
         self._under_way = 0
-        self._making: dict[GroupId, asyncio.Lock] = {}
-        self._sendings: dict[tuple[GroupId, ReplicaId], _Sending] = {}
+        self._copy_locks: dict[GroupId, asyncio.Lock] = {}
+        self._transfers: dict[tuple[GroupId, ReplicaId], _Transfer] = {}
         rate = options.snapshot_bytes_per_second
-        self._pace = TokenBucket(clock, rate=rate, burst=max(rate / 10, PACE_BURST_CHUNKS * CHUNK_BYTES))
+        self._rate_limiter = TokenBucket(clock, rate=rate, burst=max(rate / 10, PACE_BURST_CHUNKS * CHUNK_BYTES))
 
     async def serve(self, request: SnapshotRequest, make: MakeCopy) -> AsyncGenerator[SnapshotItem, None]:
-        """A header, and chunks of what was asked for. `make` writes a new copy, if none is new enough.
+        """Yields a header, then the requested chunks. Calls `make` if no existing copy is recent enough.
 
         Raises NotFound (the copy named is gone), Corrupt (no such range), Busy, NoSpace, StorageFailed.
         """
         copy = await self._acquire(request, make)
         try:
-            sending = self._note_sending(request, copy)
+            sending = self._track_transfer(request, copy)
             yield SnapshotHeader(token=copy.token, meta=copy.meta, bytes_total=copy.bytes_total, digest=copy.digest)
-            wanted = _range_of(request, copy.bytes_total)
-            own = await self._lanes.run(partial(read_hashes, copy.hashes, wanted)) if wanted.length else b""
-            for extents in _messages(request, wanted, own):
+            span = _resolve_range(request, copy.bytes_total)
+            hashes = await self._lanes.run(partial(read_hashes, copy.hashes, span)) if span.length else b""
+            for extents in _plan_chunks(request, span, hashes):
                 data = await self._lanes.run(partial(read_extents, copy.path, extents))
-                await self._paced(len(data))
+                await self._throttle(len(data))
                 yield SnapshotChunk(
                     offset=extents[0].offset,
                     data=data,
@@ -117,74 +118,75 @@ class Copies:
                 )
                 SNAPSHOT_BYTES.add(len(data), direction="sent")
                 self._advance(sending, extents[-1].end, len(data))
-            self._advance(sending, wanted.end, 0)
+            self._advance(sending, span.end, 0)
         finally:
             copy.users -= 1
             copy.idle_since = self._clock.monotonic()
 
     def sending(self, group: GroupId, target: ReplicaId) -> SnapshotProgress | None:
-        """How far the transfer to `target` is, if one is under way."""
-        found = self._sendings.get((group, target))
-        if found is None:
+        """Returns the progress of the transfer to `target`, or None if there is none."""
+        transfer = self._transfers.get((group, target))
+        if transfer is None:
             return None
         return SnapshotProgress(
             source=self._node,
-            bytes_done=found.bytes_done,
-            bytes_total=found.bytes_total,
-            bytes_reused=found.bytes_reused,
+            bytes_done=transfer.bytes_done,
+            bytes_total=transfer.bytes_total,
+            bytes_reused=transfer.bytes_reused,
         )
 
     def oldest(self, group: GroupId, *, sending: bool = False) -> LogIndex | None:
-        """Where the oldest copy of the group stands: who takes it needs the log from there on. `sending`: of those
-        that somebody is receiving now.
+        """Returns the index of the group's oldest copy, whose receiver needs the log from there.
+
+        With `sending`, only copies that are being transferred count.
         """
-        taken = {found.token for found in self._sendings.values()}
+        in_transit = {transfer.token for transfer in self._transfers.values()}
         copies = [c for c in self._copies.values() if c.group == group]
-        return min((c.meta.index for c in copies if not sending or c.users or c.token in taken), default=None)
+        return min((c.meta.index for c in copies if not sending or c.users or c.token in in_transit), default=None)
 
     def sweep(self) -> None:
-        """Delete what nobody has read for a while. Cheap when there is nothing."""
-        if not self._copies and not self._sendings:
+        """Deletes idle copies. It is cheap when there are none."""
+        if not self._copies and not self._transfers:
             return
         now = self._clock.monotonic()
         for copy in [c for c in self._copies.values() if c.users == 0 and now - c.idle_since > IDLE_SECONDS]:
             self._delete(copy)
-        for key in [k for k, s in self._sendings.items() if s.token not in self._copies]:
-            del self._sendings[key]
+        for key in [k for k, s in self._transfers.items() if s.token not in self._copies]:
+            del self._transfers[key]
 
-    def _note_sending(self, request: SnapshotRequest, copy: Copy) -> _Sending:
+    def _track_transfer(self, request: SnapshotRequest, copy: Copy) -> _Transfer:
         key = (request.group, request.target)
-        known = self._sendings.get(key)
-        if known is None or known.token != copy.token or request.offset < known.bytes_done:
-            known = self._sendings[key] = _Sending(token=copy.token, bytes_total=copy.bytes_total)
-        return known
+        transfer = self._transfers.get(key)
+        if transfer is None or transfer.token != copy.token or request.offset < transfer.bytes_done:
+            transfer = self._transfers[key] = _Transfer(token=copy.token, bytes_total=copy.bytes_total)
+        return transfer
 
-    def _advance(self, sending: _Sending, done: int, moved: int) -> None:
-        """The receiver is at `done`; of the way there `moved` bytes were sent."""
+    def _advance(self, sending: _Transfer, done: int, moved: int) -> None:
+        """Records that the receiver reached offset `done`. `moved` bytes were sent, and the rest were reused."""
         sending.bytes_reused += max(0, done - sending.bytes_done - moved)
         sending.bytes_done = max(sending.bytes_done, done)
         if sending.bytes_done >= sending.bytes_total:
-            for key in [k for k, s in self._sendings.items() if s is sending]:
-                del self._sendings[key]
+            for key in [k for k, s in self._transfers.items() if s is sending]:
+                del self._transfers[key]
 
-    async def _paced(self, size: int) -> None:
-        pause = self._pace.take(size)
+    async def _throttle(self, size: int) -> None:
+        pause = self._rate_limiter.take(size)
         while pause > 0:
             await asyncio.sleep(pause)
-            pause = self._pace.take(size)
+            pause = self._rate_limiter.take(size)
 
     async def _acquire(self, request: SnapshotRequest, make: MakeCopy) -> Copy:
         if request.token:
-            return self._lease(self._resumed(request))
-        async with self._making.setdefault(request.group, asyncio.Lock()):
-            known = [c for c in self._copies.values() if c.group == request.group]
-            fit = next((c for c in known if c.meta.index >= request.index_min), None)
-            if fit is not None:
-                return self._lease(fit)
+            return self._lease(self._find_resumable(request))
+        async with self._copy_locks.setdefault(request.group, asyncio.Lock()):
+            copies = [c for c in self._copies.values() if c.group == request.group]
+            usable = next((c for c in copies if c.meta.index >= request.index_min), None)
+            if usable is not None:
+                return self._lease(usable)
             self._make_room()
             return self._lease(await self._make(request.group, make))
 
-    def _resumed(self, request: SnapshotRequest) -> Copy:
+    def _find_resumable(self, request: SnapshotRequest) -> Copy:
         copy = self._copies.get(request.token)
         if copy is None or copy.group != request.group or request.offset > copy.bytes_total:
             raise NotFound(
@@ -201,14 +203,14 @@ class Copies:
         path = self._directory / f"copy-{token:016x}"
         self._under_way += 1
         work = self._lanes.lane(f"copy-{group}").submit(partial(_write_copy, path, make))
-        work.add_done_callback(partial(self._made, token, group, path))
-        await asyncio.shield(work)  # who gives up waiting leaves the copy to whoever asks next
+        work.add_done_callback(partial(self._register_copy, token, group, path))
+        await asyncio.shield(work)  # a canceled caller leaves the copy for the next one
         copy = self._copies.get(token)
         if copy is None:
             raise Busy("raft.snapshot_copies", "the snapshot was evicted by another one", group=group)
         return copy
 
-    def _made(
+    def _register_copy(
         self, token: int, group: GroupId, path: Path, work: asyncio.Future[tuple[SnapshotMeta, int, bytes]]
     ) -> None:
         self._under_way -= 1
@@ -227,7 +229,7 @@ class Copies:
         )
 
     def _make_room(self) -> None:
-        """Raises Busy or NoSpace."""
+        """Evicts idle copies to make room for a new one. Raises Busy or NoSpace."""
         idle = sorted((c for c in self._copies.values() if c.users == 0), key=lambda c: c.idle_since)
         while len(self._copies) + self._under_way >= self._options.snapshot_copies_max:
             if not idle:
@@ -242,30 +244,30 @@ class Copies:
         _remove(copy.path)
 
 
-def _range_of(request: SnapshotRequest, bytes_total: int) -> Extent:
-    """What is asked for, as far as there is a file. Raises Corrupt for what no receiver asks for."""
+def _resolve_range(request: SnapshotRequest, bytes_total: int) -> Extent:
+    """Returns the requested range, clipped to the file. Raises Corrupt if it is invalid."""
     length = min(request.length, bytes_total - request.offset) if request.ranged else bytes_total - request.offset
     if length < 0 or request.length > RANGE_BYTES or request.offset % PAGE_BYTES:
         raise Corrupt("raft.snapshot_range", "invalid snapshot range")
     return Extent(offset=request.offset, length=length)
 
 
-def _messages(request: SnapshotRequest, wanted: Extent, own: bytes) -> Iterator[list[Extent]]:
-    """What each message carries. Those who ask for everything expect it without gaps."""
-    extents = differing(wanted, own, request.page_hashes)
+def _plan_chunks(request: SnapshotRequest, span: Extent, hashes: bytes) -> Iterator[list[Extent]]:
+    """Returns the extents for each message. A receiver of the whole file expects contiguous chunks."""
+    extents = differing(span, hashes, request.page_hashes)
     return grouped(extents) if request.ranged else ([extent] for extent in extents)
 
 
 def _write_copy(path: Path, make: MakeCopy) -> tuple[SnapshotMeta, int, bytes]:
     meta = make(path)
-    size, digest = write_hashes(path, _hashes_of(path))
+    size, digest = write_hashes(path, _get_hashes_path(path))
     return meta, size, digest
 
 
-def _hashes_of(path: Path) -> Path:
+def _get_hashes_path(path: Path) -> Path:
     return path.with_name(f"{path.name}.hashes")
 
 
 def _remove(path: Path) -> None:
     path.unlink(missing_ok=True)
-    _hashes_of(path).unlink(missing_ok=True)
+    _get_hashes_path(path).unlink(missing_ok=True)

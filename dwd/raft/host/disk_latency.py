@@ -43,7 +43,7 @@ class DiskLatency:
         self._limit = limit_seconds
         self._samples: deque[tuple[float, float]] = deque(maxlen=SAMPLES_MAX)
         self._peers: dict[NodeId, tuple[float, float]] = {}
-        self._looks = 0
+        self._contrary_checks = 0
         """The number of consecutive checks that contradict the current status."""
         self.slow = False
 
@@ -68,13 +68,13 @@ class DiskLatency:
     def judge(self, now: float) -> bool:
         """Runs one check, and returns whether the status changed."""
         own = self.sync_seconds(now)
-        self._peers = {node: known for node, known in self._peers.items() if known[0] >= now - HEARD_SECONDS}
+        self._peers = {node: report for node, report in self._peers.items() if report[0] >= now - HEARD_SECONDS}
         peers = [seconds for _, seconds in self._peers.values()]
-        against = self._recovered(own, peers) if self.slow else self._is_bad(own, peers)
-        self._looks = self._looks + 1 if against else 0
-        if self._looks < (LOOKS_TO_SOUND if self.slow else LOOKS_TO_SLOW):
+        contradicts = self._has_recovered(own, peers) if self.slow else self._is_bad(own, peers)
+        self._contrary_checks = self._contrary_checks + 1 if contradicts else 0
+        if self._contrary_checks < (LOOKS_TO_SOUND if self.slow else LOOKS_TO_SLOW):
             return False
-        self.slow, self._looks = not self.slow, 0
+        self.slow, self._contrary_checks = not self.slow, 0
         return True
 
     def status(self, now: float) -> DiskStatus:
@@ -85,7 +85,7 @@ class DiskLatency:
             return False
         return own >= self._limit or (own >= PEERS_FLOOR_SECONDS and own >= PEERS_FACTOR * median(peers))
 
-    def _recovered(self, own: float | None, peers: list[float]) -> bool:
+    def _has_recovered(self, own: float | None, peers: list[float]) -> bool:
         if own is None:
             return True
         below_peers = not peers or own < max(PEERS_FLOOR_SECONDS, PEERS_FACTOR * median(peers)) / 2
