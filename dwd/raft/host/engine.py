@@ -1,10 +1,10 @@
-"""The one loop that runs every group of a node: drain the inbox, tick, pump what was stirred, flush the log writes.
+"""The loop that runs all of a node's groups: it drains the inbox, ticks, processes ready groups and flushes log writes.
 
-It sleeps until something happens and never waits for disk or network: those tell it when they are done. A tick that
-comes late is one tick: a pause of this process must not make its followers stand. Its leaders are told how many were
-missed: what they heard before says nothing any more. In an idle cluster, pulses replace ticks (`dwd.raft.host.quiet`).
+It sleeps until woken, and never waits for disk or network. A late tick counts as one tick, so a process pause does not
+make followers campaign. Leaders are told how many ticks were missed, since their peer contacts are then stale. In an
+idle cluster, slower pulses replace ticks (`dwd.raft.host.quiet`).
 
-Invariant: an error in one group's turn stops that group here and no other; only a failed log stops the node.
+Invariant: an error in one group stops only that group on this node. Only failed storage stops the node.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ _log = structlog.get_logger("dwd.raft")
 
 @frozen
 class Broken:
-    """A replica that stopped serving here. `last` is what it looked like then; None if it never ran."""
+    """A replica that has stopped serving. `last` is its final status, or None if it never ran."""
 
     replica: ReplicaId
     error: DwError
@@ -73,7 +73,7 @@ class Engine:
         """This node is about to stop."""
         self.standing_back = False
         self.contacts: dict[NodeId, float] = {}
-        """When each node was last heard of, itself or through relays, on the monotonic clock."""
+        """When each node was last heard from, directly or through relays, on the monotonic clock."""
         self._clock = clock
         self._options = options
         self._transport = transport
@@ -97,7 +97,7 @@ class Engine:
         self._timer_at = inf
         self._expired_at = -inf
 
-    # -- what others tell the loop ------------------------------------------------------------------------------
+    # -- events from other modules ------------------------------------------------------------------------------
 
     def received(self, node: NodeId, group: GroupId, parcels: Sequence[Parcel]) -> None:
         self.contacts[node] = self._clock.monotonic()
@@ -116,6 +116,7 @@ class Engine:
         self._wake.set()
 
     def nap(self, group: GroupId, node: NodeId, parcel: Nap | NapReply) -> None:
+        """Handles a request to hibernate, or the reply to one."""
         replica = self.replicas[group]
         if isinstance(parcel, Nap):
             self.hibernation.asked(replica, node, parcel)
@@ -123,23 +124,25 @@ class Engine:
             self.hibernation.answered(replica, parcel)
 
     def wake(self, group: GroupId) -> None:
-        """Somebody is about to want something of the group."""
+        """Resumes ticks and wakes the group from hibernation, ahead of a request."""
         self.quiet.resume()
         replica = self.replicas.get(group)
         if replica is not None:
             self.hibernation.wake(replica)
 
     def stand_back(self, *, wanted: bool) -> None:
+        """Sets whether local replicas avoid leadership."""
         if wanted != self.standing_back:
             self.standing_back = wanted
             self.quiet.resume()
 
     def stir(self, group: GroupId) -> None:
+        """Schedules the group for the loop's next iteration."""
         self._stirred.add(group)
         self._wake.set()
 
     def fail(self, group: GroupId, error: BaseException) -> None:
-        """Stop `group` on this node, or the node itself if it is the storage that failed."""
+        """Stops `group` on this node, or the whole node if its storage failed."""
         if isinstance(error, StorageFailed):
             self._on_fatal(error)
             return
@@ -153,8 +156,10 @@ class Engine:
         self.close_replica(replica, stopped(group))
 
     def spawn(self, group: GroupId, work: Coroutine[Any, Any, None], *, name: str) -> None:
-        """Background work for the group's replica, with its errors kept to that replica."""
-        self._tasks.spawn_around(self._contained(group, self.replicas.get(group), work), work, name=f"{name}-{group}")
+        """Starts background work whose errors stop only this group's replica."""
+        self._tasks.spawn_around(
+            self._run_isolated(group, self.replicas.get(group), work), work, name=f"{name}-{group}"
+        )
 
     def close_replica(self, replica: Replica, error: DwError) -> None:
         replica.closed = True
@@ -171,19 +176,19 @@ class Engine:
     # -- the loop -----------------------------------------------------------------------------------------------
 
     async def run(self, persister: Persister) -> None:
-        """Until cancelled."""
+        """Runs the loop until canceled."""
         try:
             while True:
                 await self._wake.wait()
                 self._wake.clear()
-                self._turn()
+                self._run_once()
                 persister.flush()
                 self._set_timer(self.quiet.deadline() if self.pulse.is_quiet else inf)
         finally:
             self._set_timer(inf)
 
     async def run_ticks(self) -> None:
-        """Until cancelled. Missed ticks are counted, not made up for."""
+        """Generates ticks until canceled. Missed ticks are counted but not replayed."""
         period = self._options.tick_ms / 1000
         due = self._clock.monotonic() + period
         while True:
@@ -202,13 +207,13 @@ class Engine:
             self._tick_due = True
             self._wake.set()
 
-    def _set_timer(self, at: float) -> None:
-        if at != self._timer_at:
+    def _set_timer(self, deadline: float) -> None:
+        if deadline != self._timer_at:
             if self._timer is not None:
                 self._timer.cancel()
-            self._timer_at = at
-            if at != inf:
-                self._timer = asyncio.get_running_loop().call_later(at - self._clock.monotonic(), self._expire)
+            self._timer_at = deadline
+            if deadline != inf:
+                self._timer = asyncio.get_running_loop().call_later(deadline - self._clock.monotonic(), self._expire)
 
     def _expire(self) -> None:
         LOOP_LAG_SECONDS.record(max(0.0, self._clock.monotonic() - self._timer_at))
@@ -221,7 +226,7 @@ class Engine:
         is_quiet = isinstance(parcel, Beat) and parcel.activity is Activity.QUIET
         return is_quiet and control is not None and control.leadership.node == node
 
-    def _turn(self) -> None:
+    def _run_once(self) -> None:
         if self.pulse.is_quiet:
             lag = max(0.0, self._clock.monotonic() - self.quiet.deadline())
             self._missed = int(lag * 1000 / self._options.tick_ms)
@@ -229,7 +234,7 @@ class Engine:
         for node, group, parcels in inbox:
             replica = self.replicas.get(group)
             if group == NODES:
-                self._take_word(node, parcels)
+                self._receive_node_messages(node, parcels)
             elif replica is None:
                 self._answer_absent(node, group, parcels)
             else:
@@ -240,21 +245,21 @@ class Engine:
         if self._unreachable:
             self._report_unreachable()
         self._advance_time()
-        stirred, self._stirred = self._stirred, set()
-        for group in stirred:
+        ready, self._stirred = self._stirred, set()
+        for group in ready:
             replica = self.replicas.get(group)
             if replica is not None:
                 self._guard(replica, partial(self._pump, replica))
 
     def _pump(self, replica: Replica) -> None:
-        """What has something to do does not rest."""
+        """Processes a replica's pending work, waking it from hibernation if necessary."""
         if replica.dormant and replica.waits():
             self.hibernation.wake(replica)
         replica.pump()
         if self.pulse.is_quiet:
             self.quiet.inspect(replica, self._clock.monotonic())
 
-    def _take_word(self, node: NodeId, parcels: Sequence[Parcel]) -> None:
+    def _receive_node_messages(self, node: NodeId, parcels: Sequence[Parcel]) -> None:
         for parcel in parcels:
             if isinstance(parcel, Beat):
                 self.hibernation.beat(node, parcel)
@@ -281,7 +286,7 @@ class Engine:
         self._on_tick(now)
 
     def _pulse_if_due(self) -> None:
-        """Lets a heartbeat interval pass for leaders, and at most a tick for the others."""
+        """On a pulse, advances leaders by one heartbeat interval and other replicas by at most one tick."""
         self._tick_due = False
         now = self._clock.monotonic()
         if not self.quiet.is_pulse_due(max(now, self._expired_at)):  # timers may fire a little early
@@ -326,7 +331,7 @@ class Engine:
                 absent = Absent(source=parcel.target, target=parcel.source, reason=reason)
                 self._transport.send(node, group, [absent])
 
-    async def _contained(self, group: GroupId, replica: Replica | None, work: Coroutine[Any, Any, None]) -> None:
+    async def _run_isolated(self, group: GroupId, replica: Replica | None, work: Coroutine[Any, Any, None]) -> None:
         try:
             await work
         except Busy as error:

@@ -30,7 +30,7 @@ class PeerHandler:
         self._engine.unreachable(node)
 
     async def serve_snapshot(self, node: NodeId, request: SnapshotRequest) -> AsyncGenerator[SnapshotItem, None]:
-        """Tells the core when the target has taken all of it, or broke off, so that it sends the rest from the log."""
+        """Streams a snapshot. Tells the core when the transfer completes or fails, so log replication can resume."""
         del node
         replica = self._engine.replicas.get(request.group)
         if replica is None or replica.id != request.source or replica.quarantined is not None:
@@ -46,9 +46,9 @@ class PeerHandler:
                         yield item
             ended = True
         finally:
-            asked = not request.ranged or request.length > 0
+            wants_data = not request.ranged or request.length > 0
             whole = ended and (not request.ranged or request.offset + request.length >= total)
-            if asked and (whole or not ended) and not replica.closed:
+            if wants_data and (whole or not ended) and not replica.closed:
                 replica.snapshot_sent(request.target, ok=whole)
 
     async def prepare_replica(self, group: GroupId, replica: ReplicaId, *, witness: bool) -> None:

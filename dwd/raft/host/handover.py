@@ -21,7 +21,7 @@ from dwd.raft.core.types import NO_REPLICA, Configuration, Role
 
 PATIENCE_TICKS = 10
 NOT_YET = frozenset({"raft.not_caught_up", "raft.no_heir"})
-"""Refusals that may be over at the next heartbeat."""
+"""Error codes that may clear at the next heartbeat."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -35,7 +35,7 @@ class _PendingTransfer:
 
 
 class Handover:
-    """Of one replica."""
+    """Tracks the callers that wait for one replica's leadership transfer."""
 
     def __init__(self, group: GroupId) -> None:
         self._group = group
@@ -44,7 +44,10 @@ class Handover:
         self._target = NO_REPLICA
 
     def begin(self, core: Node, to: NodeId | None, deadline: float, future: asyncio.Future[NodeId]) -> None:
-        """Raises what `Node.transfer_leadership` raises; `future` says SafetyRefused: nobody fit in PATIENCE_TICKS."""
+        """Starts a transfer. Raises whatever `Node.transfer_leadership` raises.
+
+        If no target is ready yet, it retries for PATIENCE_TICKS and then fails `future` with SafetyRefused.
+        """
         try:
             self._begin(core, to)
         except SafetyRefused as refusal:
@@ -59,11 +62,11 @@ class Handover:
         if to is None or status.role is not Role.LEADER:
             core.transfer_leadership(None)
         else:
-            core.transfer_leadership(_replica_on(status, to))
+            core.transfer_leadership(_require_replica_on(status, to))
         self._target = core.transferring
 
     def leads(self, node: NodeId) -> None:
-        """Another node leads now."""
+        """Resolves all waiting callers with the new leader's node."""
         for future in self._take_all():
             if not future.done():
                 future.set_result(node)
@@ -90,15 +93,15 @@ class Handover:
                 self._waiting.append((request.deadline, request.future))
 
     def tick(self, now: float, core: Node) -> None:
-        """Tell those whose time is over, or whose transfer this replica gave up: it leads on."""
+        """Retries pending transfers, and fails those that timed out or that the core aborted."""
         self._try_again(now, core)
         if not self._waiting:
             return
         status = core.status()
-        over = status.role is Role.LEADER and status.transferring == NO_REPLICA
+        aborted = status.role is Role.LEADER and status.transferring == NO_REPLICA
         for deadline, future in self._waiting:
-            if (over or deadline <= now) and not future.done():
-                future.set_exception(_late(self._group, status, self._target))
+            if (aborted or deadline <= now) and not future.done():
+                future.set_exception(_make_timeout_error(self._group, status, self._target))
         self._waiting = [waiting for waiting in self._waiting if not waiting[1].done()]
         if not self._waiting and status.role is Role.LEADER:
             core.transfer_leadership(status.replica)
@@ -109,15 +112,15 @@ class Handover:
                 future.set_exception(error)
 
 
-def _replica_on(status: NodeStatus, node: NodeId) -> ReplicaId:
+def _require_replica_on(status: NodeStatus, node: NodeId) -> ReplicaId:
     member = status.configuration.on_node(node)
     if member is None:
         raise NotFound("raft.no_member", "this node has no replica of the group")
     return member.replica
 
 
-def _late(group: GroupId, status: NodeStatus, target: ReplicaId) -> DeadlineExceeded:
-    peer = next((one for one in status.peers if one.replica == target), None)
+def _make_timeout_error(group: GroupId, status: NodeStatus, target: ReplicaId) -> DeadlineExceeded:
+    peer = next((other_peer for other_peer in status.peers if other_peer.replica == target), None)
     if peer is None:
         why = "this node is no longer the leader, and no new leader is known"
     elif peer.reluctant:
@@ -135,7 +138,7 @@ def _late(group: GroupId, status: NodeStatus, target: ReplicaId) -> DeadlineExce
 class JointWaits:
     """Waits for one replica to leave a joint configuration. Only then is a change of several voters complete.
 
-    The leader leaves it by itself (thesis 4.3), whoever leads by then; every replica sees it when it applies the entry.
+    The current leader leaves it automatically (thesis 4.3). Each replica notices when it applies the entry.
     """
 
     def __init__(self) -> None:
@@ -165,5 +168,5 @@ class JointWaits:
         self._waiting = [waiting for waiting in self._waiting if not waiting[1].done()]
 
     def close(self) -> None:
-        """The replica stops here; the group goes on."""
+        """Fails all waiters with OutcomeUnknown, since the change may complete without this replica."""
         self.overdue(float("inf"))

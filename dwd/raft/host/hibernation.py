@@ -1,4 +1,4 @@
-"""Groups that nobody uses rest: no ticks, no heartbeats, their state machine closed. Their nodes speak for all of them.
+"""Hibernates idle groups: no ticks, no heartbeats, and a closed state machine. Per-node Beats replace their heartbeats.
 
     leader                      members                       every node that has a member of a resting group
       │── Nap(term, index) ──────►│  stands exactly there?        │── Beat(boot, digest) ──► the others,
@@ -40,9 +40,9 @@ from dwd.raft.telemetry import HIBERNATIONS
 from dwd.raft.transport import NODES, Activity, Beat, Nap, NapReply, Transport
 
 LOOK_TICKS = 5
-"""Between looks for groups that nobody uses."""
+"""The interval between scans for idle groups."""
 ASK_TICKS_SHARE = 3
-"""Members are asked for at most this part of the shortest election timeout: none stands because of it."""
+"""The leader waits for agreement for the minimum election timeout divided by this, so no member campaigns."""
 DEAD_TIMEOUTS = 3
 """Election timeouts of silence after which a node's members are left out."""
 DIGESTS_MAX = 3
@@ -52,8 +52,8 @@ _log = structlog.get_logger("dwd.raft")
 
 
 @dataclass(slots=True, kw_only=True)
-class _Asking:
-    """Of a leader: those that have not agreed yet."""
+class _HibernationRequest:
+    """A leader's pending request to hibernate. `waiting` holds the members that have not agreed yet."""
 
     term: Term
     index: LogIndex
@@ -63,9 +63,11 @@ class _Asking:
 
 
 @frozen
-class _Rest:
-    """A resting group. `leader`: its leader's node, 0 where that is this one. `nodes`: that node; of a leader those of
-    the other members, of which `away` were dead.
+class _HibernatingGroup:
+    """A hibernating group. `leader` is its leader's node, or 0 if that is this node.
+
+    On a follower, `nodes` holds only the leader's node. On the leader, it holds the other members' nodes, and `away`
+    holds those that were down.
     """
 
     leader: NodeId
@@ -78,7 +80,7 @@ class _Rest:
 
 
 class Hibernation:
-    """One a host, on its loop. `wake_at_once` and `tick` are the engine's; everything else are events."""
+    """Tracks a host's hibernating groups. The engine calls it on the event loop."""
 
     def __init__(
         self,
@@ -97,21 +99,21 @@ class Hibernation:
         self._transport = transport
         self._stir = stir
         self._ticks = 0
-        self._asking: dict[GroupId, _Asking] = {}
-        self._resting: dict[GroupId, _Rest] = {}
+        self._requests: dict[GroupId, _HibernationRequest] = {}
+        self._hibernating: dict[GroupId, _HibernatingGroup] = {}
         self._peers: Counter[NodeId] = Counter()
-        """Nodes with members of resting groups, and of how many."""
-        self._led: dict[NodeId, int] = {}
-        """By node with members: the digest of the resting groups led here."""
+        """The number of hibernating groups shared with each node."""
+        self._led_digests: dict[NodeId, int] = {}
+        """For each follower node, the digest of its hibernating groups that this node leads."""
         self._behind: dict[NodeId, int] = {}
-        """By leader's node: the digest of the groups that rest behind it."""
+        """For each leader node, the digest of the local hibernating groups that it leads."""
         self._heard: dict[NodeId, int] = {}
         self._silent: set[NodeId] = set()
         self._boots: dict[NodeId, int] = {}
-        self._disagreed: Counter[NodeId] = Counter()
+        self._digest_mismatches: Counter[NodeId] = Counter()
 
     def rests(self, group: GroupId) -> bool:
-        return group in self._resting
+        return group in self._hibernating
 
     def peers(self) -> set[NodeId]:
         """Returns the nodes that expect Beats for the sake of hibernating groups."""
@@ -121,69 +123,70 @@ class Hibernation:
         """Returns whether all peers are among `nodes`, were heard lately, and agree on which groups hibernate."""
         silence_max = 3 * self._options.heartbeat_ticks  # the transport may skip every other Beat
         return all(
-            node in nodes and self._silence(node) <= silence_max and node not in self._disagreed for node in self._peers
+            node in nodes and self._silence(node) <= silence_max and node not in self._digest_mismatches
+            for node in self._peers
         )
 
     def __len__(self) -> int:
-        """How many groups rest here."""
-        return len(self._resting)
+        """Returns the number of hibernating groups."""
+        return len(self._hibernating)
 
     # -- what happens -------------------------------------------------------------------------------------------
 
     def heard(self, node: NodeId) -> None:
-        """Anything came from `node`."""
+        """Records contact with `node`, and wakes the groups that hibernated while it was down."""
         self._heard[node] = self._ticks
         if node in self._silent:
             self._silent.discard(node)
             self._wake_where(lambda rest: not rest.leader and node in rest.away)
 
     def count_silence(self, nodes: Collection[NodeId], ticks: int) -> None:
-        """Takes the nodes as silent for at least so long."""
+        """Treats the nodes as silent for at least `ticks`."""
         for node in self._heard.keys() & nodes:
             self._heard[node] = min(self._heard[node], self._ticks - ticks)
 
     def beat(self, node: NodeId, beat: Beat) -> None:
-        known, self._boots[node] = self._boots.get(node), beat.boot
-        if known not in (None, beat.boot):
+        previous_boot, self._boots[node] = self._boots.get(node), beat.boot
+        if previous_boot not in (None, beat.boot):
             _log.info("peer node restarted", peer=hex_id(node))
             self._wake_where(lambda rest: rest.leader == node or (not rest.leader and node in rest.nodes))
         if beat.resting == self._behind.get(node, 0):
-            self._disagreed.pop(node, None)
+            self._digest_mismatches.pop(node, None)
             return
-        self._disagreed[node] += 1
-        if self._disagreed[node] >= DIGESTS_MAX:
-            del self._disagreed[node]
+        self._digest_mismatches[node] += 1
+        if self._digest_mismatches[node] >= DIGESTS_MAX:
+            del self._digest_mismatches[node]
             _log.info("leader's node lost track of hibernating groups", peer=hex_id(node))
             self._wake_where(lambda rest: rest.leader == node)
 
     def unreachable(self, node: NodeId) -> None:
-        """A stream to or from `node` broke: most likely its process died."""
+        """Wakes the groups that `node` leads. Its stream broke, so its process has probably died."""
         self._wake_where(lambda rest: rest.leader == node)
 
     def asked(self, replica: Replica, node: NodeId, nap: Nap) -> None:
-        """The leader on `node` says that nothing is to come."""
+        """Answers the leader's request to hibernate, and hibernates if this replica is idle and caught up."""
         agreed = not replica.waits() and replica.core.may_rest_behind(nap.source, nap.term, nap.index)
         reply = NapReply(source=replica.id, target=nap.source, term=nap.term, index=nap.index, agreed=agreed)
-        if agreed and replica.group not in self._resting:
-            self._rest(replica, nap.source, nap.term, nap.index, leader=node, away=frozenset())
+        if agreed and replica.group not in self._hibernating:
+            self._hibernate(replica, nap.source, nap.term, nap.index, leader=node, away=frozenset())
         elif not agreed:
             self.wake(replica)
         self._transport.send(node, replica.group, [reply])
 
     def answered(self, replica: Replica, reply: NapReply) -> None:
-        asking, rest = self._asking.get(replica.group), self._resting.get(replica.group)
+        request, rest = self._requests.get(replica.group), self._hibernating.get(replica.group)
         if not reply.agreed:
-            if (rest or asking) and replica.soft.term == reply.term:
+            if (rest or request) and replica.soft.term == reply.term:
                 self.wake(replica)
             return
-        if asking is None or (asking.term, asking.index) != (reply.term, reply.index):
+        if request is None or (request.term, request.index) != (reply.term, reply.index):
             return
-        asking.waiting.discard(reply.source)
-        if not asking.waiting:
-            self._all_agreed(replica, asking)
+        request.waiting.discard(reply.source)
+        if not request.waiting:
+            self._finish_request(replica, request)
 
     def wake(self, replica: Replica, *, silent_ticks: int = 0) -> None:
-        """Go on, and tell the leader if it is elsewhere. Nothing if it neither rests nor asks."""
+        """Wakes a replica and notifies its remote leader. It does nothing if the replica is already awake."""
         rest = self._forget(replica.group)
         if rest is None and not replica.dormant:
             return
@@ -191,7 +194,9 @@ class Hibernation:
         replica.used()
         if rest is not None and rest.leader:
             silent_ticks = max(silent_ticks, self._silence(rest.leader))
-        replica.core.woken(silent_ticks=silent_ticks, alive=self._members_on(replica, lambda n: n not in self._silent))
+        replica.core.woken(
+            silent_ticks=silent_ticks, alive=self._select_members(replica, lambda n: n not in self._silent)
+        )
         self._stir(replica.group)
         if rest is None:
             return
@@ -201,7 +206,7 @@ class Hibernation:
             self._transport.send(rest.leader, replica.group, [awake])
 
     def gone(self, replica: Replica) -> None:
-        """The replica runs no more."""
+        """Forgets a replica that has stopped."""
         self._forget(replica.group)
         replica.dormant = False
 
@@ -210,7 +215,7 @@ class Hibernation:
     def tick(self, now: float, *, is_pulse: bool = False) -> None:
         self._ticks += 1
         self._note_silence()
-        for group in [group for group, asking in self._asking.items() if asking.until <= self._ticks]:
+        for group in [group for group, asking in self._requests.items() if asking.until <= self._ticks]:
             self.wake(self._replicas[group])
         if self._options.hibernate_seconds and (is_pulse or self._ticks % LOOK_TICKS == 0):
             since = now - self._options.hibernate_seconds
@@ -223,14 +228,14 @@ class Hibernation:
 
     def send_beats(self, nodes: Collection[NodeId], activity: Activity, late: Collection[NodeId] = ()) -> None:
         for node in nodes:
-            beat = Beat(boot=self._boot, resting=self._led.get(node, 0), activity=activity, late=tuple(late))
+            beat = Beat(boot=self._boot, resting=self._led_digests.get(node, 0), activity=activity, late=tuple(late))
             self._transport.send(node, NODES, [beat])
 
     def _note_silence(self) -> None:
-        patience = self._options.election_ticks
+        timeout = self._options.election_ticks
         for node in tuple(self._peers):
             ticks = self._silence(node)
-            if ticks <= patience or node in self._silent:
+            if ticks <= timeout or node in self._silent:
                 continue
             self._silent.add(node)
             self._wake_where(lambda rest, node=node: rest.leader == node, silent_ticks=ticks)  # type: ignore[misc]
@@ -244,33 +249,33 @@ class Hibernation:
     def _ask(self, replica: Replica) -> None:
         if replica.group in self._options.always_awake or replica.waits() or replica.absent:
             return
-        dead = DEAD_TIMEOUTS * self._options.election_ticks
-        away = self._members_on(replica, lambda node: self._silence(node) > dead)
+        dead_ticks = DEAD_TIMEOUTS * self._options.election_ticks
+        away = self._select_members(replica, lambda node: self._silence(node) > dead_ticks)
         if not replica.core.may_rest(away):
             return
         term, index = replica.soft.term, replica.applier.applied
-        others = {m.replica: m.node for m in _configuration(replica).members if m.replica != replica.id}
+        others = {m.replica: m.node for m in _get_configuration(replica).members if m.replica != replica.id}
         present = {r: node for r, node in others.items() if r not in away}
         until = self._ticks + max(1, self._options.election_ticks // ASK_TICKS_SHARE)
-        asking = _Asking(term=term, index=index, waiting=set(present), away=away, until=until)
-        self._asking[replica.group] = asking
+        request = _HibernationRequest(term=term, index=index, waiting=set(present), away=away, until=until)
+        self._requests[replica.group] = request
         replica.dormant = True
         for target, node in present.items():
             nap = Nap(source=replica.id, target=target, term=term, index=index)
             self._transport.send(node, replica.group, [nap])
         if not present:
-            self._all_agreed(replica, asking)
+            self._finish_request(replica, request)
 
-    def _all_agreed(self, replica: Replica, asking: _Asking) -> None:
-        """Whatever came meanwhile has woken the group; it is looked at once more all the same."""
-        del self._asking[replica.group]
-        if replica.waits() or not replica.core.may_rest(asking.away):
+    def _finish_request(self, replica: Replica, request: _HibernationRequest) -> None:
+        """Hibernates the leader after all members agreed. As a precaution, it checks again for pending work."""
+        del self._requests[replica.group]
+        if replica.waits() or not replica.core.may_rest(request.away):
             self.wake(replica)
             return
-        away = frozenset(m.node for m in _configuration(replica).members if m.replica in asking.away)
-        self._rest(replica, replica.id, asking.term, asking.index, leader=NodeId(0), away=away)
+        away = frozenset(m.node for m in _get_configuration(replica).members if m.replica in request.away)
+        self._hibernate(replica, replica.id, request.term, request.index, leader=NodeId(0), away=away)
 
-    def _rest(
+    def _hibernate(
         self,
         replica: Replica,
         led_by: ReplicaId,
@@ -280,12 +285,14 @@ class Hibernation:
         leader: NodeId,
         away: frozenset[NodeId],
     ) -> None:
-        others = frozenset(m.node for m in _configuration(replica).members if m.node != self._node)
+        others = frozenset(m.node for m in _get_configuration(replica).members if m.node != self._node)
         nodes = frozenset({leader}) if leader else others
         digest = _digest(replica.group, led_by, term, index)
-        rest = _Rest(leader=leader, led_by=led_by, term=term, index=index, nodes=nodes, away=away, digest=digest)
-        self._resting[replica.group] = rest
-        self._toggle(rest)
+        rest = _HibernatingGroup(
+            leader=leader, led_by=led_by, term=term, index=index, nodes=nodes, away=away, digest=digest
+        )
+        self._hibernating[replica.group] = rest
+        self._toggle_digests(rest)
         for node in nodes:
             self._peers[node] += 1
             if node in away:
@@ -299,44 +306,44 @@ class Hibernation:
 
     # -- bookkeeping --------------------------------------------------------------------------------------------
 
-    def _forget(self, group: GroupId) -> _Rest | None:
-        self._asking.pop(group, None)
-        rest = self._resting.pop(group, None)
+    def _forget(self, group: GroupId) -> _HibernatingGroup | None:
+        self._requests.pop(group, None)
+        rest = self._hibernating.pop(group, None)
         if rest is None:
             return None
-        self._toggle(rest)
+        self._toggle_digests(rest)
         for node in rest.nodes:
             self._peers[node] -= 1
             if not self._peers[node]:
                 del self._peers[node]
                 self._silent.discard(node)
-                self._disagreed.pop(node, None)
+                self._digest_mismatches.pop(node, None)
         return rest
 
-    def _toggle(self, rest: _Rest) -> None:
-        """Put the group into the digests, or take it out."""
+    def _toggle_digests(self, rest: _HibernatingGroup) -> None:
+        """Adds the group to the digests, or removes it. XOR makes both the same operation."""
         if rest.leader:
             self._behind[rest.leader] = self._behind.get(rest.leader, 0) ^ rest.digest
             return
         for node in rest.nodes - rest.away:
-            self._led[node] = self._led.get(node, 0) ^ rest.digest
+            self._led_digests[node] = self._led_digests.get(node, 0) ^ rest.digest
 
-    def _wake_where(self, concerned: Callable[[_Rest], bool], *, silent_ticks: int = 0) -> None:
-        for group in [group for group, rest in self._resting.items() if concerned(rest)]:
+    def _wake_where(self, concerned: Callable[[_HibernatingGroup], bool], *, silent_ticks: int = 0) -> None:
+        for group in [group for group, rest in self._hibernating.items() if concerned(rest)]:
             self.wake(self._replicas[group], silent_ticks=silent_ticks)
 
-    def _members_on(self, replica: Replica, where: Callable[[NodeId], bool]) -> frozenset[ReplicaId]:
-        members = _configuration(replica).members
+    def _select_members(self, replica: Replica, where: Callable[[NodeId], bool]) -> frozenset[ReplicaId]:
+        members = _get_configuration(replica).members
         return frozenset(m.replica for m in members if m.node != self._node and where(m.node))
 
 
-def _configuration(replica: Replica) -> Configuration:
-    """The applied one: of a group that may rest there is no other."""
+def _get_configuration(replica: Replica) -> Configuration:
+    """Returns the applied configuration. A group that may hibernate has no newer one."""
     return replica.configurations[-1][1]
 
 
 def _digest(*numbers: int) -> int:
-    """64 well mixed bits of a few numbers, the same on every node. Source: the finaliser of splitmix64 (Vigna)."""
+    """Hashes the numbers to 64 bits, identically on every node. Source: the splitmix64 finalizer (Vigna)."""
     mixed = 0
     for number in numbers:
         mixed = (mixed + number + 0x9E3779B97F4A7C15) & _MASK

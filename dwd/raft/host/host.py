@@ -1,7 +1,6 @@
-"""One node's host of Raft: runs every group's core over one shared log.
+"""Runs all of a node's Raft groups over one shared log.
 
-All methods are called on the event loop. Deadlines are absolute, on the injected clock's `monotonic`; they are kept
-to within a tick.
+Call all methods on the event loop. Deadlines are absolute `clock.monotonic()` times, accurate to one tick.
 """
 
 from __future__ import annotations
@@ -51,11 +50,11 @@ T = TypeVar("T")
 _log = structlog.get_logger("dwd.raft")
 
 HOUSEKEEPING_TICKS = 10
-"""Between looks at what the log must be rid of."""
+"""The interval between checks for compaction and cleanup."""
 
 
 class Host(HostView):
-    """Runs all groups of a node. Built on the event loop it runs on."""
+    """Runs all groups of a node. Construct it on the event loop that runs it."""
 
     def __init__(
         self,
@@ -74,10 +73,10 @@ class Host(HostView):
         bulk: Lanes | None = None,
         clocks: PeerClocks | None = None,
     ) -> None:
-        """`machines` opens or creates a group's machine, `discard_machine` removes all that is stored of it, if
-        anything is: both are called on `lanes`. `snapshots` is a directory for copies in transit, emptied at start but
-        for what transfers left; `bulk` (`lanes`, if not given) does the copying and receiving. `on_fatal` is called
-        once when the node must stop. Without `clocks` this node's own clock is believed, whatever it says.
+        """`machines` opens or creates a group's state machine, and `discard_machine` deletes any of its files. Both run
+        on `lanes`. `snapshots` holds snapshots in transit, and only partial downloads survive a start. `bulk` copies
+        and receives them, and defaults to `lanes`. `on_fatal` is called once if the node must stop. Without `clocks`,
+        the local clock is always trusted.
         """
         self._node = node
         self._log = log
@@ -90,10 +89,10 @@ class Host(HostView):
         self._fatal = self._stopped = False
         self._ticks = 0
         self._leaderships: dict[GroupId, Leadership] = {}
-        self._tasks = Tasks("raft.host", self._task_failed)
+        self._tasks = Tasks("raft.host", self._on_task_failure)
         rejections = RejectionLog(clock)
         boot = rng.bits(BOOT_BITS)
-        self._engine = self._engine_of(boot, rejections)
+        self._engine = self._build_engine(boot, rejections)
         self._persister = Persister(
             log,
             clock,
@@ -102,15 +101,15 @@ class Host(HostView):
             stir=self._engine.stir,
             pace=self._engine.pace,
         )
-        self._copies, self._transfers = self._transit(lanes if bulk is None else bulk, rng)
+        self._copies, self._transfers = self._build_snapshot_io(lanes if bulk is None else bulk, rng)
         self._quarantines = Quarantines(self._engine)
         self._compaction = Compaction(log, options, copies=self._copies, last_contact=self.last_contact)
         self._guard = ClockGuard(clock)
-        self._slow_disk = self._slow_disk_of()
-        self._probe = None if clocks is None else self._probe_of(clocks)
+        self._slow_disk = self._build_slow_disk()
+        self._probe = None if clocks is None else self._build_clock_probe(clocks)
         self._lifecycle = Lifecycle(
             engine=self._engine,
-            context=self._context_of(boot, options, rejections),
+            context=self._build_context(boot, options, rejections),
             machines=machines,
             discard_machine=discard_machine,
             leadership=self._leadership,
@@ -118,7 +117,7 @@ class Host(HostView):
             rng=rng,
         )
 
-    def _engine_of(self, boot: int, rejections: RejectionLog) -> Engine:
+    def _build_engine(self, boot: int, rejections: RejectionLog) -> Engine:
         return Engine(
             node=self._node,
             boot=boot,
@@ -131,7 +130,7 @@ class Host(HostView):
             on_tick=self._housekeep,
         )
 
-    def _transit(self, bulk: Lanes, rng: Rng) -> tuple[Copies, Transfers]:
+    def _build_snapshot_io(self, bulk: Lanes, rng: Rng) -> tuple[Copies, Transfers]:
         copies = Copies(self._snapshots, node=self._node, lanes=bulk, options=self._options, clock=self._clock, rng=rng)
         transfers = Transfers(
             self._snapshots,
@@ -144,7 +143,7 @@ class Host(HostView):
         )
         return copies, transfers
 
-    def _slow_disk_of(self) -> SlowDisk:
+    def _build_slow_disk(self) -> SlowDisk:
         return SlowDisk(
             node=self._node,
             pace=self._engine.pace,
@@ -154,7 +153,7 @@ class Host(HostView):
             transfer=self._transfer,
         )
 
-    def _probe_of(self, clocks: PeerClocks) -> ClockProbe:
+    def _build_clock_probe(self, clocks: PeerClocks) -> ClockProbe:
         return ClockProbe(
             node=self._node,
             clock=self._clock,
@@ -164,7 +163,7 @@ class Host(HostView):
             hand_over=self._transfer,
         )
 
-    def _context_of(self, boot: int, options: HostOptions, rejections: RejectionLog) -> HostContext:
+    def _build_context(self, boot: int, options: HostOptions, rejections: RejectionLog) -> HostContext:
         engine = self._engine
         return HostContext(
             node=self._node,
@@ -187,7 +186,7 @@ class Host(HostView):
         )
 
     async def start(self) -> None:
-        """Recover every group of the log, open their machines, start the transport and the loop."""
+        """Recovers all groups in the log, opens their state machines, and starts the transport and the loop."""
         await self._lanes.run(partial(empty, self._snapshots))
         self._transfers.keep_remains()
         await self._lifecycle.recover()
@@ -198,16 +197,15 @@ class Host(HostView):
             _ = self._tasks.spawn(self._probe.run(), name="clocks")
 
     async def depart(self) -> None:
-        """Hands leaderships over, within `hand_over_seconds`, and takes none from now on. The replicas go on."""
+        """Transfers all leaderships within `hand_over_seconds`, and declines new ones. Replicas keep running."""
         if self._options.hand_over_seconds and not (self._fatal or self._engine.departing):
             self._engine.departing = True
             await hand_over_all(self._engine, self._transfer, self._clock, seconds=self._options.hand_over_seconds)
 
     async def stop(self, *, hand_over: bool = True) -> None:
-        """Departs, unless that was done; then waiting proposals and reads are failed.
-        Closes transport and machines, not the log. Safe to call twice.
+        """Transfers leaderships, fails pending requests, and closes all but the log. It is idempotent.
 
-        The way to others is closed first: a node on its way down must not say that its replicas are missing.
+        The transport closes first, so that a stopping node does not report its replicas as missing.
         """
         if hand_over:
             await self.depart()
@@ -221,19 +219,19 @@ class Host(HostView):
         self._guard.close()
 
     async def bootstrap(self, group: GroupId, configuration: Configuration) -> None:
-        """Create the first replica of a new group, one of whose voters is on this node: usually the only one, else
-        every node named is to be given the same configuration. Idempotent; before or after `start`'s loop runs.
+        """Creates the local replica of a new group. Every initial member must be given the same configuration. It is
+        idempotent, and works before or after `start`.
         """
         await self._lifecycle.bootstrap(group, configuration)
 
     async def found(self, group: GroupId, replica: ReplicaId, make: Callable[[], SnapshotMeta]) -> None:
-        """Like `bootstrap`, for a group that begins with a state. `make` stores that durably, on `lanes`, and returns
-        its position. Every first voter has to make the same. It does nothing where the group is here already.
+        """Bootstraps a group with an initial state, unless the group already exists here. `make` runs on `lanes`,
+        stores that state durably and returns its position. All initial voters must make the same state.
         """
         await self._lifecycle.found(group, replica, make)
 
     async def propose(self, group: GroupId, payload: bytes, *, deadline: float) -> Applied:
-        """Replicate a command and return the machine's result for it.
+        """Replicates a command and returns the state machine's result.
 
         Raises NotLeader, Busy, NoSpace, Unavailable, DeadlineExceeded (nothing was changed), NotFound (no such group),
         OutcomeUnknown (accepted, then leadership was lost or the deadline passed: it may still take effect).
@@ -243,8 +241,8 @@ class Host(HostView):
         return await self._propose(group, payload, deadline)
 
     async def read_index(self, group: GroupId, *, deadline: float) -> LogIndex:
-        """Return once the local machine has applied all that was committed when this was called: a read of it
-        afterwards is linearizable. On any replica. Raises Unavailable, Busy, NotFound.
+        """Waits until the local state machine has applied everything committed before the call, so that a following
+        read is linearizable. It works on any replica. Raises Unavailable, Busy or NotFound.
         """
         replica = self._replica(group)
         if replica.quarantined is not None:
@@ -258,9 +256,8 @@ class Host(HostView):
     async def change(
         self, group: GroupId, change: ConfigurationChange | JointChange, *, deadline: float
     ) -> Configuration:
-        """On the leader: one membership step, or several at once; returns once the new configuration alone is in force.
-        Raises Conflict while another is in flight, SafetyRefused when quorum would be at risk, and what `propose`
-        raises.
+        """Changes membership on the leader, and returns once any joint phase is over. Raises Conflict while another
+        change is in flight, SafetyRefused if the quorum would be at risk, and whatever `propose` raises.
         """
         applied = await self._propose(group, change, deadline)
         if not isinstance(applied.result, Configuration):
@@ -271,13 +268,13 @@ class Host(HostView):
         _, newest = replica.configurations[-1]
         if not newest.is_joint:
             return newest
-        left: asyncio.Future[Configuration] = asyncio.get_running_loop().create_future()
-        replica.joint_waits.add(deadline, left)
-        return await left
+        final: asyncio.Future[Configuration] = asyncio.get_running_loop().create_future()
+        replica.joint_waits.add(deadline, final)
+        return await final
 
     async def transfer(self, group: GroupId, to: NodeId | None, *, deadline: float) -> NodeId:
-        """On the leader: hand leadership to the voter on `to` (None: to the fittest). Returns who leads once another
-        node does. Raises NotLeader, NotFound, Conflict, SafetyRefused, and DeadlineExceeded if nobody took over.
+        """Transfers leadership to the voter on `to`, or to the best one if None, and returns the new leader's node.
+        Raises NotLeader, NotFound, Conflict, SafetyRefused, or DeadlineExceeded if no voter took over.
         """
         replica = self._replica(group)
         if to == self._node and replica.soft.role is Role.LEADER:
@@ -289,15 +286,15 @@ class Host(HostView):
         return await future
 
     async def quarantine(self, group: GroupId, reason: str) -> None:
-        """The local replica's state is not to be trusted: from now on, across restarts, it votes but neither leads nor
-        serves nor applies, until a snapshot from the leader has replaced its state, which begins at once. Hand
-        leadership over first. Raises SafetyRefused for a group's only voter, NotFound, StorageFailed. Idempotent.
+        """Marks the local state as untrusted, and starts replacing it with the leader's snapshot. Until then, even
+        across restarts, the replica votes but does not lead, serve or apply. Transfer leadership first. It is
+        idempotent. Raises SafetyRefused for the only voter, NotFound or StorageFailed.
         """
         await self._quarantines.begin(self._replica(group), reason)
 
     async def examine(self, group: GroupId, work: Callable[[StateMachine], T]) -> T:
-        """Run short `work` on the group's machine between batches, on its work queue. Raises NotFound, Unavailable, and
-        what `work` raises; a Corrupt or StorageFailed stops the replica or the node as anywhere.
+        """Runs a short `work` on the state machine's queue, between batches. Raises NotFound, Unavailable, or whatever
+        `work` raises. Corrupt also stops the replica, and StorageFailed stops the node.
         """
         return await self._quarantines.examine(self._replica(group), work)
 
@@ -308,19 +305,18 @@ class Host(HostView):
             replica.alarm = alarm
 
     async def create_replica(self, group: GroupId, replica: ReplicaId, *, witness: bool = False) -> None:
-        """An empty replica that waits to be added to the group; a witness keeps a log and no state
-        machine. Discards an older local one that is not in use.
-        Idempotent for the same id. Raises Conflict if a working replica of the group lives here.
+        """Creates an empty replica that waits to be added to the group, replacing any unused local one. A witness has a
+        log but no state machine. It is idempotent for the same ID. Raises Conflict if a working replica exists here.
         """
         await self._lifecycle.create(group, replica, witness=witness)
 
     async def drop_replica(self, group: GroupId) -> None:
-        """Forget the local replica: its log is dropped, its machine closed and discarded."""
+        """Deletes the local replica's log and state machine."""
         self._transfers.cancel(group)
         await self._lifecycle.drop(group)
 
     async def compact(self, group: GroupId) -> CompactionReport:
-        """Cut the group's log here now, as far as its state is durable and followers that are alive have read it.
+        """Compacts the local log now, keeping entries that are not checkpointed or that live followers need.
 
         Raises Busy (a long reader keeps the checkpoint from finishing, or a compaction is under way), NoSpace,
         Unavailable, NotFound (no such group here).
@@ -328,8 +324,8 @@ class Host(HostView):
         return await self._compaction.on_demand(self._replica(group))
 
     async def force_sole_voter(self, group: GroupId, *, last: LogIndex, voter: Member, term: Term) -> None:
-        """Outside of the protocol: the replica here becomes its group's only voter, with its log up to `last`. Only
-        when a quorum is gone for good (`dwd.raft.quorum_loss`). Idempotent. Raises NotFound, Conflict, Busy.
+        """Makes the local replica the only voter, with its log up to `last`. This bypasses Raft, so it is only for
+        permanent quorum loss (`dwd.raft.quorum_loss`). It is idempotent. Raises NotFound, Conflict or Busy.
         """
         self._transfers.cancel(group)
         await self._lifecycle.force_sole_voter(group, last=last, voter=voter, term=term)
@@ -337,29 +333,29 @@ class Host(HostView):
     reseat = force_sole_voter  # its name in 1.1
 
     def stand_back(self, *, wanted: bool) -> None:
-        """Lets the replicas here refuse handovers and stand last in elections. They still win where nobody else can."""
+        """Makes local replicas decline transfers and campaign last. They still win if no other voter can."""
         self._engine.stand_back(wanted=wanted)
 
     def note_poor_links(self) -> None:
-        """Has this node give away what it leads, and stand back for a while."""
+        """Makes this node transfer its leaderships and avoid new ones for a while."""
         self._slow_disk.note_poor_links()
 
     def fail_waiting(self) -> None:
-        """Proposals and reads that wait now fail as when the host stops: it is about to, and a quorum may be gone."""
+        """Fails all pending proposals and reads before a shutdown, since their quorum may already be gone."""
         for group, replica in self._engine.replicas.items():
             replica.proposals.close(stopped(group))
             replica.reads.close(stopped(group))
 
     def give_up(self, group: GroupId) -> None:
-        """The group goes on elsewhere without the replica here, which may be replaced at any time."""
+        """Allows the local replica to be replaced at any time, because the group continues without it."""
         self._lifecycle.give_up(group)
 
-    async def _propose(self, group: GroupId, wish: ProposalBody, deadline: float) -> Applied:
+    async def _propose(self, group: GroupId, body: ProposalBody, deadline: float) -> Applied:
         replica = self._replica(group)
-        return await submit(replica, wish, deadline, engine=self._engine, persister=self._persister, clock=self._clock)
+        return await submit(replica, body, deadline, engine=self._engine, persister=self._persister, clock=self._clock)
 
     def _replica(self, group: GroupId) -> Replica:
-        """Raises NotFound, or Unavailable for one that is broken or stopping."""
+        """Returns the group's replica. Raises NotFound, or Unavailable if it is broken or stopping."""
         if self._stopped or group in self._engine.broken:
             raise stopped(group)
         replica = self._engine.replicas.get(group)
@@ -373,11 +369,11 @@ class Host(HostView):
             self._transfers.start(replica, offer)
 
     async def _transfer(self, group: GroupId, deadline: float) -> NodeId:
-        """To whoever is fit."""
+        """Transfers leadership to any suitable voter."""
         return await self.transfer(group, None, deadline=deadline)
 
     def _housekeep(self, now: float) -> None:
-        """Start compactions that are due."""
+        """Checks disk latency, deletes stale snapshots, and starts the compactions that are due."""
         self._ticks += 1
         if self._ticks % HOUSEKEEPING_TICKS:
             return
@@ -390,7 +386,7 @@ class Host(HostView):
             if self._compaction.due(replica, now, pinned=pinned):
                 self._engine.spawn(group, self._compaction.compact(replica, now, pinned=pinned), name="compact")
 
-    def _task_failed(self, name: str, error: BaseException) -> None:
+    def _on_task_failure(self, name: str, error: BaseException) -> None:
         _log.critical("Raft host task failed", task=name, exc_info=error)
         self._die(error)
 

@@ -1,4 +1,4 @@
-"""What a host tells about its groups and about the node, all of it from memory."""
+"""Reports the status of a host's groups and node, from memory."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ from dwd.runtime.pulse import Pulse
 
 
 class HostView:
-    """The part of `Host` that only looks. The fields are the host's."""
+    """The status methods of `Host`, which sets these fields."""
 
     _node: NodeId
     _clock: Clock
@@ -39,7 +39,7 @@ class HostView:
     _reported_full: tuple[str, float] | None = None
 
     def missing(self, group: GroupId) -> Mapping[NodeId, Absence]:
-        """On the leader: members whose node says it has no such replica, or a broken one: to be replaced."""
+        """Returns the member nodes whose replica is missing or broken and needs replacing. Only the leader knows."""
         replica = self._engine.replicas.get(group)
         if replica is None or replica.soft.role is not Role.LEADER:
             return {}
@@ -50,7 +50,7 @@ class HostView:
         return tuple(sorted({*self._engine.replicas, *self._engine.broken}))
 
     def status(self, group: GroupId) -> GroupStatus:
-        """Raises NotFound."""
+        """Returns the group's full status. Raises NotFound."""
         return describe(
             self._engine,
             group,
@@ -61,22 +61,22 @@ class HostView:
         )
 
     def serves(self, group: GroupId) -> bool:
-        """Whether a working replica with data is here. Cheap, unlike `status`: every request asks."""
+        """Returns whether this node has a working data replica. It is cheap enough for every request."""
         replica = self._engine.replicas.get(group)
         return replica is not None and replica.quarantined is None and not replica.witness
 
     def leads(self, group: GroupId) -> bool:
-        """Whether the group's leader is here. As cheap as `serves`."""
+        """Returns whether this node leads the group. It is as cheap as `serves`."""
         replica = self._engine.replicas.get(group)
         return replica is not None and replica.soft.role is Role.LEADER
 
     def applied(self, group: GroupId) -> LogIndex:
-        """What the local machine has applied; 0 if there is none. As cheap as `serves`."""
+        """Returns the local applied index, or 0 without a replica. It is as cheap as `serves`."""
         replica = self._engine.replicas.get(group)
         return ZERO_INDEX if replica is None else replica.applier.applied
 
     def hibernates(self, group: GroupId) -> bool:
-        """Whether the group rests here: nobody uses it."""
+        """Returns whether the group is idle and hibernating on this node."""
         return self._engine.hibernation.rests(group)
 
     @property
@@ -85,15 +85,15 @@ class HostView:
         return self._engine.pulse
 
     def leader_node(self, group: GroupId) -> NodeId:
-        """Where the leader is as far as the local replica knows; 0 if it does not, or is not here."""
+        """Returns the leader's node, or 0 if it is unknown or there is no local replica."""
         replica = self._engine.replicas.get(group)
         return NodeId(0) if replica is None else replica.leadership.node
 
     def silent_seconds(self, group: GroupId) -> float | None:
-        """How long ago the local replica last heard a leader, or was it; None if it did not since this host started."""
+        """Returns the seconds since the replica last led or heard from a leader, or None if not since startup."""
         replica = self._engine.replicas.get(group)
-        at = float("-inf") if replica is None else max(replica.heard_leader, replica.led_at)
-        return None if at == float("-inf") else self._clock.monotonic() - at
+        contact_at = float("-inf") if replica is None else max(replica.heard_leader, replica.led_at)
+        return None if contact_at == float("-inf") else self._clock.monotonic() - contact_at
 
     def note_full(self, reason: str) -> None:
         """Makes `full` report a disk that is down to its reserve. An empty reason ends that."""
@@ -105,18 +105,17 @@ class HostView:
         return self.out_of_space() or (reported and (reported[0], self._clock.monotonic() - reported[1]))
 
     def out_of_space(self) -> tuple[str, float] | None:
-        """Where there is no space to write the log, or to apply something to some group: why, and for how many
-        seconds. None: there is.
-        """
+        """Returns why and for how many seconds a full disk has blocked the log or a state machine, or None."""
         for replica in self._engine.replicas.values():
-            found = replica.hindered_since()
-            if found is not None and isinstance(found[0], NoSpace):
-                return found[0].message, self._clock.monotonic() - found[1]
+            blocked = replica.hindered_since()
+            if blocked is not None and isinstance(blocked[0], NoSpace):
+                return blocked[0].message, self._clock.monotonic() - blocked[1]
         return None
 
     def last_contact(self, node: NodeId) -> float:
-        """Seconds since any message from `node`, or since a relay said that it answers. Infinity if neither came since
-        the start, 0 for this node.
+        """Returns the seconds since `node` was heard from, directly or through a relay.
+
+        The result is 0 for this node, and infinity if there was no contact since startup.
         """
         if node == self._node:
             return 0.0
@@ -124,12 +123,12 @@ class HostView:
         return float("inf") if heard is None else self._clock.monotonic() - heard
 
     def heard_within(self, seconds: float) -> tuple[NodeId, ...]:
-        """The other nodes from which a message came within the last `seconds`, in order."""
+        """Returns the other nodes heard from within the last `seconds`, sorted by ID."""
         since = self._clock.monotonic() - seconds
         return tuple(sorted(node for node, heard in self._engine.contacts.items() if heard >= since))
 
     def clock(self) -> ClockStatus:
-        """How this node's clock stands among those of its fellow voters."""
+        """Returns the local clock's skew relative to the other voters."""
         return self._guard.status()
 
     def unix_ms(self) -> int:
@@ -137,18 +136,18 @@ class HostView:
         return self._guard.unix_ms()
 
     def watch(self, group: GroupId, callback: LeadershipCallback) -> Callable[[], None]:
-        """Call `callback` at once and at every change of leader or term; returns what ends it."""
+        """Calls `callback` now and on every change of leader or term. Returns a function that unsubscribes."""
         return self._leadership(group).watch(callback)
 
     def take_elections(self) -> dict[GroupId, Election]:
         """Returns the latest election that this node won in each group since the last call. It wakes no group."""
-        won = {group: one.won for group, one in self._leaderships.items() if one.won is not None}
+        won = {group: state.won for group, state in self._leaderships.items() if state.won is not None}
         for group in won:
             self._leaderships[group].won = None
         return won
 
     def disk(self) -> DiskStatus:
-        """How fast the log's disk is, and whether it is why this node leads nothing."""
+        """Returns the log disk's latency, and whether it is too slow for this node to lead."""
         return self._engine.pace.status(self._clock.monotonic())
 
     def watched(self) -> ExitStack:
@@ -156,8 +155,8 @@ class HostView:
         replicas = self._engine.replicas
 
         def roles() -> Reading:
-            found = Counter(replica.soft.role for replica in replicas.values())
-            return [(found[role], {"role": role.name.lower()}) for role in Role]
+            counts = Counter(replica.soft.role for replica in replicas.values())
+            return [(counts[role], {"role": role.name.lower()}) for role in Role]
 
         def apply_lags() -> Reading:
             return [
@@ -175,7 +174,9 @@ class HostView:
 
         watches = ExitStack()
         watches.callback(GROUPS.watch(roles))
-        watches.callback(TERM.watch(lambda: [(one.soft.term, {"group": group}) for group, one in replicas.items()]))
+        watches.callback(
+            TERM.watch(lambda: [(replica.soft.term, {"group": group}) for group, replica in replicas.items()])
+        )
         watches.callback(APPLY_LAG.watch(apply_lags))
         watches.callback(FOLLOWER_LAG.watch(follower_lags))
         return watches

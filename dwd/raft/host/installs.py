@@ -1,8 +1,7 @@
-"""Putting a snapshot in the place of a replica's state: one the core asked for, or one that ends a quarantine.
+"""Installs snapshots, either at the core's request or to end a quarantine.
 
-While one of the first kind is installed, what the core wants persisted and applied waits, for it stands behind the
-snapshot in the order of writes (`Effects`, duty 2). One of the second kind touches no log: it only moves the state
-machine forward, inside what the log holds.
+During an install that the core requested, later writes and applies wait, to preserve write order (`Effects`, step 2).
+An install that ends a quarantine leaves the log alone, and only advances the state machine within it.
 """
 
 from __future__ import annotations
@@ -25,15 +24,15 @@ from dwd.raft.host.context import HostContext
 _log = structlog.get_logger("dwd.raft")
 
 INSTALL_RETRY_SECONDS = 1.0
-"""After a snapshot found no space."""
+"""The delay after an install fails with NoSpace or Busy."""
 
 
 @accept_former_keywords(around="context")
 class Installs:
-    """The installs of one replica, one at a time.
+    """Runs one replica's snapshot installs, one at a time.
 
-    `installed(snapshot, effects)` is called when a snapshot that the core asked for has become the state, with all that
-    waited for it, in order; `replaced(snapshot)` when one has taken the place of a state that was not to be trusted.
+    `installed(snapshot, effects)` is called after an install that the core requested, with the deferred effects in
+    order. `replaced(snapshot)` is called after a snapshot replaces a quarantined state.
     """
 
     def __init__(
@@ -60,7 +59,7 @@ class Installs:
         return self._held is not None or self._replacing
 
     def holds(self, effects: Effects) -> bool:
-        """Whether `effects` are kept here until the install that is under way is done."""
+        """Defers `effects` if an install is running, and returns whether it did."""
         if self._held is None:
             return False
         self._held.append(effects)
@@ -68,7 +67,7 @@ class Installs:
 
     @contextmanager
     def offering(self, snapshot: SnapshotMeta, path: Path) -> Iterator[None]:
-        """Have the file at hand for what begins inside; without that it is deleted."""
+        """Makes the file available to `begin` within the block, and deletes it if no install starts."""
         self._fetched = (snapshot, path)
         try:
             yield
@@ -78,7 +77,7 @@ class Installs:
                 path.unlink(missing_ok=True)
 
     def begin(self, effects: Effects, snapshot: SnapshotMeta, *, witness: bool) -> None:
-        """Install the snapshot that `effects` ask for from the file at hand; a witness needs none."""
+        """Starts installing the file passed to `offering`. A witness needs no file."""
         fetched = (snapshot, Path()) if witness else self._fetched
         if fetched is None or fetched[0] != snapshot:
             raise InvariantViolation("the core installs a snapshot that was not fetched", group=self._group)
@@ -86,7 +85,7 @@ class Installs:
         self._context.spawn(self._group, self._install(*fetched), name="install")
 
     def replace(self, snapshot: SnapshotMeta, path: Path) -> None:
-        """Put the leader's state in the place of a quarantined one; log and vote stay as they are."""
+        """Replaces a quarantined state with the leader's snapshot. The log and vote are unchanged."""
         self._replacing = True
         self._context.spawn(self._group, self._replace(snapshot, path), name="reseed")
 

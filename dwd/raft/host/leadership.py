@@ -1,4 +1,4 @@
-"""Who leads, for routers, reconcilers and logs."""
+"""Publishes each group's leader to routers, reconcilers and logs."""
 
 from __future__ import annotations
 
@@ -8,21 +8,21 @@ from dwd.base.frozen import frozen
 from dwd.base.ids import NodeId, Term
 
 LeadershipCallback = Callable[[NodeId, Term, bool], None]
-"""The leader's node (0: none known), the term, whether it is this node."""
+"""Receives the leader's node (0 if unknown), the term, and whether this node is the leader."""
 
 NO_NODE = NodeId(0)
 
 
 @frozen
 class Election:
-    """This node became a group's leader. `former` led it before; NO_NODE where this node does not know who did."""
+    """An election that this node won. `former` is the previous leader, or NO_NODE if unknown."""
 
     term: Term
     former: NodeId
 
 
 class Leadership:
-    """The leader of one group as this node knows it. Outlives the replica: a watcher sees 0 while there is none."""
+    """This node's view of a group's leader. It outlives the replica, and reports 0 while there is none."""
 
     def __init__(self, node: NodeId) -> None:
         self._self = node
@@ -30,7 +30,7 @@ class Leadership:
         self.node = NO_NODE
         self.term = Term(0)
         self.won: Election | None = None
-        """The latest election that this node won, until somebody takes it."""
+        """The latest election that this node won, until `take_elections` collects it."""
         self._last_known = NO_NODE
 
     def watch(self, callback: LeadershipCallback) -> Callable[[], None]:
@@ -44,7 +44,7 @@ class Leadership:
         return unwatch
 
     def changed(self, node: NodeId, term: Term) -> bool:
-        """Publish; whether it was news."""
+        """Notifies watchers if the leader or term changed, and returns whether it did."""
         if (node, term) == (self.node, self.term):
             return False
         self.node, self.term = node, term
