@@ -1,4 +1,4 @@
-"""How replicas come to live on a node and leave it: recovered at start, bootstrapped, created empty, dropped."""
+"""Recovers, bootstraps, creates and drops a node's replicas."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ FIRST_HARD_STATE = HardState(term=FIRST_TERM, vote=NO_REPLICA, commit=ZERO_INDEX
 
 @accept_former_keywords(around="context")
 class Lifecycle:
-    """One a host. Changes to one group take their turn."""
+    """Manages a host's replicas. Operations on the same group are serialized."""
 
     def __init__(
         self,
@@ -67,35 +67,38 @@ class Lifecycle:
         self._leadership = leadership
         self._lanes = lanes
         self._rng = rng
-        self._turns: dict[GroupId, asyncio.Lock] = {}
+        self._locks: dict[GroupId, asyncio.Lock] = {}
         self._open_machines = OpenMachines(context.options.machines_open_max)
         self._lane_of: dict[GroupId, Lane] = {}
         self._given_up: set[GroupId] = set()
         self._unopened: dict[GroupId, RecoveredLog] = {}
-        """Groups that are founded in the log, but failed to open. Their state must not be discarded and made again."""
+        """Groups that exist in the log but failed to open. Their initial state must not be discarded and recreated."""
 
     async def recover(self) -> None:
-        """Open every group the log knows. A broken one is kept aside, the others run."""
+        """Opens every group in the log. A broken one is marked as such and does not affect the others."""
         for log in tuple(self._context.log.recovered().values()):
-            async with self._turn(log.group):
-                await self._open_or_break(log)
+            async with self._get_lock(log.group):
+                await self._open_or_mark_broken(log)
         self._context.log.release_recovered()
 
     async def bootstrap(self, group: GroupId, configuration: Configuration) -> None:
-        own = configuration.on_node(self._context.node)
-        if own is None:
+        member = configuration.on_node(self._context.node)
+        if member is None:
             raise InvalidArgument("raft.bootstrap", "the initial configuration has no member on this node", group=group)
-        async with self._turn(group):
+        async with self._get_lock(group):
             if group in self._engine.replicas or group in self._engine.broken or group in self._context.log.recovered():
                 return
-            witness = own.role is MemberRole.WITNESS
+            witness = member.role is MemberRole.WITNESS
             if not witness:
                 await self._require_no_data(group)
-            await self._begin(group, own.replica, FIRST_HARD_STATE, (first_entry(configuration),), witness=witness)
+            await self._begin(group, member.replica, FIRST_HARD_STATE, (first_entry(configuration),), witness=witness)
 
     async def found(self, group: GroupId, replica: ReplicaId, make: Callable[[], SnapshotMeta]) -> None:
-        """The state is durable before the log knows the group. What a crash leaves in between is discarded."""
-        async with self._turn(group):
+        """Creates a group with an initial state.
+
+        The state is durable before the log records the group. State left by a crash in between is discarded.
+        """
+        async with self._get_lock(group):
             if group in self._engine.replicas or group in self._engine.broken:
                 return
             if group not in self._unopened:
@@ -104,13 +107,13 @@ class Lifecycle:
                 hard_state = HardState(term=first.term, vote=NO_REPLICA, commit=first.index)
                 write = LogWrite(group=group, replica=replica, hard_state=hard_state, reset=first)
                 await self._context.log.write([write])
-                self._unopened[group] = _reset_log(write)
+                self._unopened[group] = _describe_reset_log(write)
             await self._open(self._unopened[group])
             del self._unopened[group]
             self._engine.replicas[group].core.hurry()
 
     async def create(self, group: GroupId, replica: ReplicaId, *, witness: bool = False) -> None:
-        async with self._turn(group):
+        async with self._get_lock(group):
             present = self._engine.replicas.get(group)
             if present is not None and present.id == replica:
                 return
@@ -119,7 +122,7 @@ class Lifecycle:
                 raise Conflict(
                     "raft.replica_broken", "a failed replica cannot be recreated with the same ID", group=group
                 )
-            if present is not None and group not in self._given_up and self._in_use(present):
+            if present is not None and group not in self._given_up and self._is_in_use(present):
                 raise Conflict(
                     "raft.replica_in_use", "this node already has a working replica of the group", group=group
                 )
@@ -128,19 +131,20 @@ class Lifecycle:
             await self._begin(group, replica, EMPTY_HARD_STATE, (), witness=witness)
 
     async def drop(self, group: GroupId, replica: ReplicaId | None = None) -> None:
-        """Forget the group's replica; with `replica`, only if it is that one."""
-        async with self._turn(group):
+        """Deletes the group's local replica. If `replica` is given, its ID must match."""
+        async with self._get_lock(group):
             present = self._engine.replicas.get(group)
             broken = self._engine.broken.get(group)
-            here = present.id if present is not None else broken.replica if broken is not None else None
-            if replica in (None, here):
+            local_id = present.id if present is not None else broken.replica if broken is not None else None
+            if replica in (None, local_id):
                 await self._forget(group)
 
     async def force_sole_voter(self, group: GroupId, *, last: LogIndex, voter: Member, term: Term) -> None:
-        """The replica here goes on as `voter`, alone, with all its log holds (`dwd.raft.quorum_loss.sole_voter`).
-        Idempotent. Raises NotFound, Conflict, Busy.
+        """Restarts the local replica as the only voter, keeping its log (`dwd.raft.quorum_loss.sole_voter`).
+
+        It is idempotent. Raises NotFound, Conflict or Busy.
         """
-        async with self._turn(group):
+        async with self._get_lock(group):
             present = self._engine.replicas.get(group)
             if present is not None and present.id == voter.replica:
                 return
@@ -162,24 +166,24 @@ class Lifecycle:
             finally:
                 lane.close(machine.close)
                 await lane.closed()
-            await self._open(_reset_log(write))
+            await self._open(_describe_reset_log(write))
 
     reseat = force_sole_voter  # its name in 1.1
 
     def give_up(self, group: GroupId) -> None:
-        """The group goes on elsewhere, without the replica here: it may be replaced at any time."""
+        """Allows the local replica to be replaced at any time, because the group continues without it."""
         self._given_up.add(group)
 
     async def close(self) -> None:
-        """Once every machine is closed."""
+        """Waits until every state machine is closed."""
         for lane in tuple(self._lane_of.values()):
             await lane.closed()
 
     # -- steps --------------------------------------------------------------------------------------------------
 
     async def _require_no_data(self, group: GroupId) -> None:
-        """A database whose log is gone is what is left of a replica, not a place for a new group. Raises Conflict."""
-        position = await self._lanes.run(partial(self._peek, group))
+        """Raises Conflict if a database exists without its log. A new group must not reuse an old replica's data."""
+        position = await self._lanes.run(partial(self._read_position, group))
         if position.index > 0:
             raise Conflict(
                 "raft.log_missing",
@@ -188,7 +192,7 @@ class Lifecycle:
                 group=group,
             )
 
-    def _peek(self, group: GroupId) -> SnapshotMeta:
+    def _read_position(self, group: GroupId) -> SnapshotMeta:
         machine = self._machines(group)
         try:
             return machine.position()
@@ -198,7 +202,7 @@ class Lifecycle:
     async def _begin(
         self, group: GroupId, replica: ReplicaId, hard_state: HardState, entries: tuple[Entry, ...], *, witness: bool
     ) -> None:
-        """A new replica: durable in the log first, so that a crash leaves nothing half made."""
+        """Creates a replica. It is recorded in the log first, so a crash leaves no partial replica."""
         write = LogWrite(
             group=group, replica=replica, hard_state=hard_state, entries=entries, reset=EMPTY_SNAPSHOT, witness=witness
         )
@@ -215,8 +219,8 @@ class Lifecycle:
         await self._open(fresh)
         _log.info("replica created", group=group, replica=replica, witness=witness)
 
-    async def _open_or_break(self, log: RecoveredLog) -> None:
-        """What is left of a broken one stays until a leader has it replaced: it may be all there is."""
+    async def _open_or_mark_broken(self, log: RecoveredLog) -> None:
+        """Opens a replica, or marks it broken. Broken files stay until replaced, since they may be the last copy."""
         try:
             if log.doubt is Doubt.CORRUPT:
                 raise Corrupt("raft.log_corrupt", "the log of this replica has gaps", group=log.group)
@@ -248,7 +252,7 @@ class Lifecycle:
         return WitnessMachine(log.compacted) if log.witness else self._machines(log.group)
 
     def _run(self, log: RecoveredLog, machine: StateMachine, position: SnapshotMeta, lane: Lane) -> None:
-        known = configurations(log, position.index)
+        history = configurations(log, position.index)
         core = Node(
             group=log.group,
             replica=log.replica,
@@ -258,7 +262,7 @@ class Lifecycle:
             snapshot=log.compacted,
             entries=log.entries,
             applied=position.index,
-            applied_configuration=known[-1][1],
+            applied_configuration=history[-1][1],
             tail_doubt=log.doubt is Doubt.TAIL,
             witness=log.witness,
             clock=self._context.clock,
@@ -272,7 +276,7 @@ class Lifecycle:
             entries_max=self._context.options.apply_entries_max,
             bytes_max=self._context.options.apply_bytes_max,
             clock=self._context.clock,
-            on_applied=lambda entries, results: self._applied(log.group, entries, results),
+            on_applied=lambda entries, results: self._on_applied(log.group, entries, results),
             on_failed=lambda error: self._context.fail(log.group, error),
         )
         self._engine.broken.pop(log.group, None)
@@ -282,18 +286,18 @@ class Lifecycle:
             core=core,
             applier=applier,
             leadership=self._leadership(log.group),
-            configurations=known,
+            configurations=history,
             context=self._context,
         )
         self._context.stir(log.group)
 
-    def _applied(self, group: GroupId, entries: Sequence[Entry], results: Sequence[object]) -> None:
+    def _on_applied(self, group: GroupId, entries: Sequence[Entry], results: Sequence[object]) -> None:
         replica = self._engine.replicas.get(group)
         if replica is not None:
             replica.on_applied(entries, results)
 
     async def _forget(self, group: GroupId) -> None:
-        """The log first: what a crash leaves of the machine is discarded when a replica is made again."""
+        """Deletes a replica, log first. A state machine left by a crash is discarded at the next creation."""
         replica = self._engine.replicas.pop(group, None)
         self._engine.broken.pop(group, None)
         self._unopened.pop(group, None)
@@ -304,20 +308,20 @@ class Lifecycle:
         await self._context.log.drop(group)
         await self._lanes.run(partial(self._discard_machine, group))
 
-    def _in_use(self, replica: Replica) -> bool:
-        """It leads, or heard a leader not long ago; or it holds something and has not run long enough to tell."""
+    def _is_in_use(self, replica: Replica) -> bool:
+        """Returns whether the replica hibernates, leads, recently heard from a leader, or just started with data."""
         options = self._context.options
-        patience = 4 * options.election_ticks * options.tick_ms / 1000
-        since = self._context.clock.monotonic() - patience
-        waiting = replica.began > since and replica.core.status().last > 0
-        return replica.dormant or replica.soft.role is Role.LEADER or replica.heard_leader > since or waiting
+        timeout = 4 * options.election_ticks * options.tick_ms / 1000
+        since = self._context.clock.monotonic() - timeout
+        just_started = replica.began > since and replica.core.status().last > 0
+        return replica.dormant or replica.soft.role is Role.LEADER or replica.heard_leader > since or just_started
 
-    def _turn(self, group: GroupId) -> asyncio.Lock:
-        return self._turns.setdefault(group, asyncio.Lock())
+    def _get_lock(self, group: GroupId) -> asyncio.Lock:
+        return self._locks.setdefault(group, asyncio.Lock())
 
 
-def _reset_log(write: LogWrite) -> RecoveredLog:
-    """What a log holds right after it was emptied to a position."""
+def _describe_reset_log(write: LogWrite) -> RecoveredLog:
+    """Returns the log's contents right after the reset in `write`."""
     return RecoveredLog(
         group=write.group,
         replica=write.replica,
@@ -330,8 +334,9 @@ def _reset_log(write: LogWrite) -> RecoveredLog:
 
 
 def first_entry(configuration: Configuration) -> Entry:
-    """How a group begins: the same entry on all its first voters, in a term nobody led. Being an entry, it also gives
-    the state machine and every later learner the configuration.
+    """Returns a new group's first entry, which is identical on all initial voters and has a leaderless term.
+
+    As a log entry, it also delivers the configuration to the state machine and to later learners.
     """
     return Entry(
         index=LogIndex(1),

@@ -1,4 +1,4 @@
-"""What one replica asks of the log: writes, with the messages that wait for them, and entries for peers far behind."""
+"""Performs one replica's log writes, sends the messages that wait for them, and reads entries for lagging peers."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ FETCH_RETRY_SECONDS = 0.1
 
 @accept_former_keywords(around="context")
 class LogWork:
-    """Tells the core what is durable and what was read; after `close` it tells nothing more."""
+    """Reports completed writes and reads to the core, until it is closed."""
 
     def __init__(self, group: GroupId, replica: ReplicaId, core: Node, routes: Routes, context: HostContext) -> None:
         self._group = group
@@ -30,13 +30,13 @@ class LogWork:
         self._context = context
         self._closed = False
         self.writes = 0
-        """Under way, or queued."""
+        """The number of queued or running writes."""
 
     def close(self) -> None:
         self._closed = True
 
     def persist(self, effects: Effects) -> None:
-        """Write what has to be durable, then send the messages that wait for it."""
+        """Persists the effects, then sends the messages that depend on them."""
         if effects.must_persist() or effects.tail_confirmed:
             write = LogWrite(
                 group=self._group,
@@ -58,7 +58,7 @@ class LogWork:
                 self._routes.send(effects.messages_durable)
 
     def fetch(self, fetch: Fetch) -> None:
-        """Read entries that have left the core's memory."""
+        """Starts reading entries that the core has evicted from its cache."""
         self._context.spawn(self._group, self._fetch(fetch), name="fetch")
 
     def _durable(self, effects: Effects) -> None:

@@ -1,14 +1,14 @@
-"""From many groups' effects to few writes of the node's log.
+"""Batches the effects of many groups into few writes to the node's log.
 
-What is queued while `in_flight_max` writes are out joins the next one, so load makes writes larger, not more. A write
-carries at most WRITE_BYTES_MAX (but one group's part is never split), and less than what the log's own queue takes is
-out at a time.
+While `in_flight_max` writes are running, new work joins the next batch, so load makes writes larger rather than more
+frequent. A batch closes at WRITE_BYTES_MAX, but one group's write is never split. The bytes in flight stay below the
+log's own queue limit.
 
-A write that the log refuses (its disk is full, its queue is) is tried again, and with it all that was handed out after
-it, in the old order, even what got through: so the log ends as if nothing had happened. Until then nothing after it is
-reported durable, to the groups the disk is merely slow, and `refusal` says why nothing new should be begun.
+If the log's disk or queue is full, the refused write and all later ones are retried in order, even those that
+succeeded. The log thus ends up as if nothing had failed. Meanwhile, no later write is reported durable, so groups see
+only a slow disk. `refusal` tells callers not to start new work.
 
-Invariant: `done` callbacks run in the order of queueing, each after everything queued before it is durable.
+Invariant: `done` callbacks run in queue order, each after everything queued before it is durable.
 """
 
 from __future__ import annotations
@@ -55,8 +55,9 @@ class _Batch:
 
 
 class Persister:
-    """Each host has one. A failed write ends the task that made it: its owner learns of it through `tasks`. Groups that
-    were told to wait by `admits` are woken when it has capacity. `refusal` is set while the log's disk is full.
+    """Writes one host's log. A failed write is reported through `tasks`.
+
+    Groups that `admits` turned away are woken when there is capacity. `refusal` is set while the log's disk is full.
     """
 
     def __init__(
@@ -81,14 +82,14 @@ class Persister:
         self._recent: deque[tuple[GroupId, LogIndex, LogIndex, float, float]] = deque(maxlen=REMEMBERED_WRITES)
         """The group, first and last index, beginning and end of the latest writes."""
         self._refused = False
-        """A write in flight was refused: nothing is handed out until all of them have ended."""
+        """A write was refused, so no new one starts until all writes in flight have ended."""
         self._retry_at = float("-inf")
         self.refusal: NoSpace | None = None
         self.refused_at = float("-inf")
         """When the refusal began, in monotonic seconds."""
 
     def queue(self, write: LogWrite | None, done: Callable[[], None]) -> None:
-        """`done` is called once `write`, and all queued before, is durable; not at all if that fails."""
+        """Queues `write`, and calls `done` once it and all earlier writes are durable. A failure skips `done`."""
         if not self._pending or self._pending[-1].bytes >= WRITE_BYTES_MAX:
             self._pending.append(_Batch())
         batch = self._pending[-1]
@@ -98,31 +99,31 @@ class Persister:
         batch.callbacks.append(done)
 
     def forget(self, group: GroupId) -> None:
-        """The group's replica is gone: what was not handed to the log yet must not follow its removal there."""
+        """Discards a removed replica's pending writes, so they cannot reach the log after its removal."""
         for batch in (*self._in_flight, *self._pending):
             batch.writes = [write for write in batch.writes if write.group != group]
 
     def admits(self, group: GroupId) -> bool:
-        """Whether new proposals should go into the log now; else `group` is stirred when they should."""
+        """Returns whether there is capacity for new proposals. If not, `group` is woken once there is."""
         if self._has_room():
             return True
         self._starved.add(group)
         return False
 
     def flush(self) -> None:
-        """Hand what is pending to the store, as far as it may take more. Called at every turn of the loop."""
+        """Submits pending batches while the store has capacity. The loop calls it on every iteration."""
         while self._pending and self._has_room() and self._clock.monotonic() >= self._retry_at:
             batch = self._pending.popleft()
             self._in_flight.append(batch)
             if batch.writes:
                 self._write(batch)
             else:
-                self._ended(batch, _WriteState.DURABLE)
+                self._finish_batch(batch, _WriteState.DURABLE)
 
     def written(self, group: GroupId, index: LogIndex) -> tuple[float, float] | None:
         """Returns when the write of that entry began and ended, if it was among the latest. Traces show that."""
-        for of, first, last, began, ended in reversed(self._recent):
-            if of == group and first <= index <= last:
+        for written_group, first, last, began, ended in reversed(self._recent):
+            if written_group == group and first <= index <= last:
                 return began, ended
         return None
 
@@ -132,13 +133,13 @@ class Persister:
         return sum(batch.bytes for batch in self._in_flight) < IN_FLIGHT_BYTES_MAX
 
     def _write(self, batch: _Batch) -> None:
-        """The log takes it now, before this turn's messages are encoded: the disk works meanwhile."""
+        """Submits a batch immediately, so the disk works while this iteration's messages are encoded."""
         began = self._clock.monotonic()
         try:
             written = self._log.write(batch.writes)
         except (NoSpace, Busy) as error:
             self._refuse(error)
-            self._ended(batch, _WriteState.REFUSED)
+            self._finish_batch(batch, _WriteState.REFUSED)
         else:
             self._tasks.spawn_around(self._written(batch, written, began), written, name="persist")
 
@@ -147,7 +148,7 @@ class Persister:
             await written
         except (NoSpace, Busy) as error:
             self._refuse(error)
-            self._ended(batch, _WriteState.REFUSED)
+            self._finish_batch(batch, _WriteState.REFUSED)
             return
         now = self._clock.monotonic()
         PERSIST_SECONDS.record(now - began)
@@ -156,7 +157,7 @@ class Persister:
                 self._recent.append((write.group, write.entries[0].index, write.entries[-1].index, began, now))
         if self._pace is not None:
             self._pace.note(now - began, now)
-        self._ended(batch, _WriteState.DURABLE)
+        self._finish_batch(batch, _WriteState.DURABLE)
 
     def _refuse(self, error: NoSpace | Busy) -> None:
         self._refused = True
@@ -166,8 +167,8 @@ class Persister:
             self.refusal, self.refused_at = error, self._clock.monotonic()
             _log.error("log disk is full: writes are paused until space is freed", error=error.message)
 
-    def _ended(self, batch: _Batch, fate: _WriteState) -> None:
-        batch.fate = fate
+    def _finish_batch(self, batch: _Batch, outcome: _WriteState) -> None:
+        batch.fate = outcome
         while self._in_flight and self._in_flight[0].fate is _WriteState.DURABLE:
             first = self._in_flight.popleft()
             if first.writes and self.refusal is not None:
@@ -183,7 +184,7 @@ class Persister:
         self.flush()
 
     def _take_back(self) -> None:
-        """Everything from the first refused write on is pending again."""
+        """Requeues the first refused write and all writes after it."""
         for batch in self._in_flight:
             batch.fate = _WriteState.OPEN
         self._pending.extendleft(reversed(self._in_flight))

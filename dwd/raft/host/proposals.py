@@ -7,8 +7,8 @@ Invariants:
 * at most `limit` proposals are held; past it the caller gets Busy;
 * every future is resolved exactly once: applied, refused, overdue, or lost with the leadership.
 
-Proposals go to the core in rounds: while one is not committed, what comes meanwhile gathers for the next, so under
-load messages, log writes and transactions become larger instead of more. What is worth a message of its own
+Proposals go to the core in rounds: while one is not committed, new proposals are batched for the next, so under
+load messages, log writes and transactions become larger rather than more frequent. A full batch
 (`ROUND_COUNT` proposals or `ROUND_BYTES`) does not wait.
 """
 
@@ -33,7 +33,7 @@ ROUND_BYTES = 256 * KIB
 
 
 class Proposal:
-    """One caller's command or configuration change."""
+    """One caller's proposal. `wish` holds the command or configuration change."""
 
     __slots__ = ("deadline", "future", "id", "term", "wish")
 
@@ -61,16 +61,16 @@ class Proposals:
         self._last_id = 0
         self._waiting_bytes = 0
         self._uncommitted = LogIndex(0)
-        """The last entry of the round under way; 0 if none is."""
+        """The last index of the uncommitted round, or 0 if there is none."""
 
     def __len__(self) -> int:
         return len(self._waiting) + len(self._handed) + len(self._placed)
 
     def add(self, wish: ProposalBody, deadline: float, future: asyncio.Future[Applied]) -> None:
-        """Raises Busy."""
+        """Queues a proposal. Raises Busy if the queue is full."""
         self._require_room(1)
         self._waiting.append(Proposal(wish, deadline, future))
-        self._waiting_bytes += _size(wish)
+        self._waiting_bytes += _count_bytes(wish)
 
     def add_batch(self, commands: Sequence[bytes], deadline: float) -> list[asyncio.Future[Applied]]:
         """Adds all commands and returns their futures, or adds none and raises Busy."""
@@ -94,28 +94,28 @@ class Proposals:
         return bool(self._waiting)
 
     def round_due(self) -> bool:
-        """Whether what waits should go to the core now."""
+        """Returns whether the waiting proposals should go to the core now."""
         if not (self._uncommitted or self._handed):
             return bool(self._waiting)
         return len(self._waiting) >= ROUND_COUNT or self._waiting_bytes >= ROUND_BYTES
 
     def hand_over(self, count_max: int) -> list[Proposal]:
-        """The next ones for the core, each with its id; those nobody waits for any more are left out."""
-        taken: list[Proposal] = []
+        """Assigns IDs to the next proposals and returns them, skipping canceled or expired ones."""
+        batch: list[Proposal] = []
         waiting = self._waiting
-        while waiting and len(taken) < count_max:
+        while waiting and len(batch) < count_max:
             proposal = waiting.popleft()
-            self._waiting_bytes -= _size(proposal.wish)
+            self._waiting_bytes -= _count_bytes(proposal.wish)
             if proposal.future.done():
                 continue
             self._last_id += 1
             proposal.id = ProposalId(self._last_id)
             self._handed[proposal.id] = proposal
-            taken.append(proposal)
-        return taken
+            batch.append(proposal)
+        return batch
 
     def refuse_waiting(self, reason: NoSpace | Busy) -> None:
-        """This node cannot write now: whoever waits is told so, and that nothing was changed."""
+        """Fails the queued proposals because this node cannot write. None of them took effect."""
         message = f"the leader cannot write: {reason.message}"
         for proposal in self._waiting:
             if isinstance(reason, NoSpace):
@@ -134,7 +134,7 @@ class Proposals:
                 self._uncommitted = answer.index
 
     def committed(self, index: LogIndex) -> None:
-        """Everything up to `index` is: the next round may begin."""
+        """Records the commit index. The next round may start once the current one is committed."""
         if index >= self._uncommitted:
             self._uncommitted = LogIndex(0)
 
@@ -145,7 +145,7 @@ class Proposals:
                 proposal.fail(answer.error)
 
     def applied(self, entries: Sequence[Entry], results: Sequence[object]) -> None:
-        """Entry i was applied with result i."""
+        """Resolves each entry's proposal with the corresponding result."""
         placed = self._placed
         if not placed:
             return
@@ -156,32 +156,35 @@ class Proposals:
             if proposal.term == entry.term:
                 proposal.future.set_result(Applied(index=entry.index, term=entry.term, result=result))
             else:
-                proposal.fail(_overwritten(self._group))
+                proposal.fail(_make_overwritten_error(self._group))
 
     def lost_leadership(self) -> None:
-        """What is placed may still commit under the next leader: nobody here can tell."""
+        """Fails appended proposals with OutcomeUnknown, since the next leader may still commit them."""
         placed, self._placed = self._placed, {}
         self._uncommitted = LogIndex(0)
         for proposal in placed.values():
-            proposal.fail(_unknown(self._group, "leadership was lost before the command was committed"))
+            proposal.fail(_make_unknown_error(self._group, "leadership was lost before the command was committed"))
 
     def overdue(self, now: float) -> None:
-        """Resolve those whose deadline passed. A placed one keeps its slot free of charge: it is forgotten."""
+        """Fails expired proposals. An appended one stays in the log, but no longer counts toward the limit."""
         for proposal in self._waiting:
             if proposal.deadline <= now:
                 proposal.fail(
                     DeadlineExceeded("raft.not_proposed", "the command was not proposed in time; nothing was changed")
                 )
         for index in [i for i, p in self._placed.items() if p.deadline <= now or p.future.done()]:
-            self._placed.pop(index).fail(_unknown(self._group, "the command was not committed in time"))
+            self._placed.pop(index).fail(_make_unknown_error(self._group, "the command was not committed in time"))
 
     def close(self, error: DwError) -> None:
-        """Fail everything: the replica stops. `error` must be one that says nothing was changed. What the core was
-        given may have left already, although its acceptance was not seen here.
+        """Fails all proposals because the replica is stopping. `error` must mean that nothing was changed.
+
+        Proposals already given to the core may have been sent, so they fail with OutcomeUnknown instead.
         """
         self.lost_leadership()
         for proposal in self._handed.values():
-            proposal.fail(_unknown(self._group, "the replica stopped while the command was being written to the log"))
+            proposal.fail(
+                _make_unknown_error(self._group, "the replica stopped while the command was being written to the log")
+            )
         for proposal in self._waiting:
             proposal.fail(error)
         self._handed.clear()
@@ -189,15 +192,15 @@ class Proposals:
         self._waiting_bytes = 0
 
 
-def _size(wish: ProposalBody) -> int:
-    return len(wish) if isinstance(wish, bytes) else 0
+def _count_bytes(body: ProposalBody) -> int:
+    return len(body) if isinstance(body, bytes) else 0
 
 
-def _unknown(group: GroupId, message: str) -> OutcomeUnknown:
+def _make_unknown_error(group: GroupId, message: str) -> OutcomeUnknown:
     return OutcomeUnknown("raft.outcome_unknown", f"{message}; it may still take effect", group=group)
 
 
-def _overwritten(group: GroupId) -> Unavailable:
+def _make_overwritten_error(group: GroupId) -> Unavailable:
     return Unavailable(
         "raft.overwritten",
         "the command was overwritten by an entry from another leader; nothing was changed",

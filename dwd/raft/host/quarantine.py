@@ -1,10 +1,10 @@
-"""Replicas whose state is not to be trusted: kept from harm until the leader's state has taken its place.
+"""Isolates a replica with untrusted state until the leader's snapshot replaces that state.
 
-A quarantined replica keeps its vote and its log, which are as good as ever, and counts towards quorums. It neither
-leads nor serves reads nor copies, applies nothing, cuts nothing off its log; the machine remembers all this on disk.
-On each tick it asks the leader it knows for its state, by the way of any snapshot. When that is here it takes the
-machine's place: at a position inside the log the log just goes on behind it, past its end the install is an ordinary
-one. Who decides that a state is wrong is not known here.
+A quarantined replica keeps its vote and log, and counts toward quorums. It does not lead, serve reads or snapshots,
+apply entries, or compact its log. The state machine records the quarantine on disk.
+
+On each tick, the replica requests a snapshot from its leader. If the snapshot's position is within the log, the log is
+kept. Otherwise it is an ordinary install. Other modules decide whether a state is wrong.
 """
 
 from __future__ import annotations
@@ -27,13 +27,13 @@ _log = structlog.get_logger("dwd.raft")
 
 
 class Quarantines:
-    """One a host."""
+    """Starts quarantines for a host's replicas."""
 
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
 
     async def begin(self, replica: Replica, reason: str) -> None:
-        """Raises SafetyRefused, NoSpace, StorageFailed."""
+        """Durably quarantines the replica. Raises SafetyRefused, NoSpace or StorageFailed."""
         if replica.quarantined is not None:
             return
         voters = replica.core.status().configuration.voters()
@@ -56,7 +56,10 @@ class Quarantines:
         replica.begin_quarantine(reason)
 
     async def examine(self, replica: Replica, work: Callable[[StateMachine], T]) -> T:
-        """Raises what `work` raises; what says that the machine or its disk failed stops the replica or the node."""
+        """Runs `work` on the state machine and propagates its errors.
+
+        Corrupt also stops the replica, and StorageFailed stops the node.
+        """
         try:
             return await replica.applier.run(partial(work, replica.applier.machine))
         except (Corrupt, StorageFailed) as error:

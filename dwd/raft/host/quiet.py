@@ -29,13 +29,16 @@ from dwd.raft.transport import Activity, Beat
 from dwd.runtime.pulse import Pulse
 
 PULSE_SECONDS_MAX = 1.0
-"""Readers of `Host.last_contact` expect to hear a live node so often."""
+"""Readers of `Host.last_contact` expect to hear from a live node at least this often."""
 GRACE_HEARTBEATS = 2
-"""A pulse, its answer or a read of the control group may be late by so many heartbeat intervals."""
+"""A pulse, its answer or a read of the control group may be late by this many heartbeat intervals."""
 
 
 class QuietMode:
-    """The engine reports events, and calls `is_pulse_due` in each quiet turn and at `deadline`. Times are monotonic."""
+    """Switches between ticks and pulses. Times are monotonic.
+
+    The engine reports events, and calls `is_pulse_due` on each quiet iteration and at `deadline`.
+    """
 
     def __init__(
         self, node: NodeId, replicas: Mapping[GroupId, Replica], hibernation: Hibernation, options: HostOptions
@@ -51,13 +54,13 @@ class QuietMode:
         """The nodes that have reported no activity since the last pulse, or since this one became idle."""
         self._leader = NO_NODE
         self.partners: set[NodeId] = set()
-        """The control leader, or on that node all others."""
+        """The nodes that exchange pulses with this one: the control leader, or all others on that leader."""
         self._is_pulse_received = False
         self.ticked_at = -inf
         self._reading_since = inf
 
     def resume(self, late: Collection[NodeId] = (), *, seconds: float = 0) -> None:
-        """Has the cluster tick for an election timeout and `seconds` more. `late` are the nodes that missed a pulse."""
+        """Resumes ticks for at least an election timeout plus `seconds`. `late` lists nodes that missed a pulse."""
         was_idle, self._idle_ticks = self._is_idle(), min(self._idle_ticks, -int(seconds / self._tick_seconds))
         if was_idle:
             self._idle_nodes.clear()
@@ -98,7 +101,7 @@ class QuietMode:
             self._idle_nodes.add(node)
 
     def inspect(self, replica: Replica, now: float) -> None:
-        """Resumes ticks if a replica that has just worked needs them. Reads of the control group go on at rest."""
+        """Resumes ticks if a replica that just ran needs them. Control group reads work without ticks."""
         if not self._is_steady(replica):
             self.resume()
         elif replica.group == CONTROL_GROUP:
@@ -108,7 +111,7 @@ class QuietMode:
         return min(self._pulse_deadline(), self._reading_since + self._grace_seconds)
 
     def is_pulse_due(self, now: float) -> bool:
-        """Resumes ticks instead if something is overdue."""
+        """Returns whether to send a pulse now. If anything is overdue, it resumes ticks instead."""
         if self._is_pulse_received:
             return True
         if now < self.deadline():

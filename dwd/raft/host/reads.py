@@ -1,7 +1,8 @@
-"""Linearizable reads: one confirmation of leadership for all that arrived before it began.
+"""Batches linearizable reads, so that one leadership confirmation serves many.
 
-A read joins only a round that begins after it arrived, so it waits in `arrived` while a round is out;
-that is also what makes rounds few under load. A round that is never answered stops counting after `round_seconds`.
+A read joins only a round that starts after it arrived, so it waits while a round is in flight. This also keeps rounds
+few under load. An unanswered round stops blocking the next one after `round_seconds`.
+
 Source: Ongaro's thesis, 6.4.
 """
 
@@ -18,7 +19,7 @@ from dwd.raft.core.types import ReadId
 
 BOOT_BITS = 31
 COUNT_BITS = 32
-"""A read id is the boot's random bits, then a counter: an answer to a read of an earlier life matches nothing."""
+"""A read ID is the random boot ID followed by a counter, so replies from before a restart match nothing."""
 
 
 class _Read:
@@ -50,7 +51,7 @@ class Reads:
         return self._count
 
     def add(self, deadline: float, future: asyncio.Future[LogIndex]) -> None:
-        """Raises Busy."""
+        """Queues a read. Raises Busy if the queue is full."""
         if self._count >= self._limit:
             raise Busy("raft.reads_full", f"{self._limit} reads are waiting in group {self._group}", group=self._group)
         self._count += 1
@@ -60,11 +61,11 @@ class Reads:
         return bool(self._arrived)
 
     def await_applying(self) -> bool:
-        """Whether some know their index, and the machine is not there yet."""
+        """Returns whether any read is waiting for the state machine to reach its read index."""
         return bool(self._applying)
 
     def begin_round(self, now: float) -> ReadId | None:
-        """The id of a new round for all that arrived; None while another is out."""
+        """Starts a round for all queued reads and returns its ID, or None while another is in flight."""
         if any(now - began < self._round_seconds for began, _ in self._rounds.values()):
             return None
         self._next += 1
@@ -75,26 +76,26 @@ class Reads:
 
     def ready(self, answers: Iterable[ReadReady], applied: LogIndex) -> None:
         for answer in answers:
-            found = self._rounds.pop(answer.read, None)
-            if found is None:
+            batch = self._rounds.pop(answer.read, None)
+            if batch is None:
                 continue
             if answer.index <= applied:
-                self._resolve(found[1], applied)
+                self._resolve(batch[1], applied)
             else:
-                heapq.heappush(self._applying, (answer.index, answer.read, found[1]))
+                heapq.heappush(self._applying, (answer.index, answer.read, batch[1]))
 
     def refused(self, answers: Iterable[ReadRefused]) -> None:
         for answer in answers:
-            found = self._rounds.pop(answer.read, None)
-            if found is not None:
-                self._fail(found[1], answer.error)
+            batch = self._rounds.pop(answer.read, None)
+            if batch is not None:
+                self._fail(batch[1], answer.error)
 
     def applied(self, index: LogIndex) -> None:
         while self._applying and self._applying[0][0] <= index:
             self._resolve(heapq.heappop(self._applying)[2], index)
 
     def overdue(self, now: float) -> None:
-        """Resolve those whose deadline passed, and forget rounds that nobody waits for."""
+        """Fails expired reads, and drops the rounds that have no readers left."""
         if not self._count:
             return
         late = Unavailable(
@@ -108,7 +109,7 @@ class Reads:
             alive = [read for read in batch if not read.future.done()]
             self._count -= len(batch) - len(alive)
             batch[:] = alive
-        self._rounds = {read: found for read, found in self._rounds.items() if found[1]}
+        self._rounds = {read: pending for read, pending in self._rounds.items() if pending[1]}
         self._applying = [waiting for waiting in self._applying if waiting[2]]
         heapq.heapify(self._applying)
 

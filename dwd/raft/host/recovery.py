@@ -1,9 +1,10 @@
-"""From what survived on disk to a running replica: the log and the state machine have to agree on a position.
+"""Reconciles a replica's log and state machine at startup.
 
-The machine syncs lazily and the log always, so after a crash the machine is usually behind and replays. It can be
-ahead, when the log lost its tail or was to be reset after an install: then the log is reset to it, also where entries
-of an earlier term, which the installed state has overtaken, still stand in its place. It can never be behind the log's
-first entry, unless files were lost or swapped: then the replica is broken and has to be replaced.
+The state machine syncs lazily, so after a crash it is usually behind and replays the log. It can be ahead if the log
+lost its tail, or was not yet reset after a snapshot install. The log is then reset to the machine's position, even if
+it has entries of an earlier term there.
+
+The machine is behind the log's first entry only if files were lost or swapped. That replica must be replaced.
 """
 
 from __future__ import annotations
@@ -19,9 +20,9 @@ from dwd.raft.ports import LogWrite, RecoveredLog
 
 
 def reconcile(log: RecoveredLog, machine: SnapshotMeta) -> tuple[RecoveredLog, LogWrite | None]:
-    """The log as it is to be used with a machine at `machine`, and the write that makes that durable first.
+    """Returns the log adjusted to the state machine's position, and any write that must be durable first.
 
-    Raises Corrupt when they cannot belong together.
+    Raises Corrupt if the two are incompatible.
     """
     last = log.entries[-1].index if log.entries else log.compacted.index
     if machine.index < log.compacted.index:
@@ -44,7 +45,7 @@ def reconcile(log: RecoveredLog, machine: SnapshotMeta) -> tuple[RecoveredLog, L
 
 
 def configurations(log: RecoveredLog, applied: LogIndex) -> list[tuple[LogIndex, Configuration]]:
-    """(index, configuration) in force from that index on, from the compacted position up to `applied`."""
+    """Returns each (start index, configuration) from the compacted position up to `applied`."""
     changes = [e for e in log.entries if e.kind is EntryKind.CONFIGURATION and e.index <= applied]
     return [
         (log.compacted.index, log.compacted.configuration),
@@ -53,12 +54,12 @@ def configurations(log: RecoveredLog, applied: LogIndex) -> list[tuple[LogIndex,
 
 
 def configuration_at(known: Sequence[tuple[LogIndex, Configuration]], index: LogIndex) -> Configuration:
-    """The one in force at `index`, which must not lie before the first of `known`."""
+    """Returns the configuration in effect at `index`, which must not precede the first of `known`."""
     return next(configuration for start, configuration in reversed(known) if start <= index)
 
 
 def position_at(known: Sequence[tuple[LogIndex, Configuration]], entry: Entry) -> SnapshotMeta:
-    """The position right after `entry`."""
+    """Returns the snapshot position after `entry` is applied."""
     return SnapshotMeta(
         index=entry.index,
         term=entry.term,

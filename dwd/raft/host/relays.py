@@ -1,4 +1,4 @@
-"""What a relay tree (`dwd.raft.core.relay`) means for the host: of whom it hears, and with whom it compares itself."""
+"""Derives peer liveness and comparison peers from a relay tree (`dwd.raft.core.relay`)."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ from dwd.raft.host.replica import Replica
 from dwd.raft.transport import Parcel
 
 NEIGHBOURS = 4
-"""A learner in a tree compares its clock with so many other members, as it would with the others of five voters."""
+"""A learner in a tree compares its clock with this many members, as one of five voters would."""
 
 
 def vouched_for(replica: Replica, parcels: Sequence[Parcel]) -> Iterator[NodeId]:
-    """Yield the nodes that relays have heard lately, by these parcels: the leader above, and the learners below."""
+    """Yields the nodes that these relayed messages report as alive: the leader and downstream learners."""
     for parcel in parcels:
         if isinstance(parcel, Heartbeat) and parcel.leader != NO_REPLICA:
             named = [parcel.leader]
@@ -30,10 +30,9 @@ def vouched_for(replica: Replica, parcels: Sequence[Parcel]) -> Iterator[NodeId]
 
 
 def reference_nodes(replica: Replica) -> list[NodeId]:
-    """Return the nodes with which this one compares its clock and its disk, for the sake of one group.
+    """Returns the group's nodes with which this node compares its clock and disk.
 
-    They are the voters. A learner in a tree takes the members after it instead, or all learners would turn to the same
-    few.
+    These are normally the voters. A learner in a tree uses the next members by ID, to avoid overloading the voters.
     """
     _, configuration = replica.configurations[-1]
     if not replica.core.in_tree:

@@ -1,7 +1,7 @@
-"""One live replica: its core, its state machine, and what callers wait for. Follows the duties stated at `Effects`.
+"""Connects one replica's core, state machine and waiting callers, and carries out the core's `Effects`.
 
-Everything here runs on the event loop, called by the host's loop (`pump`, `receive`, `tick`) or by completions, which
-only tell the core and stir the loop. An exception of `guarded` work stops this replica and no other.
+Everything runs on the event loop. The engine calls `pump`, `receive` and `tick`, and an exception there stops only this
+replica. I/O completions only notify the core and wake the engine.
 """
 
 from __future__ import annotations
@@ -38,9 +38,7 @@ _log = structlog.get_logger("dwd.raft")
 
 @accept_former_keywords(around="context")
 class Replica:
-    """`applier` and `leadership` are given in; `configurations` lists (index, configuration) in force from there on,
-    from the log's compacted position up to what is applied.
-    """
+    """A running replica. `configurations` lists (start index, configuration) from compacted to applied index."""
 
     def __init__(
         self,
@@ -71,26 +69,26 @@ class Replica:
             round_seconds=options.tick_ms * options.election_ticks / 1000,
         )
         self.quarantined: str | None = applier.machine.quarantined()
-        """Why the state here is not to be trusted; see `dwd.raft.host.quarantine`."""
+        """The reason that the local state is untrusted, or None (`dwd.raft.host.quarantine`)."""
         self.alarm: str | None = None
         self.absent: dict[ReplicaId, Absence] = {}
-        """Replicas whose node said that it cannot speak for them, until they speak."""
+        """Replicas that their node reported as missing or broken, until they send a message."""
         self.began = context.clock.monotonic()
         self.heard_leader = float("-inf")
         self.led_at = float("-inf")
-        """When it was the leader itself last."""
+        """When this replica was last the leader."""
         self.closed = False
         self.dormant = False
-        """It rests, or asks others to: it is not ticked."""
+        """The replica is hibernating or requesting to, so it is not ticked."""
         self.used_at = self.began
-        """When anybody last wanted anything of it."""
+        """When the replica last handled a request."""
         self._routes = Routes(group, context.transport)
         self._context = context
         self.log_work = LogWork(group, replica, core, self._routes, context)
-        self.installs = Installs(group, applier, context, installed=self._installed, replaced=self._state_replaced)
+        self.installs = Installs(group, applier, context, installed=self._on_installed, replaced=self._on_replaced)
         self.witness = core.status().witness
         self._nodes: dict[ReplicaId, NodeId] = {}
-        """Where the members live, by the configuration in force."""
+        """Each member's node in the current configuration."""
         self.refresh_routes()
 
     # -- what the loop calls ------------------------------------------------------------------------------------
@@ -116,7 +114,7 @@ class Replica:
                 self.core.step(parcel)
 
     def waits(self) -> bool:
-        """Somebody waits for something of it."""
+        """Returns whether the replica has pending work."""
         return bool(
             self.reads.waiting()
             or self.proposals.waiting()
@@ -127,7 +125,7 @@ class Replica:
         )
 
     def used(self) -> None:
-        """Somebody wanted something: it does not rest for a while."""
+        """Records activity, which postpones hibernation."""
         self.used_at = self._context.clock.monotonic()
 
     def tick(self, now: float, missed: int) -> None:
@@ -136,7 +134,7 @@ class Replica:
         if self.soft.role is Role.LEADER:
             self.led_at = now
         if self.quarantined is not None:
-            self._ask_for_state()
+            self._request_snapshot()
         late = (self._context.pace.slow or self._context.standing_back()) and self.soft.role is not Role.LEADER
         self.core.tick(hindered=late or self.hindrance() is not None, missed=missed)
         self.proposals.overdue(now)
@@ -145,7 +143,7 @@ class Replica:
         self.reads.overdue(now)
 
     def pump(self) -> None:
-        """Hand the core what waits for it and perform its effects, until there is neither."""
+        """Passes pending requests to the core and performs its effects, until no effects remain."""
         while True:
             if self.proposals.waiting():
                 hindrance = self.hindrance()
@@ -165,13 +163,13 @@ class Replica:
             self._perform(self.core.take_effects())
 
     def _begin_reads(self) -> None:
-        """Hand the core this node's reads. They gather by themselves: while a round is out the rest waits."""
+        """Starts a round for the local reads, unless one is already in flight."""
         read = self.reads.begin_round(self._context.clock.monotonic())
         if read is not None:
             self.core.read_index(read)
 
     def node_unreachable(self, node: NodeId) -> None:
-        for replica in [replica for replica, there in self._nodes.items() if there == node and replica != self.id]:
+        for replica in [replica for replica, home in self._nodes.items() if home == node and replica != self.id]:
             self.core.report_unreachable(replica)
 
     def node_of(self, replica: ReplicaId) -> NodeId:
@@ -194,13 +192,13 @@ class Replica:
             self._context.fetch_snapshot(self.group, effects.offer)
 
     def _answer(self, effects: Effects) -> None:
-        """What callers are told. Acceptances before a loss of leadership, which turns them into unknown outcomes."""
+        """Notifies callers. Acceptances come first, so a loss of leadership turns them into unknown outcomes."""
         if effects.accepted:
             self.proposals.accepted(effects.accepted)
         if effects.refused:
             self.proposals.refused(effects.refused)
         if effects.soft_state is not None:
-            self._soft_state(effects.soft_state)
+            self._update_soft_state(effects.soft_state)
         if effects.reads:
             self.reads.ready(effects.reads, self.applier.applied)
             if self.reads.await_applying():
@@ -213,7 +211,7 @@ class Replica:
             )
 
     def _persist(self, effects: Effects) -> None:
-        """Duties 2 to 4 of effects whose snapshot, if any, is installed."""
+        """Performs steps 2 to 4 of `Effects`, after any snapshot is installed."""
         self.log_work.persist(effects)
         if effects.entries and any(entry.kind is EntryKind.CONFIGURATION for entry in effects.entries):
             self.refresh_routes()
@@ -222,20 +220,20 @@ class Replica:
             soon = self.soft.role is Role.LEADER or self.reads.await_applying()
             self.applier.add(effects.committed, soon=soon)
 
-    def _installed(self, snapshot: SnapshotMeta, waited: Sequence[Effects]) -> None:
-        """The state is the snapshot's now; what waited for it follows."""
+    def _on_installed(self, snapshot: SnapshotMeta, deferred: Sequence[Effects]) -> None:
+        """Finishes a snapshot install, and processes the effects that waited for it."""
         if self.closed:
             return
         self._end_quarantine()
         self.configurations[:] = [(snapshot.index, snapshot.configuration)]
         self.refresh_routes()
-        for effects in waited:
+        for effects in deferred:
             self._persist(effects)
         self.reads.applied(self.applier.applied)
         _log.info("snapshot installed", **self.names(), index=snapshot.index)
         self._context.stir(self.group)
 
-    def _state_replaced(self, snapshot: SnapshotMeta) -> None:
+    def _on_replaced(self, snapshot: SnapshotMeta) -> None:
         if self.closed:
             return
         self.configurations += self.core.machine_replaced(snapshot)
@@ -243,18 +241,16 @@ class Replica:
         self.reads.applied(self.applier.applied)
         self._context.stir(self.group)
 
-    def _ask_for_state(self) -> None:
-        """Have the leader's state fetched, as if it had been offered. Asked again and again: it changes nothing while
-        a transfer from the same leader is under way.
-        """
+    def _request_snapshot(self) -> None:
+        """Fetches the leader's snapshot as if offered. Repeating this does not disturb a running transfer."""
         leader = self.soft.leader
         if leader not in (NO_REPLICA, self.id) and not self.installs.under_way:
-            wanted = replace(EMPTY_SNAPSHOT, index=self.applier.applied)
-            offer = SnapshotOffer(source=leader, target=self.id, term=self.soft.term, snapshot=wanted)
+            minimum = replace(EMPTY_SNAPSHOT, index=self.applier.applied)
+            offer = SnapshotOffer(source=leader, target=self.id, term=self.soft.term, snapshot=minimum)
             self._context.fetch_snapshot(self.group, offer)
 
     def _end_quarantine(self) -> None:
-        """A snapshot has replaced the state."""
+        """Ends any quarantine after a snapshot has replaced the state."""
         if self.quarantined is not None:
             RESEEDED.add(1, group=self.group)
             _log.warning("replica reseeded and released from quarantine", **self.names(), reason=self.quarantined)
@@ -262,17 +258,17 @@ class Replica:
             self.core.allow_leading(allowed=True)
 
     def begin_quarantine(self, reason: str) -> None:
-        """The machine has noted it. Whoever reads here is sent elsewhere; nothing more is applied."""
+        """Stops reads, applying and leading, once the state machine has recorded the quarantine."""
         self.quarantined = reason
         self.applier.halt()
         self.reads.close(quarantined(self.group))
         self.core.allow_leading(allowed=False)
         self._context.stir(self.group)
 
-    def _soft_state(self, soft: SoftState) -> None:
-        led = self.soft.role is Role.LEADER
+    def _update_soft_state(self, soft: SoftState) -> None:
+        was_leader = self.soft.role is Role.LEADER
         self.soft = soft
-        if led and soft.role is not Role.LEADER:
+        if was_leader and soft.role is not Role.LEADER:
             self.proposals.lost_leadership()
             self.absent.clear()
         if soft.role is Role.LEADER:
@@ -301,7 +297,7 @@ class Replica:
                 self.core.propose_configuration(proposal.id, proposal.wish, unix_ms=unix_ms)
 
     def heed_clock(self, now: float) -> None:
-        """A wrong clock keeps this replica from leading, unless nobody else could; a quarantine does in any case."""
+        """Forbids leading during quarantine and, unless this is the only voter, on clock skew or shutdown."""
         _, configuration = self.configurations[-1]
         leads = self.soft.role is Role.LEADER
         unfit = self._context.guard.bars(now, leads=leads) or (self._context.departing() and not leads)
@@ -309,24 +305,24 @@ class Replica:
         self.core.allow_leading(allowed=self.quarantined is None and not barred)
 
     def hindrance(self) -> NoSpace | Busy | None:
-        """What keeps this replica from writing its log or its state."""
+        """Returns the error that currently blocks writes to the log or state machine, or None."""
         return self._context.persister.refusal or self.applier.refusal
 
     def hindered_since(self) -> tuple[NoSpace | Busy, float] | None:
-        """The hindrance, and the moment on the monotonic clock at which it began."""
+        """Returns the error that blocks writes and its monotonic start time, or None."""
         for writer in (self._context.persister, self.applier):
             if writer.refusal is not None:
                 return writer.refusal, writer.refused_at
         return None
 
     def on_applied(self, entries: Sequence[Entry], results: Sequence[object]) -> None:
-        """The machine applied `entries`."""
-        for at, entry in enumerate(entries):
+        """Notifies the waiting callers and the core that `entries` were applied."""
+        for offset, entry in enumerate(entries):
             if entry.kind is EntryKind.CONFIGURATION:
                 configuration = decode_configuration(entry.payload)
                 self.configurations.append((entry.index, configuration))
-                results = [*results[:at], configuration, *results[at + 1 :]]
-                self._forget_strangers(configuration)
+                results = [*results[:offset], configuration, *results[offset + 1 :]]
+                self._forget_non_members(configuration)
                 self.joint_waits.applied(configuration)
         self.proposals.applied(entries, results)
         self.reads.applied(self.applier.applied)
@@ -338,18 +334,18 @@ class Replica:
             self._context.stir(self.group)
 
     def configurations_from(self) -> LogIndex:
-        """The log's compacted position."""
+        """Returns the log's compacted index."""
         return self.configurations[0][0]
 
     def compacted(self, position: SnapshotMeta) -> None:
-        """The log is about to be cut there."""
+        """Records that the log is about to be compacted up to `position`."""
         self.core.compacted(position)
-        later = [known for known in self.configurations if known[0] > position.index]
+        later = [record for record in self.configurations if record[0] > position.index]
         self.configurations[:] = [(position.index, position.configuration), *later]
         self._context.stir(self.group)
 
     def snapshot_fetched(self, meta: SnapshotMeta, path: Path) -> None:
-        """The offer's file is here. It is consumed, or deleted if it is no longer wanted."""
+        """Installs a downloaded snapshot, or deletes it if it is no longer needed."""
         if self.installs.under_way:
             path.unlink(missing_ok=True)
             self.snapshot_abandoned()
@@ -369,10 +365,10 @@ class Replica:
         self._context.stir(self.group)
 
     def names(self) -> dict[str, int]:
-        """For log lines, which name this node anyway."""
+        """Returns the fields that identify this replica in log lines."""
         return {"group": self.group, "replica": self.id, "term": self.soft.term}
 
-    # -- the way to peers ---------------------------------------------------------------------------------------
+    # -- routing to peers ---------------------------------------------------------------------------------------
 
     def _note_absence(self, absent: Absent) -> None:
         if self.soft.role is Role.LEADER and absent.source not in self.absent:
@@ -387,7 +383,7 @@ class Replica:
         self._routes.follow(configuration)
         self._publish_leader()
 
-    def _forget_strangers(self, configuration: Configuration) -> None:
+    def _forget_non_members(self, configuration: Configuration) -> None:
         members = {member.replica for member in configuration.members}
         self.absent = {replica: reason for replica, reason in self.absent.items() if replica in members}
 

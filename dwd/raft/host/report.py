@@ -1,4 +1,4 @@
-"""A group's status, put together from the core, the log and what the engine saw."""
+"""Builds a group's status from the core, the log and the engine."""
 
 from __future__ import annotations
 
@@ -34,8 +34,10 @@ def describe(
     copies: Copies,
     last_contact: Callable[[NodeId], float],
 ) -> GroupStatus:
-    """Raises NotFound. Role, leader and term are the published ones, by which proposals are taken: the core knows of
-    an election won or lost before the loop comes round to say so.
+    """Returns the group's status. Raises NotFound.
+
+    Role, leader and term are the published values, which decide whether proposals are accepted. The core may already
+    have newer ones.
     """
     replica = engine.replicas.get(group)
     if replica is None:
@@ -59,7 +61,7 @@ def describe(
         first=status.first,
         log_bytes=log.bytes_held(group),
         configuration=status.configuration,
-        members=_members(status, last_contact, copies, in_tree=replica.core.in_tree),
+        members=_describe_members(status, last_contact, copies, in_tree=replica.core.in_tree),
         snapshot=transfers.progress(group),
         tail_doubt=status.tail_doubt,
         failed=None,
@@ -73,27 +75,29 @@ def describe(
 
 
 def known_members(configuration: Configuration, own: ReplicaId, *, in_tree: bool) -> Sequence[Member]:
-    """Return the members that a replica tells of. A learner in a relay tree leaves out the other learners: it knows
-    nothing of them, and the answers of all nodes together would grow with the square of their number.
+    """Returns the members to include in a replica's status.
+
+    A learner in a relay tree omits the other learners. It knows nothing about them, and the total size of all nodes'
+    reports would be quadratic.
     """
     if not in_tree:
         return configuration.members
-    return [one for one in configuration.members if one.role is not MemberRole.LEARNER or one.replica == own]
+    return [peer for peer in configuration.members if peer.role is not MemberRole.LEARNER or peer.replica == own]
 
 
-def _members(
+def _describe_members(
     status: NodeStatus, last_contact: Callable[[NodeId], float], copies: Copies, *, in_tree: bool
 ) -> tuple[MemberStatus, ...]:
     peers = {peer.replica: peer for peer in status.peers}
     own_match = status.persisted if status.role is Role.LEADER else ZERO_INDEX
-    found = []
+    statuses = []
     for member in known_members(status.configuration, status.replica, in_tree=in_tree):
         peer = peers.get(member.replica)
         if member.replica == status.replica or peer is None:
             match, state = (own_match if member.replica == status.replica else ZERO_INDEX), ""
         else:
             match, state = peer.match, peer.state.value
-        found.append(
+        statuses.append(
             MemberStatus(
                 member=member,
                 match=LogIndex(match),
@@ -104,7 +108,7 @@ def _members(
                 relayed=peer is not None and peer.relayed,
             )
         )
-    return tuple(found)
+    return tuple(statuses)
 
 
 def _describe_broken(group: GroupId, broken: Broken) -> GroupStatus:

@@ -1,4 +1,4 @@
-"""Where the other replicas of a group live: by the configuration, and by where their messages came from."""
+"""Maps a group's replicas to nodes, using the configuration and the origin of their messages."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from dwd.raft.transport import Absence, Absent, Parcel, Transport
 
 
 class Routes:
-    """Of one replica."""
+    """One replica's routing table."""
 
     def __init__(self, group: GroupId, transport: Transport) -> None:
         self._group = group
@@ -27,7 +27,7 @@ class Routes:
         self._nodes[replica] = node
 
     def node_of(self, replica: ReplicaId) -> NodeId:
-        """0 when it is not known."""
+        """Returns the replica's node, or 0 if it is unknown."""
         return self._nodes.get(replica, NO_NODE)
 
     def send(self, messages: Sequence[Message]) -> None:
@@ -40,7 +40,7 @@ class Routes:
             self._transport.send(node, self._group, parcels)
 
     def refuse(self, node: NodeId, parcel: Parcel) -> None:
-        """Another replica is meant: one that lived here before. Answers to an answer are never given."""
+        """Replies with Absent to a message for a former local replica. An Absent itself gets no reply."""
         if not isinstance(parcel, Absent):
             absent = Absent(source=parcel.target, target=parcel.source, reason=Absence.UNKNOWN)
             self._transport.send(node, self._group, [absent])

@@ -40,7 +40,7 @@ async def hand_over_all(engine: Engine, transfer: Transfer, clock: Clock, *, sec
     began = clock.monotonic()
     deadline = began + seconds
 
-    async def one(group: GroupId) -> bool:
+    async def try_transfer(group: GroupId) -> bool:
         try:
             await transfer(group, deadline)
         except (DwError, TimeoutError) as error:
@@ -48,6 +48,6 @@ async def hand_over_all(engine: Engine, transfer: Transfer, clock: Clock, *, sec
             return False
         return True
 
-    moved = sum(await asyncio.gather(*(one(group) for group in led)))
+    moved = sum(await asyncio.gather(*(try_transfer(group) for group in led)))
     HANDED_OVER.add(moved, reason="stop")
     _log.info("leaderships transferred", groups=moved, of=len(led), seconds=round(clock.monotonic() - began, 3))
