@@ -39,7 +39,7 @@ class Conversion:
 
 
 class AutoProfiles:
-    """Answers from this node's copy of the control state. Its methods raise Unavailable without a layout."""
+    """Plans conversions from this node's copy of the control state. Methods raise Unavailable without a layout."""
 
     def __init__(
         self, *, view: ControlView, topology: Topology, store: ErasureBlockStore, get_version: Callable[[], int]
@@ -54,7 +54,7 @@ class AutoProfiles:
         return self._view.revision((Part.TOPOLOGY, Part.BUCKETS)) + self._get_version()
 
     def find_stronger_profile(self, bucket: str, stored: Profile) -> Profile | None:
-        """Returns the profile to which the bucket's blocks of the standard class are raised, if any."""
+        """Returns the stronger profile that the bucket's standard-class blocks must be converted to, if any."""
         row, settings, domains = self._view.bucket(bucket), self._view.topology(), self._store.domains()
         if row is None or stored.fragments > domains.devices or not self._is_enabled(bucket):
             return None
@@ -68,7 +68,7 @@ class AutoProfiles:
         return choose(policy_of(row, settings), self._store.domains(), TIER.of(settings)).profile.parity > 0
 
     def plan_conversion(self, owned: OwnedBlock) -> Conversion | None:
-        """Returns what `auto` changes about the block, if anything."""
+        """Returns the conversion that the `auto` profile calls for on this block, if any."""
         row, bucket, settings = owned.stored, self._view.bucket(owned.bucket), self._view.topology()
         if bucket is None:
             return None
@@ -83,8 +83,8 @@ class AutoProfiles:
             target = None
         scheme = stored if target is None else self._store.scheme(target, row.length)
         if scheme.scheme == row.profile:
-            waits_in_vain = row.wanted and shortfall(parse_scheme(row.wanted), domains)
-            return Conversion(scheme=stored) if waits_in_vain else None
+            wanted_is_unattainable = row.wanted and shortfall(parse_scheme(row.wanted), domains)
+            return Conversion(scheme=stored) if wanted_is_unattainable else None
         if scheme.parity < stored.parity and not self._may_lower(row, scheme):
             return None  # only an operator lowers protection: a lost or read-only device may come back
         return Conversion(scheme=scheme, is_required=required is not None, is_possible=self._can_write(scheme))
@@ -95,7 +95,7 @@ class AutoProfiles:
     def _may_lower(self, row: StoredBlock, scheme: Profile) -> bool:
         """Returns whether an operator asked for the lower protection.
 
-        A single copy takes the drain or removal of a node, which needs --force. The drain of a device does not.
+        Going down to one copy requires a node drain or removal, which needs --force. A device drain is not enough.
         """
         for view in self._topology.devices().values():
             if not view.writable and view.health is not DeviceHealth.LOST and not self._is_leaving(view.device):
@@ -106,7 +106,7 @@ class AutoProfiles:
         return sum(map(self._is_leaving, holders)) >= parse_scheme(row.profile).parity - scheme.parity
 
     def _is_leaving(self, device: DeviceId, *, with_node: bool = False) -> bool:
-        """Returns whether an operator is taking the device out of the cluster; `with_node`: its whole node."""
+        """Returns whether an operator is removing the device, or with `with_node`, its whole node."""
         cluster = self._view.topology()
         if (row := cluster.device(device)) is None or (node := cluster.node(row.node)) is None:
             return True

@@ -34,7 +34,7 @@ _log = structlog.get_logger("dwd.blocks")
 
 
 class BadFragmentWorker:
-    """Worker "blocks.findings"."""
+    """Reports this node's corrupt fragments to repair, a page at a time."""
 
     name = "blocks.findings"
     idle_seconds = 2.0
@@ -59,27 +59,27 @@ class BadFragmentWorker:
 
     async def work(self) -> Progress:
         """Raises Unavailable while a shard does not answer, because that shard might refer to a fragment."""
-        found = self._bad_fragments.first(PAGE)
-        if not found:
+        findings = self._bad_fragments.first(PAGE)
+        if not findings:
             return Progress.IDLE
         deadline = self._clock.monotonic() + ASK_SECONDS
-        blocks = tuple({finding.key.block for finding in found})
+        blocks = tuple({finding.key.block for finding in findings})
         owned: dict[BlockId, OwnedBlock] = {}
         for group in self._shards.shards():
             answer = await self._shards.read_group(group, FindBlocks(blocks=blocks), deadline=deadline)
             owned.update({row.stored.block: row for row in answer.blocks})
         unowned: dict[DeviceId, list[FragmentKey]] = {}
-        for finding in found:
+        for finding in findings:
             row = owned.get(finding.key.block)
             if row is not None:
-                self._hand_on(finding, row)
+                self._report_damage(finding, row)
             else:
                 unowned.setdefault(finding.device, []).append(finding.key)
         _ = await self._deletes.run(unowned, lambda device: self._delete(device, unowned[device]))
-        self._bad_fragments.done(found)
+        self._bad_fragments.done(findings)
         return Progress.BUSY if len(self._bad_fragments) else Progress.IDLE
 
-    def _hand_on(self, finding: BadFragment, row: OwnedBlock) -> None:
+    def _report_damage(self, finding: BadFragment, row: OwnedBlock) -> None:
         try:
             place = locations(self._topology, row.stored).get(finding.key.index)
         except Unavailable:
@@ -90,9 +90,9 @@ class BadFragmentWorker:
         self._reports.add(row.stored, owner, finding.key.index, finding.cause)
 
     async def _delete(self, device: DeviceId, keys: list[FragmentKey]) -> None:
-        """A fragment whose block is so new that a row may still appear stays until the next pass."""
-        young = stamp_of(max(0, self._clock.unix_ms() - self._grace_ms)).to_bytes(8)
-        if old_keys := [key for key in keys if key.block[:8] <= young]:
+        """Deletes unreferenced fragments, except those so new that their block's row may still be committed."""
+        cutoff = stamp_of(max(0, self._clock.unix_ms() - self._grace_ms)).to_bytes(8)
+        if old_keys := [key for key in keys if key.block[:8] <= cutoff]:
             try:
                 await self._local.delete(device, old_keys, deadline=self._clock.monotonic() + ASK_SECONDS)
             except DwError as error:

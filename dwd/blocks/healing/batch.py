@@ -17,13 +17,13 @@ SINGLES_AT_ONCE = 32
 async def update_rows(
     catalogue: BlockCatalogue, group: GroupId, updates: Sequence[UpdateBlock], *, deadline: float
 ) -> list[DwError | None]:
-    """Swaps rows, and returns for each what `BlockCatalogue.update_block` would have raised.
+    """Compare-and-swaps rows, and returns for each the error that `update_block` would raise, or None.
 
-    One command makes them all, up to the first that is refused. From there they go one by one, to learn each reason.
-    No swap that may have been made is sent again: the row may since have come back to what it was.
+    One command applies the updates up to the first rejected one. The rest are sent individually to get each error. An
+    update that may have been applied is never resent, because the row may since have returned to its old value.
     """
 
-    async def alone(update: UpdateBlock) -> DwError | None:
+    async def update_row(update: UpdateBlock) -> DwError | None:
         try:
             await catalogue.update_block(group, update.old, update.new, made=update.made, deadline=deadline)
         except DwError as error:
@@ -31,13 +31,15 @@ async def update_rows(
         return None
 
     try:
-        made = await catalogue.update_blocks(group, tuple(updates), deadline=deadline) if len(updates) > 1 else 0
+        applied_count = (
+            await catalogue.update_blocks(group, tuple(updates), deadline=deadline) if len(updates) > 1 else 0
+        )
     except DwError as error:
         return [error] * len(updates)
-    found: list[DwError | None] = [None] * made
-    for at in range(made, len(updates), SINGLES_AT_ONCE):
-        found += await run_all([alone(update) for update in updates[at : at + SINGLES_AT_ONCE]])
-    return found
+    errors: list[DwError | None] = [None] * applied_count
+    for start in range(applied_count, len(updates), SINGLES_AT_ONCE):
+        errors += await run_all([update_row(update) for update in updates[start : start + SINGLES_AT_ONCE]])
+    return errors
 
 
 offer_moved_names(__name__)

@@ -1,9 +1,10 @@
-"""Rewrites bundles that are less than half alive, and gives members that changed their class blocks of their own.
+"""Compacts bundles, the blocks that small objects share, when less than half of their data is live.
 
-A daily pass also rewrites those of which an eighth is dead. That copies at most 7 bytes to free one.
+An object that changed its storage class gets its own block. A daily pass also rewrites bundles that are one-eighth
+dead, which copies at most 7 bytes to free one.
 
-The new block is durable before the shard hears of it, and the shard refuses it if a member has gone by then. The
-old block goes to the collector with its last member. Readers that still have its row look again (`dwd.objects.read`).
+The new block is durable before it is committed, and the shard rejects it if a member was deleted meanwhile. The old
+block is garbage-collected once it has no members. Readers with a stale row reload it (`dwd.objects.read`).
 """
 
 from __future__ import annotations
@@ -45,7 +46,7 @@ _MOVED = metrics.counter(
 
 
 class BundleWorker:
-    """Worker "blocks.bundles". It holds one bundle at a time, and its runner paces it."""
+    """Rewrites one bundle at a time, paced by the worker runner."""
 
     name = "blocks.bundles"
     idle_seconds = 15.0
@@ -64,40 +65,40 @@ class BundleWorker:
         self._meta, self._clock, self._young_ms = meta, clock, young_ms
         self._rewriter = BundleRewriter(meta=meta, store=store, clock=clock)
         self._after: dict[GroupId, BlockId] = {}
-        self._none = IdleGroups()
-        self._trouble: DwError | None = None
+        self._idle_groups = IdleGroups()
+        self._last_error: DwError | None = None
 
     @property
     def quiet_seconds(self) -> float:
         led = filter(self._meta.leads, self._meta.shards())
-        return self._none.seconds_left(led, self._meta.position, self._clock.monotonic())
+        return self._idle_groups.seconds_left(led, self._meta.position, self._clock.monotonic())
 
     async def work(self) -> Progress:
-        """Takes one bundle of each shard led here. Raises the last failure once all others have had their turn."""
+        """Processes one bundle in each shard that this node leads. Raises the last error at the end of a round."""
         meta = self._meta
         groups = [group for group in meta.shards() if meta.leads(group) and meta.version(group) >= schema.VERSION]
-        self._none.keep(groups)
+        self._idle_groups.keep(groups)
         for group in [group for group in groups if group in self._after] or groups:
-            if not self._none.holds(group, meta.position(group), self._clock.monotonic()):
+            if not self._idle_groups.holds(group, meta.position(group), self._clock.monotonic()):
                 try:
-                    await self._next(group)
+                    await self._rewrite_next(group)
                 except DwError as error:
-                    self._trouble = error
+                    self._last_error = error
         if any(group in self._after for group in groups) or await self._advance_daily_pass(groups):
             return Progress.BUSY
         self._rewriter.unwritable.clear()
-        trouble, self._trouble = self._trouble, None
-        if trouble is not None:
-            raise trouble
+        last_error, self._last_error = self._last_error, None
+        if last_error is not None:
+            raise last_error
         return Progress.IDLE
 
-    async def _next(self, group: GroupId) -> None:
+    async def _rewrite_next(self, group: GroupId) -> None:
         position, after = self._meta.position(group), self._after.pop(group, FROM_THE_START)
         deadline = self._clock.monotonic() + STEP_SECONDS
         bundle = (await self._meta.read_group(group, NextDueBundle(after=after), deadline=deadline)).bundle
         if bundle is None:
             if after == FROM_THE_START:
-                self._none.note(group, position)
+                self._idle_groups.note(group, position)
         elif self._is_old(bundle):
             self._after[group] = bundle.name
             await self._rewrite(group, bundle)
@@ -118,7 +119,7 @@ class BundleWorker:
                 if answer.bundle:
                     await self._rewrite(group, answer.bundle)
             except DwError as error:
-                self._trouble = error
+                self._last_error = error
             else:
                 return True
         return False
@@ -138,17 +139,20 @@ class BundleRewriter:
     def __init__(self, *, meta: MetaClient, store: BlockStore, clock: Clock) -> None:
         self._meta, self._store, self._clock = meta, store, clock
         self.unwritable: set[str] = set()
-        """The buckets for which it found too few devices. Their other bundles would be read in vain."""
+        """The buckets with too few writable devices. Reading their other bundles would be wasted work."""
 
     async def rewrite(self, group: GroupId, bucket: BucketRow, bundle: BundleRow) -> None:
-        """Moves only the members that are to leave, if there are any. It does nothing where the shard refuses."""
+        """Rewrites the bundle, unless the shard rejects the change.
+
+        If some members changed their storage class, only those move, each into its own block.
+        """
         old, owner = bundle.owned.stored, Owner(bucket=bucket.name, key=bundle.owned.key)
         until = self._clock.monotonic() + BLOCK_COPY_SECONDS_MAX
         data = b"".join(await self._store.read(old, owner=owner, offset=0, length=old.length, deadline=self._soon()))
-        leaving: list[Sequence[OwnedMember]] = [(one,) for one in bundle.members if one.storage_class]
-        for together in leaving or [bundle.members]:
-            stays = bundle.claimed or self._meta.view.group_of(bucket.name, together[0].key) != group
-            await self._move(group, bucket, owner.key if stays else together[0].key, bundle, data, together, until)
+        leaving: list[Sequence[OwnedMember]] = [(member,) for member in bundle.members if member.storage_class]
+        for members in leaving or [bundle.members]:
+            keeps_key = bundle.claimed or self._meta.view.group_of(bucket.name, members[0].key) != group
+            await self._move(group, bucket, owner.key if keeps_key else members[0].key, bundle, data, members, until)
 
     async def _move(
         self,
@@ -160,12 +164,12 @@ class BundleRewriter:
         moving: Sequence[OwnedMember],
         until: float,
     ) -> None:
-        """Writes the members into a block that `key` owns. What metadata may have taken is left to the orphan sweep."""
-        owner, members = Owner(bucket=bucket.name, key=key), [one.member for one in moving]
-        kept = b"".join([cut_member(data, one) for one in members])
+        """Writes the members into a block owned by `key`. If the commit is in doubt, the orphan sweep cleans up."""
+        owner, members = Owner(bucket=bucket.name, key=key), [owned.member for owned in moving]
+        live_data = b"".join([cut_member(data, member) for member in members])
         policy = policy_of(bucket, self._meta.view.topology())
         try:
-            new = await self._store.write(kept, policy=policy, owner=owner, deadline=min(until, self._soon()))
+            new = await self._store.write(live_data, policy=policy, owner=owner, deadline=min(until, self._soon()))
         except DwError:
             self.unwritable.add(bucket.name)
             raise
@@ -177,8 +181,8 @@ class BundleRewriter:
                 "rewriting the bundle now would reduce its redundancy",
                 hint="bring the devices back online",
             )
-        starts = accumulate((one.length for one in members[:-1]), initial=0)
-        moved = tuple(replace(one, start=start) for one, start in zip(members, starts, strict=True))
+        starts = accumulate((member.length for member in members[:-1]), initial=0)
+        moved = tuple(replace(member, start=start) for member, start in zip(members, starts, strict=True))
         command = MoveMembers(bucket=bucket.name, key=owner.key, bucket_epoch=bucket.epoch, stored=new, members=moved)
         if self._meta.version(group) >= ERASURE_VERSION:
             command = replace(command, source=source.name)

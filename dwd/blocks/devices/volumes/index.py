@@ -1,4 +1,4 @@
-"""Where each fragment of a device lies: SQLite, a cache of what the volumes say.
+"""Maps each fragment of a device to its location. The index is an SQLite cache of the volumes' contents.
 
 Every change is first in the volumes and durable there; here it is noted in memory and flushed in batches together
 with the place in the volumes up to which the index is complete. After a crash the rest is read from the volumes.
@@ -40,12 +40,12 @@ from dwd.runtime.sqlite_errors import short_of
 from dwd.runtime.system_errors import shortage
 
 FORMATS = (2,)
-"""A new index begins at the first. Offline migrations bring it to the others (`dwd.features.upgrade.offline`)."""
+"""A new index uses the first format. Offline migrations upgrade it (`dwd.features.upgrade.offline`)."""
 APPLICATION_ID = 0x64776278
 FLUSH_ROWS_MAX = 2_000
-"""Rows of one transaction: readers wait for it."""
+"""The maximum number of rows per transaction. Readers are blocked while one runs."""
 RECENT_MAX = 16_384
-"""Places kept in memory for each device."""
+"""The number of fragment locations cached in memory per device."""
 
 _OFFSET_BITS = 40
 """Volumes are smaller than 2^40 bytes, and there are fewer than 2^24 of them."""
@@ -72,7 +72,7 @@ class IndexDamaged(StorageFailed):
 
 @frozen(kw_only=False)
 class Place:
-    """A fragment's frame: its head of `head` bytes at `offset` of volume `segment`, then `length` bytes of its own."""
+    """A fragment's location: a header of `head` bytes at `offset` in volume `segment`, then `length` data bytes."""
 
     segment: int
     offset: int
@@ -85,7 +85,7 @@ class Place:
 
     @property
     def copy(self) -> int:
-        """Tells this copy of a fragment from any other written here: 64 bits."""
+        """A 64-bit id that distinguishes this copy of the fragment from any other on this device."""
         return self.segment << _OFFSET_BITS | self.offset
 
     @property
@@ -95,7 +95,7 @@ class Place:
 
 @frozen
 class Checkpoint:
-    """All batches of the volumes before this place are in the table. `sequence` is that of the batch at the place."""
+    """The position up to which all batches are indexed. `sequence` is the number of the batch that starts there."""
 
     segment: int
     offset: int
@@ -104,7 +104,7 @@ class Checkpoint:
 
 @frozen
 class VolumeUse:
-    """What lives in one volume. `end` is how far it is known to be written; no fragment reaches further."""
+    """The live data in one volume. `end` is its known written length, and no fragment extends past it."""
 
     fragments: int
     bytes: int
@@ -116,8 +116,10 @@ _EMPTY = VolumeUse(fragments=0, bytes=0, end=0)
 
 class FragmentIndex:
     def __init__(self, path: str, journal: bytes, *, vfs: str = "") -> None:
-        """Open or make the table of the volumes with that journal id; any other content is thrown away. `vfs` names a
-        registered SQLite VFS, empty for the system's. Raises IndexDamaged, StorageFailed, Busy (no descriptors).
+        """Opens or creates the index for the volumes with the given journal id.
+
+        `vfs` names a registered SQLite VFS, or is empty for the default. Raises IndexDamaged if the file has any other
+        content, StorageFailed, or Busy if file descriptors run out.
         """
         self._lock = threading.Lock()
         self._journal = journal
@@ -125,106 +127,106 @@ class FragmentIndex:
         self._uses: dict[int, VolumeUse] | None = None
         self._recent: OrderedDict[FragmentKey, Place] = OrderedDict()
         reload_wal(OsFiles(), Path(path))
-        with _translated():
+        with _translate_errors():
             self._db = apsw.Connection(path, vfs=vfs or None)
             try:
                 self._prepare()
-                _ = self._known()
+                _ = self._load_usage()
             except BaseException:
                 skip_closing_checkpoint(self._db)
                 self._db.close()
                 raise
 
     def find(self, key: FragmentKey) -> Place | None:
-        with self._using():
+        with self._lock_database():
             row = self._db.execute(_PLACE_OF, (key.block, key.index)).fetchone()
-            place = None if row is None else _place(*row)
-            self._remember(key, place)
+            place = None if row is None else _decode_place(*row)
+            self._cache_place(key, place)
             return place
 
     def recall(self, key: FragmentKey) -> Place | None:
-        """Return the place of a fragment that was lately stored or found. It does not wait, on any thread."""
+        """Returns the cached location of a recently used fragment. It never blocks, and any thread may call it."""
         return self._recent.get(key)
 
     def of_block(self, block: BlockId) -> list[tuple[int, Place]]:
-        with self._using():
+        with self._lock_database():
             rows: list[Any] = self._db.execute(f"{_ROW} WHERE block = ?", (block,)).fetchall()
-            return [(key.index, place) for key, place in map(_entry, rows)]
+            return [(key.index, place) for key, place in map(_decode_entry, rows)]
 
     def page(self, after: FragmentKey, limit: int, before: bytes) -> list[tuple[FragmentKey, Place]]:
-        """Fragments after `after` in order of age, of blocks whose ids begin below `before`."""
-        with self._using():
+        """Returns the fragments that follow `after`, oldest first, whose block ids sort below `before`."""
+        with self._lock_database():
             rows: list[Any] = self._db.execute(
                 f"{_ROW} WHERE (block, idx) > (?, ?) AND block < ? ORDER BY block, idx LIMIT ?",
                 (after.block, after.index, before, limit),
             ).fetchall()
-            return [_entry(row) for row in rows]
+            return [_decode_entry(row) for row in rows]
 
     def lying(self, segment: int, offset: int, limit: int) -> list[tuple[FragmentKey, Place]]:
-        """Fragments of one volume from `offset` on, as they lie."""
-        with self._using():
+        """Returns a volume's fragments in disk order, starting at `offset`."""
+        with self._lock_database():
             rows: list[Any] = self._db.execute(
                 f"{_ROW} WHERE segment = ? AND offset >= ? ORDER BY segment, offset LIMIT ?", (segment, offset, limit)
             ).fetchall()
-            return [_entry(row) for row in rows]
+            return [_decode_entry(row) for row in rows]
 
     def verify_volume(self, segment: int) -> None:
-        """That a volume's fragments are as many as were counted when they came and went. Raises IndexDamaged."""
-        with self._using():
+        """Raises IndexDamaged unless the volume's number of rows matches its stored fragment count."""
+        with self._lock_database():
             row: Any = self._db.execute("SELECT count(*) FROM fragments WHERE segment = ?", (segment,)).fetchone()
-            use = self._known().get(segment, _EMPTY)
+            use = self._load_usage().get(segment, _EMPTY)
         if row[0] != use.fragments:
             raise IndexDamaged(
                 "blocks.index_damaged", f"volume {segment}: the index has {row[0]} fragments, expected {use.fragments}"
             )
 
     def checkpoint(self) -> Checkpoint | None:
-        """None: nothing was ever stored."""
-        with self._using():
+        """Returns the checkpoint, or None if none was stored for these volumes."""
+        with self._lock_database():
             row = self._db.execute("SELECT journal, segment, offset, sequence FROM checkpoint").fetchone()
             if row is None or row[0] != self._journal:
                 return None
-            _sane(*row[1:])
+            _validate_numbers(*row[1:])
             return Checkpoint(segment=row[1], offset=row[2], sequence=row[3])
 
     def flush(self, changes: Sequence[tuple[FragmentKey, Place | None]], checkpoint: Checkpoint | None) -> None:
-        """Apply `changes`; the checkpoint comes with the last of them."""
-        pieces = [changes[at : at + FLUSH_ROWS_MAX] for at in range(0, len(changes), FLUSH_ROWS_MAX)] or [()]
+        """Applies `changes`, and stores the checkpoint in the same transaction as the last change."""
+        pieces = [changes[start : start + FLUSH_ROWS_MAX] for start in range(0, len(changes), FLUSH_ROWS_MAX)] or [()]
         for number, piece in enumerate(pieces, 1):
-            with self._using():
-                uses = self._known()
-                self._uses = None  # until this piece is in: a failed transaction leaves nothing to go by
+            with self._lock_database():
+                uses = self._load_usage()
+                self._uses = None  # a failed transaction would leave the cached usage wrong
                 with self._transaction():
                     touched = self._count(uses, piece)
                     self._store(piece, checkpoint if number == len(pieces) else None)
-                    self._keep(uses, touched)
+                    self._store_usage(uses, touched)
                 self._uses = uses
                 for key, place in piece:
-                    self._remember(key, place)
+                    self._cache_place(key, place)
 
     def drop_lying(self, segment: int, beyond: int) -> int:
-        """Forget the fragments of a volume that reach past `beyond`: the volume is shorter than it was. How many."""
-        gone: list[tuple[FragmentKey, Place]] = []
-        at = 0
-        while page := self.lying(segment, at, FLUSH_ROWS_MAX):
-            gone.extend(entry for entry in page if entry[1].end > beyond)
-            at = page[-1][1].offset + 1
-        self.flush([(key, None) for key, _ in gone], None)
+        """Removes the fragments of a truncated volume that extend past `beyond`, and returns their number."""
+        truncated: list[tuple[FragmentKey, Place]] = []
+        offset = 0
+        while page := self.lying(segment, offset, FLUSH_ROWS_MAX):
+            truncated.extend(entry for entry in page if entry[1].end > beyond)
+            offset = page[-1][1].offset + 1
+        self.flush([(key, None) for key, _ in truncated], None)
         self.set_end(segment, beyond)
-        return len(gone)
+        return len(truncated)
 
     def set_end(self, segment: int, end: int) -> None:
-        """Records how far a volume is written, if anything lives in it."""
-        with self._using():
-            uses = self._known()
+        """Records the written length of a volume, if it has live fragments."""
+        with self._lock_database():
+            uses = self._load_usage()
             if segment in uses and uses[segment].end != end:
                 uses[segment], self._uses = replace(uses[segment], end=end), None
-                self._keep(uses, {segment})
+                self._store_usage(uses, {segment})
                 self._uses = uses
 
     def shrink(self) -> None:
-        """Gives back free pages and the write-ahead log, which also makes the index durable."""
-        with contextlib.suppress(NoSpace), self._using():
+        """Releases free pages and truncates the write-ahead log, which also makes the index durable."""
+        with contextlib.suppress(NoSpace), self._lock_database():
             try:
                 self._db.execute("PRAGMA incremental_vacuum(2048); PRAGMA wal_checkpoint(TRUNCATE)").fetchall()
             except apsw.IOError:
@@ -232,22 +234,22 @@ class FragmentIndex:
                 raise
 
     def clear(self) -> None:
-        with self._using(), self._transaction():
+        with self._lock_database(), self._transaction():
             self._uses = None
             self._recent.clear()
             self._db.execute("DELETE FROM fragments; DELETE FROM volumes; DELETE FROM checkpoint")
 
     def uses(self) -> Mapping[int, VolumeUse]:
-        """What lives in each volume that holds anything."""
-        with self._using():
-            return dict(self._known())
+        """Returns the usage of each volume that has live fragments."""
+        with self._lock_database():
+            return dict(self._load_usage())
 
     def holds_anything(self) -> bool:
-        with self._using():
-            return bool(self._known())
+        with self._lock_database():
+            return bool(self._load_usage())
 
     def close(self) -> None:
-        with self._using(), contextlib.closing(self._db), contextlib.suppress(apsw.Error):
+        with self._lock_database(), contextlib.closing(self._db), contextlib.suppress(apsw.Error):
             if not self._db.config(apsw.SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, -1):  # it is set after a failed sync
                 skip_closing_checkpoint(self._db)
                 self._db.wal_checkpoint(mode=apsw.SQLITE_CHECKPOINT_TRUNCATE)
@@ -262,8 +264,8 @@ class FragmentIndex:
             if self._db.in_transaction:
                 self._db.execute("ROLLBACK")
 
-    def _remember(self, key: FragmentKey, place: Place | None) -> None:
-        """Every change of a row passes here under the lock, so what is remembered is never stale."""
+    def _cache_place(self, key: FragmentKey, place: Place | None) -> None:
+        """Updates the location cache. Every row change calls this under the lock, so the cache is never stale."""
         self._recent.pop(key, None)
         if place is not None:
             self._recent[key] = place
@@ -286,12 +288,12 @@ class FragmentIndex:
             )
 
     def _count(self, uses: dict[int, VolumeUse], piece: Sequence[tuple[FragmentKey, Place | None]]) -> set[int]:
-        """What storing `piece` will do to the volumes; which of them change."""
+        """Adds the effect of `piece` to `uses`, and returns the affected volumes."""
         touched: set[int] = set()
         for key, place in piece:
             row = self._db.execute(_PLACE_OF, (key.block, key.index)).fetchone()
             if row is not None:
-                old = _place(*row)
+                old = _decode_place(*row)
                 touched.add(old.segment)
                 self.live_bytes -= old.bytes
                 use = uses.get(old.segment, _EMPTY)
@@ -305,7 +307,7 @@ class FragmentIndex:
                 )
         return touched
 
-    def _keep(self, uses: dict[int, VolumeUse], touched: set[int]) -> None:
+    def _store_usage(self, uses: dict[int, VolumeUse], touched: set[int]) -> None:
         for segment in touched:
             use = uses[segment]
             if use.fragments <= 0:
@@ -315,20 +317,20 @@ class FragmentIndex:
                 row = (segment, use.fragments, use.bytes, use.end)
                 self._db.execute("INSERT OR REPLACE INTO volumes VALUES (?, ?, ?, ?)", row)
 
-    def _known(self) -> dict[int, VolumeUse]:
-        """Read once, then kept."""
+    def _load_usage(self) -> dict[int, VolumeUse]:
+        """Returns the usage of each volume, which is cached after the first read."""
         if self._uses is None:
             rows: list[Any] = self._db.execute('SELECT segment, fragments, bytes, "end" FROM volumes').fetchall()
             for row in rows:
-                _sane(*row)
+                _validate_numbers(*row)
             self._uses = {row[0]: VolumeUse(fragments=row[1], bytes=row[2], end=row[3]) for row in rows}
             self.live_bytes = sum(row[2] for row in rows)
         return self._uses
 
     @contextlib.contextmanager
-    def _using(self) -> Iterator[None]:
-        """One thread at a time, SQLite's errors as ours."""
-        with self._lock, _translated():
+    def _lock_database(self) -> Iterator[None]:
+        """Holds the index lock and translates SQLite errors into dwd errors."""
+        with self._lock, _translate_errors():
             yield
 
     def _prepare(self) -> None:
@@ -352,7 +354,7 @@ class FragmentIndex:
 
 
 @contextlib.contextmanager
-def _translated() -> Iterator[None]:
+def _translate_errors() -> Iterator[None]:
     try:
         yield
     except _DAMAGED as error:
@@ -362,25 +364,25 @@ def _translated() -> Iterator[None]:
     except apsw.ReadOnlyError as error:
         raise StorageFailed("storage.failed", f"EROFS while writing the index: {error}", errno="EROFS") from error
     except apsw.Error as error:
-        lacking = short_of(error)
-        if lacking is not None:
-            raise shortage(lacking, "using the fragment index") from error
+        resource = short_of(error)
+        if resource is not None:
+            raise shortage(resource, "using the fragment index") from error
         raise StorageFailed("blocks.index", f"fragment index: {error}") from error
 
 
-def _entry(row: Sequence[Any]) -> tuple[FragmentKey, Place]:
+def _decode_entry(row: Sequence[Any]) -> tuple[FragmentKey, Place]:
     block, index = row[0], row[1]
     if type(block) is not bytes or len(block) != BLOCK_ID_BYTES or type(index) is not int:
         raise IndexDamaged("blocks.index_damaged", "fragment index has a row with an invalid fragment key")
-    return FragmentKey(BlockId(block), index), _place(*row[2:])
+    return FragmentKey(BlockId(block), index), _decode_place(*row[2:])
 
 
-def _place(segment: Any, offset: Any, head: Any, length: Any) -> Place:
-    _sane(segment, offset, head, length)
+def _decode_place(segment: Any, offset: Any, head: Any, length: Any) -> Place:
+    _validate_numbers(segment, offset, head, length)
     return Place(segment, offset, head, length)
 
 
-def _sane(*numbers: Any) -> None:
+def _validate_numbers(*numbers: Any) -> None:
     for number in numbers:
         if type(number) is not int or number < 0:
             raise IndexDamaged("blocks.index_damaged", "fragment index has an invalid row")

@@ -1,7 +1,8 @@
-"""Volumes opened for reading, kept open, closed when nobody reads in them any more.
+"""Caches volume files opened for reading, and closes an evicted file only after its last reader finishes.
 
-Hazard: a file closed under a reader's hands gives its number to the next file opened: the reader would read that one.
-Threads: all methods may be called on any.
+Hazard: the next file opened reuses a closed file's descriptor, so a remaining reader would read the wrong file.
+
+Threads: any thread may call any method.
 """
 
 from __future__ import annotations
@@ -32,7 +33,7 @@ class OpenFiles:
 
     @contextmanager
     def reading(self, segment: int) -> Iterator[File]:
-        """The volume's file while one reads in it. Raises StorageFailed."""
+        """Yields the volume's file and keeps it open meanwhile. Raises StorageFailed."""
         with self._lock:
             entry = self._open.get(segment)
             if entry is None:
@@ -49,7 +50,7 @@ class OpenFiles:
                     entry.file.close()
 
     def read_cached(self, segment: int, offset: int, length: int) -> Buffer | None:
-        """As `File.read_cached`, of a volume that is open. It waits for no other thread."""
+        """Calls `File.read_cached` without blocking. Returns None if the volume is not open or the lock is taken."""
         if not self._lock.acquire(blocking=False):
             return None
         try:
@@ -59,7 +60,7 @@ class OpenFiles:
             self._lock.release()
 
     def forget(self, segment: int) -> None:
-        """Nobody will open this volume again."""
+        """Evicts the file of a volume that will not be opened again."""
         with self._lock:
             if segment in self._open:
                 self._retire(segment)

@@ -1,4 +1,4 @@
-"""Volumes as segments of a journal: how large, where, and how far the newest is written."""
+"""Configures the journal to write volumes: their size, preallocation and paths."""
 
 from __future__ import annotations
 
@@ -14,20 +14,20 @@ from dwd.runtime.journal.frames import Frame
 
 @dataclass(slots=True)
 class Note:
-    """Travels with a submission to the writer's thread and brings back where its batch ended."""
+    """Accompanies a submission to the writer thread, which records here where the batch ended."""
 
     tail: Tail | None = None
 
 
 class VolumePolicy:
-    """Volumes as segments of a journal."""
+    """The journal policy under which each segment is a volume."""
 
     def __init__(self, directory: Path, *, volume_bytes: int, allocate_bytes: int) -> None:
         self._directory = directory
         self._volume_bytes = volume_bytes
         self._allocate_bytes = allocate_bytes
         self.live_bytes = 0
-        """What the device held at the last flush of its index."""
+        """The live bytes on the device at the last index flush."""
         self.tail: Callable[[], Tail] | None = None
 
     @property
@@ -36,8 +36,10 @@ class VolumePolicy:
 
     @property
     def allocate_bytes(self) -> int:
-        held = max(self.live_bytes, self.tail().offset if self.tail else 0)
-        return min(self._allocate_bytes, ALLOCATE_BYTES_MIN * max(1, int(held * ALLOCATE_SHARE) // ALLOCATE_BYTES_MIN))
+        used_bytes = max(self.live_bytes, self.tail().offset if self.tail else 0)
+        return min(
+            self._allocate_bytes, ALLOCATE_BYTES_MIN * max(1, int(used_bytes * ALLOCATE_SHARE) // ALLOCATE_BYTES_MIN)
+        )
 
     def path(self, segment: int) -> Path:
         return self._directory / volume_name(segment)

@@ -1,13 +1,13 @@
-"""Reading volumes back at start: what the index does not know yet, and where the next batch goes.
+"""Scans the volumes at startup to bring the index up to date and find the append position.
 
-Volumes are scanned from the index's checkpoint, so a normal start reads only the tail. A damaged place costs the
-fragments in it and nothing else: they are simply not there, and repair rebuilds them from the other devices. A torn
-end is cut, unless fragments in it are sound. A volume that is gone or shorter than the index knows loses what lay
-there. (That numbers of batches are missing is normal here: compaction removes volumes.) Only the newest volumes are
-opened to check their sizes. If an older one was cut short, reads and the scrub find its fragments corrupt.
+The scan begins at the index's checkpoint, so a normal start reads only the tail. A damaged range loses only the
+fragments in it, and repair rebuilds them from other devices. A torn final batch is truncated unless it contains intact
+fragments. If a volume is missing or shorter than expected, the affected fragments are dropped from the index. Gaps in
+batch numbers are normal, because compaction removes volumes. Only the newest volumes are opened to check their sizes.
+If an older one was truncated, reads and the scrub find its fragments corrupt.
 
-Hazard: after a crash of the process alone the page cache shows batches whose sync never happened or failed. The last
-volume is synced and dropped from the cache before what it holds is believed.
+Hazard: after a process crash, the page cache can hold batches that were never successfully synced. The last volume is
+therefore synced and dropped from the cache before it is scanned.
 """
 
 from __future__ import annotations
@@ -41,9 +41,9 @@ class Recovered:
     tail: Tail
     scanned_batches: int
     damaged: int
-    """Places where fragments were lost."""
+    """The number of locations where fragments were lost."""
     from_nothing: bool
-    """There was no index that told what should be here."""
+    """True if the index had no checkpoint, so the device's expected contents are unknown."""
 
 
 def volume_name(segment: int) -> str:
@@ -61,20 +61,21 @@ def volume_paths(files: Files, directory: Path) -> dict[int, Path]:
 
 
 def recover(files: Files, directory: Path, journal: bytes, index: FragmentIndex, *, writable: bool = True) -> Recovered:
-    """Bring `index` up to the end of the volumes and cut what is torn; nothing is changed on the device unless
-    `writable`. Raises StorageFailed (IndexDamaged), VersionRefused, Corrupt.
+    """Updates `index` to the end of the volumes and truncates a torn write.
+
+    Changes nothing on the device unless `writable`. Raises StorageFailed (IndexDamaged), VersionRefused or Corrupt.
     """
     segments = list_volumes(files, directory)
     checkpoint = index.checkpoint()
     if checkpoint is None:
         index.clear()
     if writable and segments:
-        _settle(files, directory / volume_name(segments[-1]))
+        _sync_and_drop_cache(files, directory / volume_name(segments[-1]))
     return _Scan(files, directory, segments, journal, index, writable=writable).run(checkpoint)
 
 
 def changes_of_frame(frame: FrameHeader, payload: memoryview) -> Iterator[Change]:
-    """What one frame does to the index. Raises Corrupt, VersionRefused."""
+    """Yields the index changes that one frame causes. Raises Corrupt or VersionRefused."""
     if frame.kind == FRAME_TOMBSTONE:
         yield from ((key, None) for key in decode_keys(payload))
     elif frame.kind == FRAME_FRAGMENT:
@@ -83,8 +84,9 @@ def changes_of_frame(frame: FrameHeader, payload: memoryview) -> Iterator[Change
 
 
 def first_sequence(page: bytes, *, journal: bytes, segment: int) -> int | None:
-    """What a volume's header page says of its first batch; None: it is damaged, and any batch may come first. Raises
-    Corrupt blocks.volume_foreign: it is another device's.
+    """Returns the first batch's sequence number from a volume's header page, or None if the page is damaged.
+
+    Raises Corrupt blocks.volume_foreign if the volume belongs to another device.
     """
     try:
         header = decode_header(page)
@@ -95,7 +97,7 @@ def first_sequence(page: bytes, *, journal: bytes, segment: int) -> int | None:
     return header.first_sequence
 
 
-def _settle(files: Files, path: Path) -> None:
+def _sync_and_drop_cache(files: Files, path: Path) -> None:
     with contextlib.closing(files.open(path)) as file:
         file.sync()
         file.drop_cache(0, 0)
@@ -125,7 +127,7 @@ class _Scan:
         for segment in self._segments:
             if checkpoint is None or segment >= checkpoint.segment:
                 resumed = checkpoint is not None and segment == checkpoint.segment
-                self._volume(segment, resume_at if resumed else 0)
+                self._scan_volume(segment, resume_at if resumed else 0)
         self._flush()
         return Recovered(
             tail=self._tail,
@@ -135,7 +137,10 @@ class _Scan:
         )
 
     def _resume(self, checkpoint: Checkpoint) -> int:
-        """Forget what is no longer there; where scanning goes on in the checkpoint's volume, 0: at its beginning."""
+        """Drops index entries for missing data, and returns the offset to resume from in the checkpoint's volume.
+
+        An offset of 0 means that the whole volume must be scanned.
+        """
         present = set(self._segments)
         checked = present & {*self._segments[-SIZES_CHECKED:], checkpoint.segment}
         sizes = {segment: self._size(self._path(segment)) for segment in checked}
@@ -145,9 +150,9 @@ class _Scan:
                 lost = self._index.drop_lying(segment, size)
                 self._damaged += max(1, lost)
                 _log.warning("volume is missing or truncated", volume=segment, bytes=size, fragments_lost=lost)
-        here = sizes.get(checkpoint.segment)
+        volume_bytes = sizes.get(checkpoint.segment)
         self._tail = Tail(segment=checkpoint.segment, offset=0, sequence=checkpoint.sequence)
-        if here is None or checkpoint.offset > here:
+        if volume_bytes is None or checkpoint.offset > volume_bytes:
             self._damaged += checkpoint.offset > 0
             return 0
         self._tail = Tail(segment=checkpoint.segment, offset=checkpoint.offset, sequence=checkpoint.sequence)
@@ -160,51 +165,51 @@ class _Scan:
         with contextlib.closing(self._files.open(path, writable=False)) as file:
             return file.size()
 
-    def _volume(self, segment: int, resume_at: int) -> None:
+    def _scan_volume(self, segment: int, resume_at: int) -> None:
         last = segment == self._segments[-1]
         with contextlib.closing(self._files.open(self._path(segment), writable=self._writable)) as file:
             offset, sequence = resume_at, self._tail.sequence if resume_at else None
-            headed = True
+            has_header = True
             if not resume_at:
                 offset = HEADER_BYTES
                 sequence = first_sequence(file.read_at(0, HEADER_BYTES), journal=self._journal, segment=segment)
-                headed = sequence is not None
-            found = self._batches_of(file, segment, offset, sequence, last=last)
-        if headed:
+                has_header = sequence is not None
+            batch_count = self._scan_batches(file, segment, offset, sequence, last=last)
+        if has_header:
             return
-        if found:
+        if batch_count:
             self._damaged += 1
             _log.warning("volume header is damaged", volume=segment)
             self._tail = Tail(segment=segment + 1, offset=0, sequence=self._tail.sequence)
         elif last:
             self._drop_unfinished(segment)
 
-    def _batches_of(self, file: File, segment: int, offset: int, sequence: int | None, *, last: bool) -> int:
-        """How many batches there are."""
-        before, known = self._batches, self._tail.sequence
+    def _scan_batches(self, file: File, segment: int, offset: int, sequence: int | None, *, last: bool) -> int:
+        """Scans a volume from `offset`, and returns the number of batches read."""
+        batches_before, sequence_min = self._batches, self._tail.sequence
         scan = SegmentScan(file, journal=self._journal, segment=segment, sequence=sequence, offset=offset)
         tail: Tail | None = None
-        for found in scan:
-            if isinstance(found, ScannedBatch):
+        for scanned in scan:
+            if isinstance(scanned, ScannedBatch):
                 self._batches += 1
-                self._apply(zip(found.head.frames, found.payloads, strict=True))
+                self._apply(zip(scanned.head.frames, scanned.payloads, strict=True))
                 if len(self._changes) >= FLUSH_CHANGES:
-                    self._tail = Tail(segment=segment, offset=found.head.end, sequence=found.head.sequence + 1)
+                    self._tail = Tail(segment=segment, offset=scanned.head.end, sequence=scanned.head.sequence + 1)
                     self._flush()
                 continue
-            if sequence is None and found.offset == HEADER_BYTES:
-                continue  # the first batch was looked for
+            if sequence is None and scanned.offset == HEADER_BYTES:
+                continue  # the scan was still searching for the first batch
             self._damaged += 1
-            torn = last and found.later is None
-            _log.warning("volume is damaged", volume=segment, offset=found.offset, torn=torn)
-            self._apply(found.sound)
+            torn = last and scanned.later is None
+            _log.warning("volume is damaged", volume=segment, offset=scanned.offset, torn=torn)
+            self._apply(scanned.sound)
             if torn:
-                tail = self._after_tear(file, segment, found)
-        self._tail = tail or Tail(segment=segment, offset=scan.offset, sequence=max(scan.sequence, known))
-        return self._batches - before
+                tail = self._recover_torn_batch(file, segment, scanned)
+        self._tail = tail or Tail(segment=segment, offset=scan.offset, sequence=max(scan.sequence, sequence_min))
+        return self._batches - batches_before
 
-    def _after_tear(self, file: File, segment: int, gap: Gap) -> Tail | None:
-        """Cut the bad final batch; what is sound in it may have been acknowledged before it rotted, and stays."""
+    def _recover_torn_batch(self, file: File, segment: int, gap: Gap) -> Tail | None:
+        """Truncates a torn final batch, unless it has intact frames, which may have been acknowledged."""
         if gap.sound:
             frames = (*(gap.damaged or ()), *(frame for frame, _ in gap.sound))
             end = max(frame.position.offset + frame.position.length for frame in frames)
@@ -224,12 +229,12 @@ class _Scan:
 
     def _flush(self) -> None:
         tail = self._tail
-        at = Checkpoint(segment=tail.segment, offset=tail.offset, sequence=tail.sequence)
-        self._index.flush(list(self._changes.items()), at)
+        checkpoint = Checkpoint(segment=tail.segment, offset=tail.offset, sequence=tail.sequence)
+        self._index.flush(list(self._changes.items()), checkpoint)
         self._changes.clear()
 
     def _drop_unfinished(self, segment: int) -> None:
-        """The power went while the volume was made: it holds nothing, and its number is used again."""
+        """Removes an empty volume whose creation was interrupted. Its number is reused."""
         if self._writable:
             self._files.remove(self._path(segment))
         self._tail = Tail(segment=segment, offset=0, sequence=self._tail.sequence)

@@ -3,7 +3,7 @@
 The index forgets a fragment when it is deleted, so the volumes themselves are read. The search goes by the owner in
 each fragment's head. It therefore also finds earlier copies, and blocks that a rewrite or a new profile has replaced.
 
-Invariant: a volume is passed only when it was read to its end without a find, or is gone. A damaged place is a find.
+Invariant: a volume is done only once it is fully read without a match, or is removed. Damage counts as a match.
 """
 
 from __future__ import annotations
@@ -22,11 +22,11 @@ from dwd.runtime.journal.scan import Gap, ScannedBatch, SegmentScan
 from dwd.runtime.journal.segments import HEADER_BYTES
 
 SEARCH_BYTES = 16 * MIB
-"""Read in one step, a batch at a time."""
+"""A step reads whole batches until it reaches this many bytes."""
 
 
 class VolumeSearch:
-    """Covers what was deleted before it was made. The volumes below `first` have been passed."""
+    """Finds fragments that were deleted before the search began. Volumes numbered below `first` are done."""
 
     def __init__(self, volumes: Volumes, buckets: frozenset[str], first: int = 0) -> None:
         self.first = first
@@ -37,11 +37,14 @@ class VolumeSearch:
 
     @property
     def left(self) -> int:
-        """How many volumes have yet to be passed. It is 1 until they are counted."""
+        """The number of volumes left to search, or 1 before they have been listed."""
         return 1 if self._left is None else len(self._left)
 
     async def step(self) -> int | None:
-        """Reads on. Returns a full volume that has to be compacted, until that is gone. Raises as appends do."""
+        """Advances the search, and returns a sealed volume that must be compacted, if any.
+
+        It returns the same volume until that is removed. Raises the same errors as an append.
+        """
         volumes = self.volumes
         try:
             segment = await volumes.run(self._advance)
@@ -57,40 +60,42 @@ class VolumeSearch:
     def _advance(self) -> int | None:
         volumes = self.volumes
         if self._left is None or self._reading is None:
-            there = volumes.list_segments()
+            existing = volumes.list_segments()
             if self._left is None:
-                self._left = deque(sorted(segment for segment in there if self.first <= segment <= self._end.segment))
-            while self._left and self._left[0] not in there:
+                self._left = deque(
+                    sorted(segment for segment in existing if self.first <= segment <= self._end.segment)
+                )
+            while self._left and self._left[0] not in existing:
                 self._left.popleft()
                 self._found = False
-        if self._left and not self._found and self._read_on(self._left[0]):
+        if self._left and not self._found and self._scan_next_part(self._left[0]):
             self._close()
             if not self._found:
                 self._left.popleft()
             return None
         return self._left[0] if self._found else None
 
-    def _read_on(self, segment: int) -> bool:
-        """Returns whether the search of this volume is over."""
+    def _scan_next_part(self, segment: int) -> bool:
+        """Reads the next part of a volume, and returns whether its search is finished."""
         volumes, size = self.volumes, 0
         if self._reading is None:
             file = volumes.files.open(volumes.policy.path(segment), writable=False)
             self._reading = file, iter(())
-            begins = first_sequence(file.read_at(0, HEADER_BYTES), journal=volumes.journal, segment=segment)
-            self._reading = file, iter(SegmentScan(file, journal=volumes.journal, segment=segment, sequence=begins))
+            sequence = first_sequence(file.read_at(0, HEADER_BYTES), journal=volumes.journal, segment=segment)
+            self._reading = file, iter(SegmentScan(file, journal=volumes.journal, segment=segment, sequence=sequence))
         for batch in self._reading[1]:
             last = segment == self._end.segment
             if isinstance(batch, Gap):
                 self._found = not (last and batch.offset >= self._end.offset)  # that one is being written
                 return True
-            self._found = any(map(self._is_find, batch.head.frames, batch.payloads))
+            self._found = any(map(self._is_match, batch.head.frames, batch.payloads))
             if self._found or (last and batch.head.end >= self._end.offset):
                 return True
             if (size := size + sum(map(len, batch.payloads))) >= SEARCH_BYTES:
                 return False
         return True
 
-    def _is_find(self, frame: FrameHeader, payload: memoryview) -> bool:
+    def _is_match(self, frame: FrameHeader, payload: memoryview) -> bool:
         try:
             if frame.kind != FRAME_FRAGMENT or decode_head(payload).owner.bucket not in self._buckets:
                 return False

@@ -1,4 +1,4 @@
-"""How large the pieces are in which a device's space is used, and what of it is kept back: all scaled to the device.
+"""Scales the volume size, allocation step and reserved space to the size of a device.
 
 Space is given back by compaction, which copies what lives in a volume before the volume goes. So some space is reserved
 for it; repair has a share that clients cannot use, so that healing goes on while a device is full for them:
@@ -23,23 +23,23 @@ VOLUMES_MIN = 32
 """A device fits at least this many volumes, unless they already have the minimum size."""
 ALLOCATE_BYTES = 64 * MIB
 ALLOCATIONS = 4
-"""A volume is allocated in at least so many steps."""
+"""A volume is allocated in at least this many steps."""
 ALLOCATE_BYTES_MIN = MIB // 4
 ALLOCATE_SHARE = 1 / 32
-"""A step is at most this share of what the device holds."""
+"""An allocation step is at most this share of the bytes stored on the device."""
 RESERVE_SHARE = 0.05
-"""The share of the file system kept back: below it clients' writes are refused."""
+"""Client writes are refused when less than this share of the file system is free."""
 ROOM_SHARE = 0.01
-"""Below it repair's writes are refused too; deletions and compaction go on."""
+"""Repair writes are refused when less than this share is free. Deletions and compaction continue."""
 ROOM_SHARE_MAX = 1 / 8
 REPAIR_SHARE_MAX = 1 / 32
 REPAIR_BYTES = 64 * MIB
 LIVE_SHARE = 0.5
-"""A volume is compacted when less of it lives."""
+"""A volume is compacted when less than this share of it is live."""
 LIVE_SHARE_DEVICE = 0.9
-"""While less of a whole device lives, its emptiest volume is compacted. That copies at most 9 bytes to free one."""
+"""While a device's live share is below this, its emptiest volume is compacted, copying at most 9 bytes to free one."""
 LIVE_SHARE_SHORT = 0.95
-"""As LIVE_SHARE, when a device has reached its reserve."""
+"""Replaces LIVE_SHARE once a device's free space has fallen to its reserve."""
 
 if 2 * (FRAME_BYTES_MAX + FRAME_HEADER_BYTES + BATCH_HEADER_BYTES) + HEADER_BYTES > VOLUME_BYTES_MIN:
     raise InvariantViolation("the largest fragment must fit in half of the smallest volume")
@@ -47,7 +47,7 @@ if 2 * (FRAME_BYTES_MAX + FRAME_HEADER_BYTES + BATCH_HEADER_BYTES) + HEADER_BYTE
 
 @frozen
 class Sizes:
-    """`clients`, `repair`: free bytes below which their writes are refused."""
+    """The sizes for one device. Client and repair writes are refused below `clients` and `repair` free bytes."""
 
     volume_bytes: int
     allocate_bytes: int
@@ -56,24 +56,26 @@ class Sizes:
 
 
 def sizes_of(total: int, *, volume_bytes: int, allocate_bytes: int, reserve_share: float) -> Sizes:
-    """Scales sizes to a device on a file system of `total` bytes. `volume_bytes` and `allocate_bytes` are the most
-    that is used; `reserve_share` 0: nothing is kept back.
+    """Scales the sizes to a file system of `total` bytes.
+
+    `volume_bytes` and `allocate_bytes` are upper limits. A `reserve_share` of 0 reserves nothing.
     """
     share = max(VOLUME_BYTES_MIN, total // VOLUMES_MIN)
     volume = min(volume_bytes, 1 << (share.bit_length() - 1))
     step = min(allocate_bytes, max(volume // ALLOCATIONS, HEADER_BYTES))
     if not reserve_share:
         return Sizes(volume_bytes=volume, allocate_bytes=step, clients=0, repair=0)
-    room = min(max(int(total * ROOM_SHARE), volume + step), int(total * ROOM_SHARE_MAX))
-    clients = max(int(total * reserve_share), room + min(REPAIR_BYTES, int(total * REPAIR_SHARE_MAX)))
-    return Sizes(volume_bytes=volume, allocate_bytes=step, clients=clients, repair=room)
+    compaction_reserve = min(max(int(total * ROOM_SHARE), volume + step), int(total * ROOM_SHARE_MAX))
+    clients = max(int(total * reserve_share), compaction_reserve + min(REPAIR_BYTES, int(total * REPAIR_SHARE_MAX)))
+    return Sizes(volume_bytes=volume, allocate_bytes=step, clients=clients, repair=compaction_reserve)
 
 
 def live_share_min(available: int, reserve: int) -> float:
-    """Volumes of which less lives are compacted: the fuller the device, the fuller they may be. It begins to rise at
-    twice the reserve, and is LIVE_SHARE_SHORT from the reserve on.
+    """Returns the live share below which a volume is compacted.
+
+    It rises from LIVE_SHARE to LIVE_SHARE_SHORT as free space falls from twice the reserve to the reserve.
     """
     if not reserve or available >= 2 * reserve:
         return LIVE_SHARE
-    short = min(1.0, (2 * reserve - available) / reserve)
-    return LIVE_SHARE + short * (LIVE_SHARE_SHORT - LIVE_SHARE)
+    pressure = min(1.0, (2 * reserve - available) / reserve)
+    return LIVE_SHARE + pressure * (LIVE_SHARE_SHORT - LIVE_SHARE)

@@ -1,4 +1,4 @@
-"""Reading a fragment where the index points, and verifying that it is that fragment and sound."""
+"""Reads a fragment at its indexed location, and verifies its identity and checksums."""
 
 from __future__ import annotations
 
@@ -16,7 +16,10 @@ WHOLE_READ_BYTES = 2 * PAGE_BYTES
 def read_range(
     read_at: Callable[[int, int], Buffer], key: FragmentKey, place: Place, offset: int, length: int
 ) -> tuple[FragmentHead, memoryview]:
-    """Return the head and a verified range, cut at the fragment's end. Only its pages are read. Raises Corrupt."""
+    """Returns the header and a verified range, clipped to the fragment's end. Raises Corrupt.
+
+    Unless the fragment is small, only the pages that cover the range are read.
+    """
     first = min(offset, place.length) // PAGE_BYTES
     start = first * PAGE_BYTES
     end = min(place.length, -(-(offset + length) // PAGE_BYTES) * PAGE_BYTES)
@@ -34,7 +37,7 @@ def read_range(
 
 
 def check(key: FragmentKey, place: Place, content: Buffer) -> FragmentHead:
-    """Verify that `content`, as read from `place`, is this fragment and sound. Return its head. Raises Corrupt."""
+    """Verifies that `content` is the expected fragment and intact, and returns its header. Raises Corrupt."""
     head = decode_head(content)
     if head.key != key or head.size != place.head or head.length != place.length or len(content) != place.bytes:
         raise Corrupt("blocks.fragment_misplaced", "the index points to a different fragment")
