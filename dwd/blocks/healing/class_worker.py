@@ -33,16 +33,16 @@ from dwd.runtime.worker import Progress
 
 BLOCK_SECONDS = 60.0
 PAGE = 16
-"""Blocks in one piece of work. They go one after another, unless they travel to or from a remote tier."""
+"""The number of blocks per step. They are processed serially, unless they move to or from a remote tier."""
 SMALL_BYTES_MAX = 512 * KIB
 SMALL_AT_ONCE_MAX, LARGE_AT_ONCE_MAX = 32, 6
-"""Each size has its own window, because small blocks are quick even on a line that one large block fills."""
+"""Each size has its own concurrency limit, because small blocks are fast even on a link that a large one saturates."""
 
 
 @dataclass(slots=True)
 class _PageResult:
     settled: dict[str, list[BlockId]] = field(default_factory=dict)
-    """The blocks that are where their class wants them, by class."""
+    """The blocks that are already stored as their class requires, by class."""
     has_reencoded: bool = False
     away: DwError | None = None
     """A remote tier is unavailable. The other blocks do not wait for it."""
@@ -50,37 +50,39 @@ class _PageResult:
 
 
 class ClassWorker:
-    """Worker "blocks.classes"."""
+    """Converts due blocks to the profile of their storage class."""
 
     name = "blocks.classes"
     idle_seconds = 15.0
 
     def __init__(self, *, meta: MetaClient, catalogue: BlockCatalogue, store: ErasureBlockStore, clock: Clock) -> None:
         self._meta, self._catalogue, self._store, self._clock = meta, catalogue, store, clock
-        self._anew = Reencoder(store)
+        self._reencoder = Reencoder(store)
         self._after: dict[GroupId, BlockId] = {}
-        self._none = IdleGroups()
+        self._idle_groups = IdleGroups()
         self._small, self._large = RequestWindow(most=SMALL_AT_ONCE_MAX), RequestWindow(most=LARGE_AT_ONCE_MAX)
 
     @property
     def quiet_seconds(self) -> float:
-        return self._none.seconds_left(self._catalogue.groups(), self._catalogue.position, self._clock.monotonic())
+        return self._idle_groups.seconds_left(
+            self._catalogue.groups(), self._catalogue.position, self._clock.monotonic()
+        )
 
     async def work(self) -> Progress:
-        """One page of each shard led here. Raises the first failure once no other shard has more to do."""
+        """Processes one page of each shard that this node leads. Raises the first error once no shard has more work."""
         groups = self._catalogue.groups()
-        self._none.keep(groups)
-        busy, trouble = False, list[DwError]()
+        self._idle_groups.keep(groups)
+        busy, errors = False, list[DwError]()
         for group in groups:
-            if not self._none.holds(group, self._catalogue.position(group), self._clock.monotonic()):
+            if not self._idle_groups.holds(group, self._catalogue.position(group), self._clock.monotonic()):
                 try:
                     busy |= await self._page(group)
                 except DwError as error:
-                    trouble.append(error)
+                    errors.append(error)
         if not busy:
             self._reset_windows()
-        if trouble and not busy:
-            raise trouble[0]
+        if errors and not busy:
+            raise errors[0]
         return Progress.BUSY if busy else Progress.IDLE
 
     async def _page(self, group: GroupId) -> bool:
@@ -91,7 +93,7 @@ class ClassWorker:
         query = DueBlocks(after=after, limit=max(PAGE, 2 * self._small.size))
         page = await self._meta.read_group(group, query, deadline=self._soon(CALL_SECONDS))
         if not page.blocks and after == FROM_THE_START:
-            self._none.note(group, position)
+            self._idle_groups.note(group, position)
             return False
         result = await self._handle_all(group, page.blocks)
         if result.away or result.failure:
@@ -114,7 +116,7 @@ class ClassWorker:
         await self._meta.freshness.ensure()
         for owned in blocks:
             self._after[group] = owned.stored.block
-            if self._travels(owned):
+            if self._needs_transfer(owned):
                 (small if owned.stored.length <= SMALL_BYTES_MAX else large).append(owned)
                 continue
             await handle(owned)
@@ -126,7 +128,7 @@ class ClassWorker:
 
     async def _handle(self, group: GroupId, result: _PageResult, owned: OwnedBlock) -> None:
         try:
-            await self._meta.freshness.ensure()  # else blocks could go where their class is kept no longer
+            await self._meta.freshness.ensure()  # stale settings could send blocks to the wrong tier
             if (effective := self._effective(owned)) is None:
                 return
             scheme, wanted = effective
@@ -142,7 +144,7 @@ class ClassWorker:
             else:
                 result.failure = result.failure or error
 
-    def _travels(self, owned: OwnedBlock) -> bool:
+    def _needs_transfer(self, owned: OwnedBlock) -> bool:
         """Returns whether the block has to move to or from a remote tier."""
         tier, stored = class_remote_tier(owned.storage_class, self._meta.view.topology()), owned.stored.profile
         return tier != stored if tier else is_remote_tier(stored)
@@ -158,9 +160,9 @@ class ClassWorker:
         return None if bucket is None else target_profile(self._store, owned, policy_of(bucket, topology), topology)
 
     async def _reencode(self, group: GroupId, owned: OwnedBlock, scheme: Profile, wanted: str) -> bool:
-        """Whether it was. Raises what may pass by itself."""
+        """Returns whether the block was re-encoded. Errors other than Corrupt propagate."""
         try:
-            done = await self._anew.reencode(
+            result = await self._reencoder.reencode(
                 owned,
                 scheme,
                 lambda old, new: self._catalogue.replace_block(group, old, new, deadline=self._soon(BLOCK_SECONDS)),
@@ -169,7 +171,7 @@ class ClassWorker:
             )
         except Corrupt:
             return False  # reads have reported it; repair comes first
-        return done is ReencodeResult.STORED
+        return result is ReencodeResult.STORED
 
     def _soon(self, seconds: float) -> float:
         return self._clock.monotonic() + seconds

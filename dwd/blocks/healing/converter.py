@@ -30,9 +30,9 @@ from dwd.runtime.concurrency import run_all
 
 AT_ONCE = 4
 BEGIN_SHARE = 0.1
-"""Conversions begin only in this first part of a batch's time. The others are queued again."""
+"""A conversion may start only within this share of a batch's time. Blocks that miss it are requeued."""
 FINISH_SHARE = 0.75
-"""The rest of the time is left for the batch's other repairs."""
+"""Conversions must finish within this share of a batch's time, which leaves the rest for other repairs."""
 DRAWS_MAX = 256
 """This many block ids are tried to find a partition whose devices all accept data."""
 SPACE_CHECK_SECONDS = 5.0
@@ -55,24 +55,24 @@ class Converter:
         clock: Clock,
     ) -> None:
         self._profiles = profiles
-        self._turns = {purpose: asyncio.Semaphore(AT_ONCE) for purpose in (Purpose.REPAIR, Purpose.URGENT)}
+        self._semaphores = {purpose: asyncio.Semaphore(AT_ONCE) for purpose in (Purpose.REPAIR, Purpose.URGENT)}
         self._store, self._topology, self._fragments, self._catalogue = store, topology, fragments, catalogue
         self._find_nearly_full, self._clock = find_nearly_full, clock
-        self._readers = {purpose: store.repair_reader(purpose) for purpose in self._turns}
+        self._readers = {purpose: store.repair_reader(purpose) for purpose in self._semaphores}
         self._nearly_full: Collection[DeviceId] = ()
         self._check_space_at = 0.0
 
     async def convert(
         self, group: GroupId, blocks: Sequence[OwnedBlock], *, deadline: float, urgent: bool
     ) -> dict[BlockId, RepairResult]:
-        """Returns a result for each block that needed a conversion. Failures to merely save space are omitted."""
+        """Returns a result for each block that needed conversion, except failed conversions that only save space."""
         purpose, began = Purpose.URGENT if urgent else Purpose.REPAIR, self._clock.monotonic()
         begin_by, finish_by = (began + share * (deadline - began) for share in (BEGIN_SHARE, FINISH_SHARE))
         results: dict[BlockId, RepairResult] = {}
 
         async def attempt(owned: OwnedBlock) -> None:
             block = owned.stored.block
-            async with self._turns[purpose]:
+            async with self._semaphores[purpose]:
                 if (conversion := self._plan(owned)) is None:  # the layout may have changed during the wait
                     return
                 if self._clock.monotonic() > begin_by:
@@ -131,7 +131,7 @@ class Converter:
         )
 
     async def _choose_block_id(self, stored: Profile, scheme: Profile, layout: Layout) -> BlockId:
-        """Draws an id that the layout assigns to devices which are up and have space."""
+        """Generates a block id that the layout maps to devices that are up and have space."""
         nearly_full: Collection[DeviceId] = ()
         if stored.fragments <= len(layout.devices):  # otherwise the block cannot stay as it is
             if self._clock.monotonic() >= self._check_space_at:

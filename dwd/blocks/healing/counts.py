@@ -13,9 +13,9 @@ from dwd.blocks.healing.core.needs import BlockNeeds, Urgency
 from dwd.blocks.placement.core.profiles import parse_scheme
 
 BUCKETS_MAX = 10_000
-"""The most buckets whose blocks are counted by the losses that they survive."""
+"""The maximum number of buckets for which loss tolerance is tracked."""
 EXPOSED_MAX = 10_000
-"""Exposed blocks whose age is kept, the oldest first."""
+"""The maximum number of exposed blocks whose exposure time is tracked."""
 
 
 @frozen
@@ -30,7 +30,7 @@ class HealthCounts:
 
 @dataclass(slots=True, kw_only=True)
 class Protection:
-    """What the stored blocks survive, whatever their buckets' profiles promise."""
+    """The actual failure tolerance of the stored blocks, which can differ from what their buckets' profiles promise."""
 
     single_copy_blocks: int = 0
     underprotected_blocks: int = 0
@@ -38,14 +38,14 @@ class Protection:
     unconverted_buckets: set[str] = field(default_factory=set)
     """Buckets that store single copies, although their profile has redundancy."""
     tolerances: set[tuple[int, int]] = field(default_factory=set)
-    """As in `WalkCounts`."""
+    """The distinct (device, node) failure counts that the blocks tolerate."""
     is_recounting: bool = False
     """True if the cluster has changed since some shard was counted."""
 
 
 @dataclass(slots=True)
 class Amount:
-    """`bytes` of fragments that are to be written."""
+    """A number of blocks, and the fragment bytes to write for them."""
 
     blocks: int = 0
     bytes: int = 0
@@ -82,6 +82,7 @@ class WalkCounts:
     """The distinct numbers of device and node failures that the blocks of one shard tolerate."""
 
     def degrade(self, bucket: str) -> None:
+        """Records that the bucket has a degraded block."""
         if len(self.degraded_buckets) < BUCKETS_MAX:
             self.degraded_buckets.add(bucket)
 
@@ -102,14 +103,14 @@ class WalkCounts:
         if verdict.cause is None:
             self.waiting += verdict.degraded
             return
-        self._todo(row, verdict, 1)
+        self._adjust_pending(row, verdict, 1)
 
     def healed(self, row: StoredBlock, verdict: BlockNeeds) -> None:
         """Removes a healed block from the pending work."""
         self.degraded = max(0, self.degraded - verdict.degraded)
         self.at_risk = max(0, self.at_risk - verdict.at_risk)
         self.exposed.pop(row.block, None)
-        self._todo(row, verdict, -1)
+        self._adjust_pending(row, verdict, -1)
 
     def add(self, other: WalkCounts) -> None:
         self.blocks += other.blocks
@@ -118,24 +119,24 @@ class WalkCounts:
         self.unreadable += other.unreadable
         self.waiting += other.waiting
         self.stranded += other.stranded
-        for mine, others in (
+        for totals, additions in (
             (self.outgoing, other.outgoing),
             (self.incoming, other.incoming),
         ):
-            for device, amount in others.items():
-                mine.setdefault(device, Amount()).add(amount.blocks, amount.bytes)
+            for device, amount in additions.items():
+                totals.setdefault(device, Amount()).add(amount.blocks, amount.bytes)
         for urgency, amount in other.todo.items():
             self.todo.setdefault(urgency, Amount()).add(amount.blocks, amount.bytes)
         self.exposed.update(other.exposed)
         if other.degraded:
             self.degraded_buckets |= other.degraded_buckets
 
-    def _todo(self, row: StoredBlock, verdict: BlockNeeds, sign: int) -> None:
+    def _adjust_pending(self, row: StoredBlock, needs: BlockNeeds, sign: int) -> None:
         size = parse_scheme(row.profile).fragment_length(row.length)
-        self.todo.setdefault(verdict.urgency, Amount()).add(
-            sign, sign * (size * len(verdict.moves) + verdict.conversion_bytes)
+        self.todo.setdefault(needs.urgency, Amount()).add(
+            sign, sign * (size * len(needs.moves) + needs.conversion_bytes)
         )
-        for _, source, home in verdict.moves:
+        for _, source, home in needs.moves:
             if source is not None:
                 self.outgoing.setdefault(source, Amount()).add(sign, sign * size)
             self.incoming.setdefault(home, Amount()).add(sign, sign * size)
@@ -143,6 +144,6 @@ class WalkCounts:
 
 def summed(countings: Iterable[WalkCounts]) -> WalkCounts:
     total = WalkCounts()
-    for counting in countings:
-        total.add(counting)
+    for counts in countings:
+        total.add(counts)
     return total

@@ -74,10 +74,12 @@ async def remaining_on(
                     epoch=epoch, partitions=layouts[epoch].partitions, slots=slots[epoch], stride=stride
                 )
                 answer = await meta.read_group(group, query, deadline=deadline)
-                remaining = _summed(answer, layouts[epoch].width, remaining)
+                remaining = _add_placed_counts(answer, layouts[epoch].width, remaining)
             if counts.not_fully_redundant:
-                loaned = await _count_loaned(meta, group, topology, wanted, counts.not_fully_redundant, deadline)
-                remaining = remaining.plus(loaned.blocks, loaned.bytes)
+                handed_off = await _count_handed_off(
+                    meta, group, topology, wanted, counts.not_fully_redundant, deadline
+                )
+                remaining = remaining.plus(handed_off.blocks, handed_off.bytes)
         if remaining.blocks:
             break
     return remaining
@@ -90,18 +92,18 @@ def _require_layout(topology: Topology, epoch: LayoutEpoch) -> Layout:
     return layout
 
 
-def _summed(answer: PlacedCounts, width: int, found: Remaining) -> Remaining:
+def _add_placed_counts(answer: PlacedCounts, width: int, total: Remaining) -> Remaining:
     scale = max(1, answer.stride)
     for count in answer.counts:
         scheme = parse_scheme(count.profile)
         if count.slot < scheme.fragments:
             fragments = len(range(count.slot, scheme.fragments, width))
             size = -(-count.bytes // scheme.data) * fragments
-            found = found.plus(scale * count.blocks if count.rank == 0 else 0, scale * size)
-    return found
+            total = total.plus(scale * count.blocks if count.rank == 0 else 0, scale * size)
+    return total
 
 
-async def _count_loaned(
+async def _count_handed_off(
     meta: Shards,
     group: GroupId,
     topology: Topology,
@@ -110,32 +112,35 @@ async def _count_loaned(
     deadline: float,
 ) -> Remaining:
     """Counts the blocks whose rows record exceptions to their layout."""
-    found, rows_read, after, more = Remaining(), 0, FROM_THE_START, True
+    total, rows_read, after, more = Remaining(), 0, FROM_THE_START, True
     while more:
         page = await meta.read_group(group, RepairPage(after=after, limit=PAGE), deadline=deadline)
         for owned in page.blocks:
             row = owned.stored
-            here = sum(device in devices for device in locations(topology, row).values())
-            if here:
-                found = found.plus(1, here * parse_scheme(row.profile).fragment_length(row.length))
+            fragment_count = sum(device in devices for device in locations(topology, row).values())
+            if fragment_count:
+                total = total.plus(1, fragment_count * parse_scheme(row.profile).fragment_length(row.length))
             after = row.block
         more = page.more and bool(page.blocks)
         rows_read += len(page.blocks)
-        if more and found.blocks and rows_total > rows_read >= REPAIR_SAMPLE_ROWS:
-            return Remaining(blocks=found.blocks * rows_total // rows_read, bytes=found.bytes * rows_total // rows_read)
-    return found
+        if more and total.blocks and rows_total > rows_read >= REPAIR_SAMPLE_ROWS:
+            return Remaining(blocks=total.blocks * rows_total // rows_read, bytes=total.bytes * rows_total // rows_read)
+    return total
 
 
 def slots_of(layout: Layout, devices: Iterable[DeviceId]) -> tuple[bytes, ...]:
-    """Returns the devices' positions in each partition, for `CountPlaced`: one rank for each that a partition has."""
+    """Returns the devices' slots in each partition, encoded for `CountPlaced`.
+
+    Element r has one byte per partition: the r-th slot that any of the devices occupies, or NOWHERE.
+    """
     wanted = frozenset(devices)
-    numbers = {at for at, device in enumerate(layout.devices) if device.device in wanted}
+    numbers = {number for number, device in enumerate(layout.devices) if device.device in wanted}
     if not numbers:
         return ()
     width = layout.width
-    lists = [
+    partition_slots = [
         [slot for slot in range(width) if layout.slots[partition * width + slot] in numbers]
         for partition in range(layout.partitions)
     ]
-    ranks = max(map(len, lists))
-    return tuple(bytes(row[rank] if rank < len(row) else NOWHERE for row in lists) for rank in range(ranks))
+    ranks = max(map(len, partition_slots))
+    return tuple(bytes(row[rank] if rank < len(row) else NOWHERE for row in partition_slots) for rank in range(ranks))

@@ -1,4 +1,4 @@
-"""Collecting what nobody refers to any more: blocks given up by metadata, and what broken writes left behind.
+"""Garbage-collects the fragments of unreferenced blocks and of failed writes.
 
 The same rows delete blocks in remote tiers. A row stays until the tier confirms that the block is gone.
 """
@@ -38,12 +38,12 @@ from dwd.runtime.tasks import Tasks
 from dwd.runtime.worker import UNTIL_CHANGE, Progress
 
 WAITING_MAX = 100_000
-"""Blocks remembered as done but for devices that are away; one forgotten is deleted again, which does no harm."""
+"""The limit on tracked blocks that wait only for unavailable devices. Others are harmlessly deleted again."""
 IDLE_SECONDS_MAX = 60.0
 DELAY_MARGIN_SECONDS = 2.0
-"""For clocks of leaders that differ."""
+"""Allows for clock skew between leaders."""
 LATE_PUT_SECONDS = 5.0
-"""How long a put that was given up may take to land, and still be deleted before the orphan sweep."""
+"""An abandoned put that completes within this time is still deleted without waiting for the orphan sweep."""
 ROUNDS_REMEMBERED_MAX = 64
 
 _COLLECTED = metrics.counter(
@@ -55,14 +55,14 @@ _log = structlog.get_logger("dwd.blocks")
 @frozen
 class GcOptions:
     delay_seconds: float = 10.0
-    """A block stays this long after it was given up, so that reads which began before have time to pin it."""
+    """An unreferenced block is kept this long, so that reads already in progress have time to pin it."""
     page: int = 256
     blocks_per_second: int = 2_000
     idle_seconds: float = 5.0
 
 
 class GcWorker:
-    """Worker "blocks.gc": for each shard led here, fragments of given-up blocks go, then their rows.
+    """Deletes the fragments, and then the rows, of unreferenced blocks in the shards that this node leads.
 
     A row stays until every device that may hold something has answered or is lost for good; devices that have answered
     are not asked again.
@@ -88,10 +88,10 @@ class GcWorker:
         self._options = options or GcOptions()
         self._after: dict[GroupId, BlockId] = {}
         self._rests_until: dict[GroupId, float] = {}
-        """A group whose pass has ended does not start over at once while others go on."""
-        self._empty = IdleGroups()
+        """When each group may start its next pass while other groups are still busy."""
+        self._idle_groups = IdleGroups()
         self._seen: dict[GroupId, tuple[LogIndex, float]] = {}
-        """The position each group is at, and since when at the latest."""
+        """Each group's log position, and when this worker first saw it."""
         self._waiting: dict[BlockId, set[DeviceId]] = {}
         self._deletes = IsolatedSteps[DeviceId](tasks)
         self._failing_until: dict[DeviceId, float] = {}
@@ -103,12 +103,14 @@ class GcWorker:
 
     @property
     def idle_seconds(self) -> float:
-        """Longer each time while nothing can be done but wait for devices."""
+        """The idle delay, which backs off while all remaining work waits for devices."""
         return self._idle_seconds
 
     @property
     def quiet_seconds(self) -> float:
-        return self._empty.seconds_left(self._catalogue.groups(), self._catalogue.position, self._clock.monotonic())
+        return self._idle_groups.seconds_left(
+            self._catalogue.groups(), self._catalogue.position, self._clock.monotonic()
+        )
 
     async def work(self) -> Progress:
         busy, now = False, self._clock.monotonic()
@@ -116,7 +118,7 @@ class GcWorker:
         if self._after.keys() - set(groups):
             self._waiting.clear()  # another leader collects some of these rows, so nothing here would remove them
         self._after = {group: self._after.get(group, FROM_THE_START) for group in groups}
-        self._empty.keep(groups)
+        self._idle_groups.keep(groups)
         self._seen = {group: seen for group, seen in self._seen.items() if group in self._after}
         self._passes = {group: stamps for group, stamps in self._passes.items() if group in self._after}
         for group in groups:
@@ -128,7 +130,7 @@ class GcWorker:
 
     async def _page(self, group: GroupId) -> bool:
         now, position = self._clock.monotonic(), self._catalogue.position(group)
-        if self._empty.holds(group, position, now):
+        if self._idle_groups.holds(group, position, now):
             return False
         if self._seen.get(group, (None, now))[0] != position:
             self._seen[group] = (position, now)
@@ -140,36 +142,40 @@ class GcWorker:
             group, before=before, after=self._after[group], limit=self._options.page, deadline=deadline
         )
         if not answer.rows and self._after[group] == FROM_THE_START and self._is_old(group, now):
-            self._empty.note(group, position)
+            self._idle_groups.note(group, position)
         self._after[group] = answer.rows[-1].stored.block if answer.more and answer.rows else FROM_THE_START
         rows = [row for row in answer.rows if not self._is_blocked(group, row)]
-        kept = await self._find_kept(rows)
+        pinned = await self._find_pinned(rows)
         new_rows = sum(row.stored.block not in self._waiting for row in rows)
-        rows = [row for row in rows if row.stored.block not in kept]
+        rows = [row for row in rows if row.stored.block not in pinned]
         while pause := self._rows.take(new_rows):  # noqa: ASYNC110 - a rate limit, not a poll
             await asyncio.sleep(pause)
-        here = [row.stored for row in rows if not is_remote_tier(row.stored.profile)]
-        away = [row.stored for row in rows if is_remote_tier(row.stored.profile)]
-        gone, has_deleted = await self._collect(here)
-        if away and self._tiers is not None:
-            gone = (*gone, *await self._tiers.delete(away))
-        if gone:
-            _COLLECTED.add(await self._catalogue.ack_gc(group, gone, deadline=self._clock.monotonic() + CALL_SECONDS))
-        if gone or has_deleted or kept:
+        local = [row.stored for row in rows if not is_remote_tier(row.stored.profile)]
+        remote = [row.stored for row in rows if is_remote_tier(row.stored.profile)]
+        deleted, has_deleted = await self._collect(local)
+        if remote and self._tiers is not None:
+            deleted = (*deleted, *await self._tiers.delete(remote))
+        if deleted:
+            _COLLECTED.add(
+                await self._catalogue.ack_gc(group, deleted, deadline=self._clock.monotonic() + CALL_SECONDS)
+            )
+        if deleted or has_deleted or pinned:
             self._idle_seconds = self._options.idle_seconds
         elif answer.rows and not answer.more:
-            first = self._options.idle_seconds
-            self._idle_seconds = backoff.doubled(self._idle_seconds, first, max(IDLE_SECONDS_MAX, first))
+            initial_delay = self._options.idle_seconds
+            self._idle_seconds = backoff.doubled(
+                self._idle_seconds, initial_delay, max(IDLE_SECONDS_MAX, initial_delay)
+            )
         self._rests_until[group] = now + self._options.idle_seconds
         return answer.more
 
-    async def _find_kept(self, rows: Sequence[GcRow]) -> set[BlockId]:
-        """Returns the blocks that stay for running reads. It is too late for those whose deletion has begun."""
+    async def _find_pinned(self, rows: Sequence[GcRow]) -> set[BlockId]:
+        """Returns the blocks that running reads have pinned, except those whose deletion has already begun."""
         intact = [row for row in rows if row.stored.block not in self._waiting]
         if self._pins is None or not intact:
             return set()
         return await self._pins.find_kept(
-            intact, lambda stored: () if is_remote_tier(stored.profile) else self._devices(stored) or ()
+            intact, lambda stored: () if is_remote_tier(stored.profile) else self._find_holders(stored) or ()
         )
 
     def _is_blocked(self, group: GroupId, row: GcRow) -> bool:
@@ -178,58 +184,58 @@ class GcWorker:
             return False
         now, devices = (
             self._clock.monotonic(),
-            None if is_remote_tier(row.stored.profile) else self._devices(row.stored),
+            None if is_remote_tier(row.stored.profile) else self._find_holders(row.stored),
         )
         return any(now < self._failing_until.get(device, now) for device in devices or ())
 
     def _is_old(self, group: GroupId, now: float) -> bool:
-        """The last change lies so far back that whatever it gave up is shown by now."""
+        """Returns whether the group's last change is so old that all blocks it released are past the deletion delay."""
         return now - self._seen[group][1] > self._options.delay_seconds + DELAY_MARGIN_SECONDS
 
     async def _collect(self, rows: Sequence[StoredBlock]) -> tuple[tuple[BlockId, ...], bool]:
         """Deletes the rows' fragments. Returns the blocks that are gone everywhere, and whether any device did work."""
         work: dict[DeviceId, list[FragmentKey]] = {}
-        owing: dict[BlockId, set[DeviceId]] = {}
+        pending_devices: dict[BlockId, set[DeviceId]] = {}
         for row in rows:
-            devices = self._devices(row)
+            devices = self._find_holders(row)
             if devices is None:
                 continue
-            left = owing[row.block] = self._waiting.pop(row.block, set(devices))
+            left = pending_devices[row.block] = self._waiting.pop(row.block, set(devices))
             for device in left:
                 indexes = devices.get(device, ())
                 work.setdefault(device, []).extend(FragmentKey(row.block, index) for index in indexes)
         answered: set[DeviceId] = set()
 
         async def delete(device: DeviceId) -> None:
-            """A late answer still counts, because `_waiting` shares the sets of `owing`."""
+            """A late response still counts, because `_waiting` shares its sets with `pending_devices`."""
             if not await self._delete(device, work[device]):
                 self._failing_until[device] = self._clock.monotonic() + IDLE_SECONDS_MAX
                 return
             answered.add(device)
             self._failing_until.pop(device, None)
             for key in work[device]:
-                owing[key.block].discard(device)
+                pending_devices[key.block].discard(device)
 
         _ = await self._deletes.run([device for device in work if not self._deletes.is_running(device)], delete)
-        for block, left_over in owing.items():
+        for block, left_over in pending_devices.items():
             if left_over and len(self._waiting) < WAITING_MAX:
                 self._waiting[block] = left_over
-        return tuple(block for block, left_over in owing.items() if not left_over), bool(answered)
+        return tuple(block for block, left_over in pending_devices.items() if not left_over), bool(answered)
 
-    def _devices(self, row: StoredBlock) -> dict[DeviceId, set[int]] | None:
+    def _find_holders(self, row: StoredBlock) -> dict[DeviceId, set[int]] | None:
         """Returns the devices that may hold fragments, substitutes included, or None if the layout is unknown here."""
         layout = self._topology.layout_of(row.layout_epoch)
         if layout is None:
             return None
-        found: dict[DeviceId, set[int]] = {}
+        indexes: dict[DeviceId, set[int]] = {}
         for index, device in enumerate(layout.places(row.block, parse_scheme(row.profile).fragments)):
-            found.setdefault(device, set()).add(index)
+            indexes.setdefault(device, set()).add(index)
         for handoff in row.handoffs:
-            found.setdefault(handoff.device, set()).add(handoff.index)
-        return found
+            indexes.setdefault(handoff.device, set()).add(handoff.index)
+        return indexes
 
     async def _delete(self, device: DeviceId, keys: Sequence[FragmentKey]) -> bool:
-        """True: they are certainly gone."""
+        """Deletes fragments from a device, and returns True only if they are certainly gone."""
         view = self._topology.devices().get(device)
         if view is None or view.health is DeviceHealth.LOST:
             return True
@@ -239,7 +245,7 @@ class GcWorker:
 
 
 class LeftoverWorker:
-    """Worker "blocks.leftovers": deletes what failed and hedged writes of this node left on devices.
+    """Deletes the fragments that this node's failed and hedged writes left on devices.
 
     Each is deleted twice, LATE_PUT_SECONDS apart. A delete travels on another stream than the put that was given up,
     and can overtake it. Best effort: what is still left is found by the orphan sweep.
@@ -281,10 +287,10 @@ class LeftoverWorker:
 
 
 async def delete_all(fragments: Fragments, clock: Clock, device: DeviceId, keys: Sequence[FragmentKey]) -> bool:
-    """Delete in pieces; False when the device did not do all of it."""
+    """Deletes fragments in batches. Returns False if any batch fails."""
     try:
-        for at in range(0, len(keys), BLOCKS_ASKED_MAX):
-            piece = keys[at : at + BLOCKS_ASKED_MAX]
+        for start in range(0, len(keys), BLOCKS_ASKED_MAX):
+            piece = keys[start : start + BLOCKS_ASKED_MAX]
             await fragments.delete(device, piece, deadline=clock.monotonic() + CALL_SECONDS)
     except DwError:
         return False

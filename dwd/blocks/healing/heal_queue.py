@@ -1,4 +1,4 @@
-"""Queues repairs for the shards led here, most urgent first, and deferred ones. It is bounded, one entry per block.
+"""A bounded priority queue of repairs for the shards that this node leads, with one entry per block.
 
 The queue remembers which shards lost entries for lack of room, and the walker finds those blocks again.
 """
@@ -18,16 +18,16 @@ from dwd.meta.core.shard.rows import OwnedBlock
 
 QUEUE_MAX = 8_192
 BATCH_BYTES = 64 * MIB
-"""A batch is full once its blocks are so long."""
+"""A batch is full once its blocks total this many bytes."""
 PARKED_MAX = 10_000
 PARKED_SECONDS = 5.0
 PARKED_SECONDS_MAX = 600.0
-"""Each time in vain a block rests twice as long: what cannot be healed now must not be read over and over."""
+"""The retry delay doubles after each failure up to this limit, so that unrepairable blocks are rarely read."""
 
 
 @frozen
 class Item:
-    """A block to be healed. `since_ms`: since when it needs it, as far as this leader knows."""
+    """A block to repair. `since_ms` is when it began to need repair, as far as this leader knows."""
 
     group: GroupId
     owned: OwnedBlock
@@ -36,7 +36,7 @@ class Item:
     margin: int
     since_ms: int
     target: DeviceId | None = None
-    """The device that is likely to make its fragments."""
+    """The device whose node is expected to rebuild the fragments."""
 
     @property
     def block(self) -> BlockId:
@@ -60,19 +60,19 @@ class DeferredRepair:
 
 
 class HealQueue:
-    """On one event loop."""
+    """Holds queued repairs, and failed ones that are deferred in `parked`. Use it from a single event loop."""
 
     def __init__(self, clock: Clock, on_offer: Callable[[], None] | None = None) -> None:
         self._clock = clock
         self._items: dict[BlockId, Item] = {}
-        self._lines: dict[tuple[int, int], dict[tuple[GroupId, DeviceId | None], dict[BlockId, Item]]] = {}
-        """The same items by rank, then by shard and target. The line whose turn is next comes first."""
+        self._subqueues: dict[tuple[int, int], dict[tuple[GroupId, DeviceId | None], dict[BlockId, Item]]] = {}
+        """The same items in subqueues, by rank and then by shard and target. The next subqueue to serve comes first."""
         self._working: set[BlockId] = set()
         self.parked: dict[BlockId, DeferredRepair] = {}
         self.overflowed: dict[GroupId, set[Urgency]] = {}
         """The urgencies of each shard's blocks that were refused or displaced."""
         self.retries = 0
-        """Counts how often all were to be tried again, so that blocks under way at that moment do not miss it."""
+        """Counts requests to retry all blocks, so that repairs running at that moment do not miss one."""
         self.moves_held = False
         """While this is set, `take` returns no block that is merely to be moved."""
         self.on_offer = on_offer
@@ -83,49 +83,53 @@ class HealQueue:
     def offer(self, item: Item) -> bool:
         """Queues the block unless it is deferred or in progress. Returns False if more urgent ones fill the queue."""
         block = item.block
-        rests = self.parked.get(block)
-        if block in self._working or (rests is not None and rests.again_at > self._clock.monotonic()):
+        deferred = self.parked.get(block)
+        if block in self._working or (deferred is not None and deferred.again_at > self._clock.monotonic()):
             return True
-        known = self._items.get(block)
-        if known is not None:
-            if (known.rank, known.group, known.target) == (item.rank, item.group, item.target):
-                self._enter(item)
+        queued = self._items.get(block)
+        if queued is not None:
+            if (queued.rank, queued.group, queued.target) == (item.rank, item.group, item.target):
+                self._insert(item)
                 return True
-            self._remove(known)
+            self._remove(queued)
         if len(self._items) >= QUEUE_MAX and not self._make_room(item):
             self.overflowed.setdefault(item.group, set()).add(item.urgency)
             return False
-        self._enter(item)
+        self._insert(item)
         if self.on_offer is not None:
             self.on_offer()
         return True
 
     def count_at_least(self, urgency: Urgency) -> int:
         """Counts the queued blocks that are at least this urgent."""
-        return sum(len(line) for rank, lines in self._lines.items() if rank[0] <= urgency for line in lines.values())
+        return sum(
+            len(line) for rank, lines in self._subqueues.items() if rank[0] <= urgency for line in lines.values()
+        )
 
     def is_idle(self) -> bool:
         """Returns whether no repair is queued, running or deferred."""
         return not (self._items or self._working or self.parked)
 
     def exposed_wait(self) -> bool:
-        """Tell whether exposed blocks wait, so that `take` returns no others."""
-        return any(rank[0] == Urgency.EXPOSED for rank in self._lines)
+        """Returns whether exposed blocks are queued, in which case `take` returns no others."""
+        return any(rank[0] == Urgency.EXPOSED for rank in self._subqueues)
 
     def take(self, busy: Container[DeviceId | None] = ()) -> list[Item]:
-        """Return the most urgent batch of one shard and one target that is not `busy`. Lines of one rank take turns,
-        and nothing else is begun while exposed blocks wait. Each item is being worked on until `done`.
+        """Removes and returns the most urgent batch for one shard and one target that is not `busy`.
+
+        Subqueues of equal rank are served round-robin. While exposed blocks are queued, only those are returned. Each
+        item counts as in progress until `done` is called.
         """
-        ranks = sorted(rank for rank in self._lines if not (self.moves_held and rank[0] == Urgency.MOVE))
+        ranks = sorted(rank for rank in self._subqueues if not (self.moves_held and rank[0] == Urgency.MOVE))
         for rank in [rank for rank in ranks if rank[0] == Urgency.EXPOSED] or ranks:
-            lines = self._lines[rank]
-            turn = next(((group, target) for group, target in lines if target not in busy), None)
-            if turn is not None:
-                line = lines[turn] = lines.pop(turn)
+            subqueues = self._subqueues[rank]
+            next_key = next(((group, target) for group, target in subqueues if target not in busy), None)
+            if next_key is not None:
+                subqueue = subqueues[next_key] = subqueues.pop(next_key)
                 batch: list[Item] = []
                 size = 0
-                while line and len(batch) < ORDER_BLOCKS_MAX and size < BATCH_BYTES:
-                    item = next(iter(line.values()))
+                while subqueue and len(batch) < ORDER_BLOCKS_MAX and size < BATCH_BYTES:
+                    item = next(iter(subqueue.values()))
                     self._remove(item)
                     self._working.add(item.block)
                     batch.append(item)
@@ -137,64 +141,69 @@ class HealQueue:
         self._working.discard(item.block)
 
     def keep(self, groups: Iterable[GroupId]) -> None:
-        """What other nodes lead is their work."""
-        kept = set(groups)
-        self.overflowed = {group: urgencies for group, urgencies in self.overflowed.items() if group in kept}
-        for item in [item for item in self._items.values() if item.group not in kept]:
+        """Drops the entries of all shards except `groups`, because other nodes lead them now."""
+        led = set(groups)
+        self.overflowed = {group: urgencies for group, urgencies in self.overflowed.items() if group in led}
+        for item in [item for item in self._items.values() if item.group not in led]:
             self._remove(item)
-        for block in [b for b, rests in self.parked.items() if rests.item.group not in kept]:
+        for block in [b for b, deferred in self.parked.items() if deferred.item.group not in led]:
             del self.parked[block]
 
     def park(self, item: Item, code: str, reason: str) -> DeferredRepair:
-        before = self.parked.pop(item.block, None)
+        """Defers a failed repair with exponential backoff."""
+        previous = self.parked.pop(item.block, None)
         if len(self.parked) >= PARKED_MAX:
             self.parked.pop(next(iter(self.parked)))
-        tries = before.tries + 1 if before is not None else 0
-        rest = backoff.exponential(tries, PARKED_SECONDS, PARKED_SECONDS_MAX)
-        since = before.since_ms if before is not None else self._clock.unix_ms()
-        parked = self.parked[item.block] = DeferredRepair(
-            item=item, code=code, reason=reason, since_ms=since, again_at=self._clock.monotonic() + rest, tries=tries
+        tries = previous.tries + 1 if previous is not None else 0
+        delay = backoff.exponential(tries, PARKED_SECONDS, PARKED_SECONDS_MAX)
+        since = previous.since_ms if previous is not None else self._clock.unix_ms()
+        deferred = self.parked[item.block] = DeferredRepair(
+            item=item, code=code, reason=reason, since_ms=since, again_at=self._clock.monotonic() + delay, tries=tries
         )
-        return parked
+        return deferred
 
     def unpark(self, block: BlockId | None = None) -> int:
-        """One, or all: they are offered again at once. How many."""
+        """Requeues one deferred block immediately, or all if `block` is None. Returns their number."""
         self.retries += block is None
         chosen = list(self.parked) if block is None else [block] if block in self.parked else []
-        for found in chosen:
-            _ = self.offer(self.parked.pop(found).item)
+        for block_id in chosen:
+            _ = self.offer(self.parked.pop(block_id).item)
         return len(chosen)
 
     def due(self) -> int:
-        """Offer those whose rest is over. How many."""
+        """Requeues the deferred blocks whose retry time has come, and returns how many were accepted."""
         now = self._clock.monotonic()
-        over = [rests.item for rests in self.parked.values() if rests.again_at <= now and rests.item.block not in self]
-        return sum(self.offer(item) for item in over)
+        ready = [
+            deferred.item
+            for deferred in self.parked.values()
+            if deferred.again_at <= now and deferred.item.block not in self
+        ]
+        return sum(self.offer(item) for item in ready)
 
     def __contains__(self, block: object) -> bool:
         return block in self._items or block in self._working
 
     def _make_room(self, item: Item) -> bool:
-        """Drop the least urgent for something more urgent."""
+        """Evicts the least urgent entry if `item` is more urgent, and returns whether it did."""
         if item.urgency is Urgency.MOVE:
             return False
-        worst = max(self._lines)
+        worst = max(self._subqueues)
         if worst <= item.rank:
             return False
-        line = next(reversed(self._lines[worst].values()))
-        displaced = next(reversed(line.values()))
+        subqueue = next(reversed(self._subqueues[worst].values()))
+        displaced = next(reversed(subqueue.values()))
         self._remove(displaced)
         self.overflowed.setdefault(displaced.group, set()).add(displaced.urgency)
         return True
 
-    def _enter(self, item: Item) -> None:
+    def _insert(self, item: Item) -> None:
         self._items[item.block] = item
-        self._lines.setdefault(item.rank, {}).setdefault((item.group, item.target), {})[item.block] = item
+        self._subqueues.setdefault(item.rank, {}).setdefault((item.group, item.target), {})[item.block] = item
 
     def _remove(self, item: Item) -> None:
-        lines, name = self._lines[item.rank], (item.group, item.target)
-        del self._items[item.block], lines[name][item.block]
-        if not lines[name]:
-            del lines[name]
-        if not lines:
-            del self._lines[item.rank]
+        subqueues, key = self._subqueues[item.rank], (item.group, item.target)
+        del self._items[item.block], subqueues[key][item.block]
+        if not subqueues[key]:
+            del subqueues[key]
+        if not subqueues:
+            del self._subqueues[item.rank]

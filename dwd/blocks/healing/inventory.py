@@ -1,4 +1,4 @@
-"""Knows which schemes each bucket stores in the shards led here. It reads the shards' counters, never their blocks.
+"""Tracks the schemes that each bucket uses in the shards this node leads. It reads counters, never block rows.
 
 The counters do not know storage classes. So they only name *candidates* for conversion, and the walker's pass over the
 rows exempts those whose class asks for no more.

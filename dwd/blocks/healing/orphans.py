@@ -1,18 +1,22 @@
-"""Fragments of this node's devices that no row names: *orphans*, of blocks that do not exist, and *strays*, of blocks
-whose row names other places (as after a node came back that was given up). Removed only after proof.
+"""Removes fragments from this node's devices after proving that no row references them.
 
-The rule: the shard that now owns the key is asked twice, a grace apart, by linearizable reads, and each time does not
-name this copy here. Then it never will:
-* a block is named for the first time within half the grace after its id was made (meta.block_too_old), or is a row of
-  an upload's list already;
-* a row begins to name a place only with a copy written for that change, at most half the grace before
-  (meta.repair_too_old), so a copy that was here at the first answer is named by the second or never.
-A stray is removed only if it is still the copy that was seen, and all fragments that its row needs are in place.
+An *orphan* belongs to a block that does not exist. A *stray* belongs to a block whose row lists other devices, for
+example after a node that was declared lost returns.
 
-The grace is measured by the stamps in the shard's log, which also enforce those rules. So no clock jump can shorten it.
-First answers are kept as notes of the device's pass (`dwd.runtime.passes`).
+The proof is two linearizable reads, one grace period apart, from the shard that now owns the key. If neither references
+this copy, no row ever will, because the shard enforces two rules.
 
-Hazard: a writer's clock must not be ahead of the shard's by more than a quarter of the grace.
+First, a block must be committed within half the grace period of its id's creation (meta.block_too_old), unless an
+upload's list already has it. Second, a row gains a location only with a copy written for that change, at most half the
+grace period earlier (meta.repair_too_old). So a copy that existed at the first read is referenced by the second, or
+never.
+
+A stray is removed only if it is still the same copy, and all fragments that its row needs are in place.
+
+The grace period is measured by the stamps in the shard's log, which also enforce those rules. So no clock jump can
+shorten it. First results are saved as notes of the device's pass (`dwd.runtime.passes`).
+
+Hazard: a writer's clock must not be ahead of the shard's by more than a quarter of the grace period.
 """
 
 from __future__ import annotations
@@ -54,28 +58,30 @@ _log = structlog.get_logger("dwd.blocks")
 
 
 class BlockOwner(Protocol):
-    """Asks the shards that now own the keys, linearizably."""
+    """Runs linearizable reads on the shards that currently own the keys."""
 
     async def rows(self, blocks: Sequence[tuple[BlockId, Owner]], *, deadline: float) -> Mapping[BlockId, StoredBlock]:
-        """Rows of those of `blocks` that exist (also in a list that an upload leases). Raises when any shard concerned
-        does not answer, or it is not certain which one it is: then nothing is known.
+        """Returns the rows of the blocks that exist, including those in a list leased by an upload.
+
+        Raises if any owning shard does not respond or cannot be determined.
         """
         ...
 
     async def read_times(self, owners: Sequence[Owner], *, deadline: float) -> list[int]:
-        """Does as `dwd.meta.shard_time.read_shard_times`, for the shards that own these keys."""
+        """Returns the time of the shards that own these keys. See `dwd.meta.shard_time.read_shard_times`."""
         ...
 
 
 class SweptDevice(Protocol):
-    """An open device here."""
+    """An open device on this node."""
 
     @property
     def id(self) -> DeviceId: ...
 
     async def aged(self, after: FragmentKey, limit: int, before: Stamp) -> list[tuple[CopyKey, Owner | None]]:
-        """A page of the fragments after `after` whose blocks were made before `before`, with the owners written beside
-        them; None: that cannot be read.
+        """Returns a page of the fragments that follow `after` and whose blocks are older than `before`.
+
+        Each comes with the owner stored in its header, or None if that is unreadable.
         """
         ...
 
@@ -83,7 +89,7 @@ class SweptDevice(Protocol):
 
 
 class SweptDevices(Protocol):
-    """Those of this node."""
+    """Lists the devices attached to this node."""
 
     def devices(self) -> Sequence[SweptDevice]: ...
 
@@ -91,16 +97,16 @@ class SweptDevices(Protocol):
 @frozen
 class OrphanOptions:
     grace_seconds: float = ORPHAN_GRACE_SECONDS
-    """A fragment of a block younger than this is nobody's business; twice disowned this far apart, it goes."""
+    """Younger blocks are ignored. A fragment is removed once two checks this far apart find it unreferenced."""
     page: int = 256
     idle_seconds: float = 30.0
     fragments_per_day: int = 500_000
-    """Each costs its device a seek, so a pass over more takes several days. Unreferenced ones do not count."""
+    """Limits checks, since each costs a seek, so a pass can take days. Unreferenced fragments do not count."""
 
 
 @frozen
 class _Suspects:
-    """The copies that no row named among the `span` fragments behind `after`, and their shards' time then."""
+    """The unreferenced copies among the `span` fragments that follow `after`, and the shard time of that check."""
 
     after: FragmentKey
     span: int
@@ -110,7 +116,7 @@ class _Suspects:
 
 
 class OrphanWorker:
-    """Worker "blocks.orphans". Each device begins a pass at most once in a grace."""
+    """Sweeps each local device, starting at most one pass per grace period."""
 
     name = "blocks.orphans"
 
@@ -128,7 +134,7 @@ class OrphanWorker:
     ) -> None:
         """Without `fragments`, a device that is up is trusted to hold what the rows say."""
         self.noted = 0
-        """Roughly how many copies this worker has noted, and not yet checked again."""
+        """The approximate number of suspected copies that await their second check."""
         self._local, self._owner, self._topology, self._clock = local, owner, topology, clock
         self._fragments, self._options = fragments, options or OrphanOptions()
         self._passes, self._steps = passes or Passes(clock), IsolatedSteps[DeviceId](tasks)
@@ -152,7 +158,7 @@ class OrphanWorker:
         return await self._sweep_page(device, name)
 
     async def _sweep_page(self, device: SweptDevice, name: str) -> bool:
-        """Notes the suspects of one page. Returns whether the pass goes on."""
+        """Records the unreferenced copies in one page. Returns whether the pass has more pages."""
         options = self._options
         current = await self._passes.resume(name, options.grace_seconds, per_day=options.fragments_per_day)
         if current is None:
@@ -160,43 +166,45 @@ class OrphanWorker:
         (after,) = decode_keys(memoryview(current.cursor)) if current.cursor else (FragmentKey(BlockId(b""), 0),)
         page = await self._read_page(device, after, options.page)
         owners = {copy: owner for copy, owner in page if owner is not None}
-        if unnamed := await self._find_unnamed(device.id, owners):
-            times = await self._read_times([owners[copy] for copy in unnamed])
-            positions = [position for position, (copy, _) in enumerate(page) if copy in unnamed]
+        if unreferenced := await self._find_unnamed(device.id, owners):
+            times = await self._read_times([owners[copy] for copy in unreferenced])
+            positions = [position for position, (copy, _) in enumerate(page) if copy in unreferenced]
             first, last = positions[0], positions[-1]
             suspects = _Suspects(
                 after=page[first - 1][0].key if first else after,
                 span=last - first + 1,
-                keys=encode_keys([copy.key for copy in unnamed]),
-                copies=tuple(copy.copy for copy in unnamed),
+                keys=encode_keys([copy.key for copy in unreferenced]),
+                copies=tuple(copy.copy for copy in unreferenced),
                 shard_ms=max(times),
             )
             await self._passes.add_note(name, suspects)
-            self.noted += len(unnamed)
+            self.noted += len(unreferenced)
         if len(page) < options.page:
             await self._passes.finish(name)
             return False
-        await self._passes.advance(name, encode_keys([page[-1][0].key]), len(page) - len(unnamed))
+        await self._passes.advance(name, encode_keys([page[-1][0].key]), len(page) - len(unreferenced))
         return True
 
     async def _check_again(self, device: SweptDevice, suspects: _Suspects) -> None:
-        """Removes what is proven to be useless. The next pass notes the rest again."""
-        noted = dict(zip(decode_keys(memoryview(suspects.keys)), suspects.copies, strict=True))
+        """Removes the copies now proven to be unreferenced. The next pass records the others again."""
+        suspected = dict(zip(decode_keys(memoryview(suspects.keys)), suspects.copies, strict=True))
         page = await self._read_page(device, suspects.after, suspects.span)
-        owners = {copy: owner for copy, owner in page if owner is not None and copy.key in noted}
+        owners = {copy: owner for copy, owner in page if owner is not None and copy.key in suspected}
         if not owners:
             return
         times = await self._read_times(list(owners.values()))
         if min(times) - suspects.shard_ms < self._options.grace_seconds * 1000 * PROVEN_SHARE:
             return
-        unnamed = await self._find_unnamed(device.id, owners)
-        strays = {copy: row for copy, row in unnamed.items() if row is not None and noted[copy.key] == copy.copy}
-        whole = await self._find_whole(list(strays.values()))
-        useless = [copy for copy, row in unnamed.items() if row is None or (copy in strays and row.block in whole)]
-        if useless:
-            await device.delete_copies(useless, deadline=self._soon())
-            _REMOVED.add(len(useless))
-            _log.info("orphans removed", device=hex_id(device.id), count=len(useless))
+        unreferenced = await self._find_unnamed(device.id, owners)
+        strays = {
+            copy: row for copy, row in unreferenced.items() if row is not None and suspected[copy.key] == copy.copy
+        }
+        whole = await self._find_complete(list(strays.values()))
+        garbage = [copy for copy, row in unreferenced.items() if row is None or (copy in strays and row.block in whole)]
+        if garbage:
+            await device.delete_copies(garbage, deadline=self._soon())
+            _REMOVED.add(len(garbage))
+            _log.info("orphans removed", device=hex_id(device.id), count=len(garbage))
 
     async def _read_times(self, owners: Sequence[Owner]) -> list[int]:
         """Uses the uptime with an owner that was written for release 1.2, and cannot tell the shards' time."""
@@ -213,33 +221,33 @@ class OrphanWorker:
     async def _find_unnamed(
         self, device: DeviceId, owners: Mapping[CopyKey, Owner]
     ) -> dict[CopyKey, StoredBlock | None]:
-        """Returns the copies that no row names on this device, each with its block's row if there is one."""
+        """Returns the device's unreferenced copies, each with its block's row if there is one."""
         blocks = {copy.key.block: owner for copy, owner in owners.items()}
         rows = await self._owner.rows(tuple(blocks.items()), deadline=self._soon()) if blocks else {}
         with_rows = ((copy, rows.get(copy.key.block)) for copy in owners)
-        return {copy: row for copy, row in with_rows if row is None or not self._is_named(device, copy.key, row)}
+        return {copy: row for copy, row in with_rows if row is None or not self._is_referenced(device, copy.key, row)}
 
-    def _is_named(self, device: DeviceId, key: FragmentKey, row: StoredBlock) -> bool:
+    def _is_referenced(self, device: DeviceId, key: FragmentKey, row: StoredBlock) -> bool:
         try:
             return locations(self._topology, row).get(key.index) == device
         except Unavailable:  # a layout that is not known here (yet): nothing is certain
             return True
 
-    async def _find_whole(self, rows: Sequence[StoredBlock]) -> set[BlockId]:
-        """Returns the blocks that lack no fragment, by their rows and by the answers of their devices."""
+    async def _find_complete(self, rows: Sequence[StoredBlock]) -> set[BlockId]:
+        """Returns the blocks that have all their fragments, according to both their rows and their devices."""
         expected: dict[DeviceId, set[FragmentKey]] = {}
         for row in rows:
             for index, device in locations(self._topology, row).items():
                 expected.setdefault(device, set()).add(FragmentKey(row.block, index))
 
-        async def ask(device: DeviceId) -> set[FragmentKey]:
+        async def list_held(device: DeviceId) -> set[FragmentKey]:
             if self._fragments is None:
                 return expected[device]
             blocks, deadline = sorted({key.block for key in expected[device]}), self._clock.monotonic() + CALL_SECONDS
             return {held.key for held in await self._fragments.held(device, blocks, verify=False, deadline=deadline)}
 
         up = {device for device, view in self._topology.devices().items() if view.health is DeviceHealth.UP}
-        present = await fan_out(expected.keys() & up, ask)
+        present = await fan_out(expected.keys() & up, list_held)
         degraded = {key.block for device, keys in expected.items() for key in keys - present.get(device, set())}
         return {row.block for row in rows if not row.missing} - degraded
 

@@ -1,4 +1,4 @@
-"""The settings of the cluster that steer healing."""
+"""The cluster settings that control healing."""
 
 from dwd.base.settings.declaration import Level, Setting
 from dwd.base.settings.kinds import OrWord, Size, Whole

@@ -23,14 +23,14 @@ from dwd.blocks.placement.topology import DeviceHealth, DeviceView
 
 
 class Cause(Enum):
-    """Why a block is looked at; the worst of what its row and the devices say."""
+    """The reason that a block needs repair. If several apply, the first one listed is used."""
 
     MISSING = "missing"
-    """A fragment is nowhere: never written, or found gone or wrong by a read, a scrub or a returning device."""
+    """A fragment was never written, or a read, scrub or presence check found it absent or corrupt."""
     DEAD = "dead"
-    """A fragment's device is lost, or away for longer than its grace."""
+    """A fragment's device is lost, or has been down for longer than the grace period."""
     LOAN = "loan"
-    """A fragment lies on another device than its own, whose device takes it again."""
+    """A fragment was handed off to a substitute device and can now be moved back."""
     WEAKER = "weaker"
     """It has a weaker profile than its bucket wants, or more fragments than the layout has devices."""
     MOVE = "rebalance"
@@ -38,29 +38,29 @@ class Cause(Enum):
 
 
 class Urgency(IntEnum):
-    """What is done first."""
+    """The priority of a repair. Lower values run first."""
 
     EXPOSED = 0
     DEGRADED = 1
     UNREADABLE = 2
-    """Not enough fragments can be read now: nothing to be done before devices come back, but it is tried."""
+    """Too few fragments are readable. Repair is attempted, but cannot succeed until devices return."""
     MOVE = 3
 
 
 @frozen
 class ClusterState:
-    """The cluster at one moment, as far as it decides what blocks need. `dead` includes devices unknown here."""
+    """A snapshot of the layout epoch and device health. Devices unknown to this node are treated as dead."""
 
     epoch: LayoutEpoch
     down: frozenset[DeviceId]
     dead: frozenset[DeviceId]
     leaving: frozenset[DeviceId]
-    """Up, and take nothing new: their fragments are read and moved away."""
+    """Devices that are up but not writable. Their fragments are moved away."""
     spared: frozenset[DeviceId] = frozenset()
-    """They would be dead, were their nodes not in maintenance."""
+    """Devices that are not counted as dead only because their nodes are in maintenance."""
 
     def for_exposed_blocks(self) -> ClusterState:
-        """Maintenance saves rebuilds, but not at the price of a block that one more loss makes unreadable."""
+        """Returns the state without the maintenance exemption, for blocks that one more loss makes unreadable."""
         return replace(self, dead=self.dead | self.spared) if self.spared else self
 
 
@@ -78,9 +78,9 @@ class BlockNeeds:
     advance: bool
     moves: tuple[tuple[int, DeviceId | None, DeviceId], ...]
     survives: int = 0
-    """How many more devices may be lost, as `margin` says of domains."""
+    """The number of further device failures that the block tolerates."""
     stranded: bool = False
-    """It is not degraded, but lies on a device that is to leave, and cannot be moved before other devices come."""
+    """True if the block is not degraded, but cannot move off a leaving device until more devices are available."""
     survives_nodes: int = 0
     """How many more nodes may be lost."""
     conversion_bytes: int = 0
@@ -117,14 +117,14 @@ def cluster_state_of(
 
 
 def is_dead(view: DeviceView, now_ms: int, dead_after_ms: int) -> bool:
-    """Its fragments are rebuilt elsewhere: given up, or down for too long and not in maintenance."""
+    """Returns whether the device's fragments must be rebuilt: it is lost, or down too long outside maintenance."""
     if view.health is DeviceHealth.LOST:
         return True
     return view.health is DeviceHealth.DOWN and now_ms >= max(view.down_since_ms + dead_after_ms, view.spared_until_ms)
 
 
 def maker_of(row: StoredBlock, targets: Sequence[DeviceId]) -> DeviceId:
-    """Choose the target whose node makes all new fragments of the block, so that it is read and decoded only once."""
+    """Chooses the target whose node rebuilds all of the block's fragments, so the block is decoded only once."""
     return targets[row.block[-1] % len(targets)]
 
 
@@ -138,30 +138,30 @@ def needs_of(
 ) -> BlockNeeds:
     """Compares fragment locations: `where` by the row, `intended` by its layout, `target` by the newest layout."""
     scheme = parse_scheme(row.profile)
-    there = {index: device for index, device in where.items() if device not in world.down and device in nodes}
-    domain = _domain(intended, nodes, scheme.parity)
-    margin = _margin(there.values(), domain, scheme.data)
+    available = {index: device for index, device in where.items() if device not in world.down and device in nodes}
+    domain = _map_failure_domains(intended, nodes, scheme.parity)
+    margin = _count_tolerated_losses(available.values(), domain, scheme.data)
     world = world.for_exposed_blocks() if margin == 0 and scheme.parity else world
-    takers = {device for device in nodes if device not in world.down and device not in world.leaving}
-    fragments = _Fragments(row=row, world=world, nodes=nodes, takers=takers, where=where)
+    writable = {device for device in nodes if device not in world.down and device not in world.leaving}
+    fragments = _Fragments(row=row, world=world, nodes=nodes, takers=writable, where=where)
     cause: Cause | None = None
     moves: list[tuple[int, DeviceId | None, DeviceId]] = []
     for index, home in enumerate(apart(target)):
-        now = where.get(index)
-        if now is not None and now == home and now not in world.dead and now in nodes:
+        current = where.get(index)
+        if current is not None and current == home and current not in world.dead and current in nodes:
             continue
-        found = fragments.cause(index, now, home)
-        if found is not None:
-            cause = found if cause is None else min(cause, found, key=_ORDER.index)
+        fragment_cause = fragments.cause(index, current, home)
+        if fragment_cause is not None:
+            cause = fragment_cause if cause is None else min(cause, fragment_cause, key=_ORDER.index)
             if home is not None:
-                moves.append((index, now, home))
+                moves.append((index, current, home))
     if cause is None and any(target[h.index] == h.device for h in row.handoffs if h.index < len(target)):
-        cause = Cause.LOAN  # the newest layout gave the substitute the fragment for good: only the row says otherwise
-    away = len(there) < scheme.fragments
-    wider = len(set(target)) < len(target) and scheme.data > 1
-    if wider or (row.wanted and len(takers) >= parse_scheme(row.wanted).fragments):
+        cause = Cause.LOAN  # the newest layout assigns the fragment to its substitute, so only the row is outdated
+    lacks_fragments = len(available) < scheme.fragments
+    exceeds_layout = len(set(target)) < len(target) and scheme.data > 1
+    if exceeds_layout or (row.wanted and len(writable) >= parse_scheme(row.wanted).fragments):
         cause = Cause.WEAKER if cause is None else min(cause, Cause.WEAKER, key=_ORDER.index)
-    degraded = row.not_as_wanted or away
+    degraded = row.not_as_wanted or lacks_fragments
     return BlockNeeds(
         cause=cause,
         margin=margin,
@@ -171,9 +171,11 @@ def needs_of(
         and not row.needs_repair
         and all(where.get(index) == home for index, home in enumerate(target)),
         moves=tuple(moves),
-        survives=_margin(there.values(), {device: int(device) for device in there.values()}, scheme.data),
-        stranded=cause is None and not degraded and not world.leaving.isdisjoint(there.values()),
-        survives_nodes=margin if domain is nodes else _margin(there.values(), nodes, scheme.data),
+        survives=_count_tolerated_losses(
+            available.values(), {device: int(device) for device in available.values()}, scheme.data
+        ),
+        stranded=cause is None and not degraded and not world.leaving.isdisjoint(available.values()),
+        survives_nodes=margin if domain is nodes else _count_tolerated_losses(available.values(), nodes, scheme.data),
     )
 
 
@@ -188,7 +190,7 @@ _ORDER = tuple(Cause)
 
 @frozen
 class _Fragments:
-    """The fragments of one block. `takers`: devices that take new ones."""
+    """The fragment locations of one block. `takers` are the devices that accept new fragments."""
 
     row: StoredBlock
     world: ClusterState
@@ -197,12 +199,13 @@ class _Fragments:
     where: Mapping[int, DeviceId]
 
     def cause(self, index: int, now: DeviceId | None, home: DeviceId | None) -> Cause | None:
-        """What can be done for one fragment that is not at home, or whose home is dead. `home` None: the layout has
-        fewer devices than the block has fragments.
+        """Returns why a misplaced or lost fragment needs repair, or None if nothing can be done yet.
+
+        `now` is its current device and `home` its assigned one, which is None if the layout has too few devices.
         """
         others = {device for other, device in self.where.items() if other != index}
         if self.takers <= others:
-            return None  # wherever it could go another fragment lies: it waits for a device
+            return None  # every writable device already holds another fragment of the block
         if now is None:
             return Cause.MISSING
         if now in self.world.dead or now not in self.nodes:
@@ -214,16 +217,18 @@ class _Fragments:
         return Cause.MOVE
 
 
-def _domain(intended: Sequence[DeviceId], nodes: Mapping[DeviceId, NodeId], parity: int) -> Mapping[DeviceId, int]:
-    """Which domain a device falls with."""
+def _map_failure_domains(
+    intended: Sequence[DeviceId], nodes: Mapping[DeviceId, NodeId], parity: int
+) -> Mapping[DeviceId, int]:
+    """Maps each device to its failure domain: its node if the layout tolerates a node loss, otherwise itself."""
     if one_node(intended, nodes) <= parity:
         return nodes
     return {device: int(device) for device in nodes}
 
 
-def _margin(there: Iterable[DeviceId], domain: Mapping[DeviceId, int], data: int) -> int:
-    """How many domains may be lost, the fullest first, with `data` fragments left; -1: too few are there already."""
-    sizes = sorted(Counter(domain[device] for device in there).values())
+def _count_tolerated_losses(available: Iterable[DeviceId], domain: Mapping[DeviceId, int], data: int) -> int:
+    """Returns how many domains can fail, fullest first, and still leave `data` fragments, or -1 if too few remain."""
+    sizes = sorted(Counter(domain[device] for device in available).values())
     left, lost = sum(sizes), -1
     while left >= data:
         lost += 1
