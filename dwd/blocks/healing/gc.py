@@ -96,7 +96,7 @@ class GcWorker:
         self._deletes = IsolatedSteps[DeviceId](tasks)
         self._failing_until: dict[DeviceId, float] = {}
         self._passes: dict[GroupId, tuple[Stamp, Stamp]] = {}
-        """The previous and the current pass of each group cover the blocks given up before these stamps."""
+        """The cutoffs of each group's previous and current pass, which cover the blocks released before them."""
         rate = self._options.blocks_per_second
         self._rows = TokenBucket(clock, rate=rate, burst=max(rate, self._options.page))
         self._idle_seconds = self._options.idle_seconds
@@ -179,7 +179,7 @@ class GcWorker:
         )
 
     def _is_blocked(self, group: GroupId, row: GcRow) -> bool:
-        """Returns whether an earlier pass did all that can be done for a row, but had no memory left to note that."""
+        """Returns whether a processed row still waits for a failing device, but did not fit into `_waiting`."""
         if len(self._waiting) < WAITING_MAX or row.stored.block in self._waiting or row.since >= self._passes[group][0]:
             return False
         now, devices = (

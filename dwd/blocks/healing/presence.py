@@ -1,11 +1,11 @@
-"""Asks devices that came back whether they hold what the rows say, and names what is missing in the rows.
+"""Checks that devices hold the fragments that the rows list, and marks absent fragments as missing.
 
-A device may return with less than it left with: an older copy of its disk, volumes that were damaged or lost. Nobody
-might read those blocks for long, so the leader of each shard asks, once after any device or its node came, once after
-it began to lead, and once a day, in the course of its walk over the rows (`dwd.blocks.healing.walker`). Repair does the
-rest. Large shards remember their passes across restarts (`dwd.blocks.healing.presence_passes`).
+A device can return with less data, for example from an old disk image or with damaged volumes. Reads might not notice
+for a long time, so each shard leader checks during its scan (`dwd.blocks.healing.walker`). It checks after a device or
+node comes up, after becoming leader, and daily. Repair then rebuilds what is missing. Large shards resume their passes
+after a restart (`dwd.blocks.healing.presence_passes`).
 
-Only presence is asked, from the devices' indexes: a walk reads fragments only to salvage an unreadable block.
+The check uses only the devices' indexes. Fragments are read only to salvage an unreadable block.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ from dwd.meta.core.shard.rows import OwnedBlock
 
 ASK_SECONDS = 10.0
 AGAIN_SECONDS = 30.0
-"""A device that did not answer is asked again after this."""
+"""The delay before retrying a device that did not respond."""
 
 _log = structlog.get_logger("dwd.blocks")
 
@@ -49,56 +49,58 @@ class Presence:
     ) -> None:
         self._salvager = salvager
         self._recount, self._catalogue, self._topology, self._clock = recount, catalogue, topology, clock
-        self._asked: dict[GroupId, dict[DeviceId, tuple[int, float]]] = {}
-        """Of each device: when it had come, and when it was asked last (monotonic seconds)."""
-        self._again_at: dict[DeviceId, float] = {}
+        self._last_checks: dict[GroupId, dict[DeviceId, tuple[int, float]]] = {}
+        """For each device, when it came up (Unix milliseconds) and when it was last checked (monotonic seconds)."""
+        self._retry_at: dict[DeviceId, float] = {}
 
     def keep(self, groups: Iterable[GroupId]) -> None:
-        self._asked = {group: self._asked.get(group, {}) for group in groups}
+        self._last_checks = {group: self._last_checks.get(group, {}) for group in groups}
 
     def due(self, group: GroupId) -> dict[DeviceId, int]:
-        """The devices to be asked now, and when they came."""
-        asked, now = self._asked.get(group, {}), self._clock.monotonic()
+        """Returns the devices that are due for a check, with the time when each came up."""
+        checks, now = self._last_checks.get(group, {}), self._clock.monotonic()
 
-        def known(device: DeviceId, changed_ms: int) -> bool:
-            before = asked.get(device)
-            return before is not None and before[0] == changed_ms and now - before[1] < DAY_SECONDS
+        def is_checked(device: DeviceId, changed_ms: int) -> bool:
+            last_check = checks.get(device)
+            return last_check is not None and last_check[0] == changed_ms and now - last_check[1] < DAY_SECONDS
 
         return {
             view.device: view.changed_ms
             for view in self._topology.devices().values()
             if view.health is DeviceHealth.UP
-            and not known(view.device, view.changed_ms)
-            and self._again_at.get(view.device, now) <= now
+            and not is_checked(view.device, view.changed_ms)
+            and self._retry_at.get(view.device, now) <= now
         }
 
     def seconds_to_retry(self) -> float:
         """Returns how long it is until a device that did not answer is asked again."""
         now = self._clock.monotonic()
-        if any(map(self.due, self._asked)):
+        if any(map(self.due, self._last_checks)):
             return 0.0
-        return min((due_at - now for due_at in self._again_at.values() if due_at > now), default=math.inf)
+        return min((due_at - now for due_at in self._retry_at.values() if due_at > now), default=math.inf)
 
     def asked(self, group: GroupId, devices: Mapping[DeviceId, int], *, age_seconds: float = 0.0) -> None:
-        """Records that all rows of the group were checked with these devices, this long ago."""
+        """Records that all of the group's rows were checked against these devices `age_seconds` ago."""
         checked_at = self._clock.monotonic() - age_seconds
-        self._asked.setdefault(group, {}).update({device: (came, checked_at) for device, came in devices.items()})
+        self._last_checks.setdefault(group, {}).update(
+            {device: (up_ms, checked_at) for device, up_ms in devices.items()}
+        )
 
     async def check(self, group: GroupId, page: Sequence[OwnedBlock], devices: dict[DeviceId, int]) -> list[OwnedBlock]:
-        """Ask `devices` for the blocks of a page; rows that say more now. Who does not answer is taken out."""
+        """Checks a page of blocks, and returns the updated rows. Removes unresponsive devices from `devices`."""
         changed = {owned.stored.block: owned for owned in await self._mark_missing(group, page, devices)}
         if self._salvager is not None:
             rows = [changed.get(owned.stored.block, owned) for owned in page]
             salvaged, retry = await self._salvager.salvage(group, rows)
             changed.update((owned.stored.block, owned) for owned in salvaged)
             for device in retry:
-                self._ask_later(group, device, devices)
+                self._schedule_retry(group, device, devices)
         return list(changed.values())
 
-    def _ask_later(self, group: GroupId, device: DeviceId, asking: dict[DeviceId, int]) -> None:
+    def _schedule_retry(self, group: GroupId, device: DeviceId, asking: dict[DeviceId, int]) -> None:
         asking.pop(device, None)
-        self._asked.get(group, {}).pop(device, None)
-        self._again_at[device] = self._clock.monotonic() + AGAIN_SECONDS
+        self._last_checks.get(group, {}).pop(device, None)
+        self._retry_at[device] = self._clock.monotonic() + AGAIN_SECONDS
 
     async def _mark_missing(
         self, group: GroupId, page: Sequence[OwnedBlock], devices: dict[DeviceId, int]
@@ -106,47 +108,51 @@ class Presence:
         if not devices:
             return []
         places = [self._places(owned, devices) for owned in page]
-        asked: dict[DeviceId, list[BlockId]] = {}
-        for owned, where in zip(page, places, strict=True):
-            for device in set(where.values()):
-                asked.setdefault(device, []).append(owned.stored.block)
-        held = await self._recount.ask(asked, verify=False, deadline=self._clock.monotonic() + ASK_SECONDS)
+        expected: dict[DeviceId, list[BlockId]] = {}
+        for owned, holders in zip(page, places, strict=True):
+            for device in set(holders.values()):
+                expected.setdefault(device, []).append(owned.stored.block)
+        held = await self._recount.ask(expected, verify=False, deadline=self._clock.monotonic() + ASK_SECONDS)
         for device, answer in held.items():
             if answer is None:
-                self._ask_later(group, device, devices)
-        short = []
-        for owned, where in zip(page, places, strict=True):
-            gone = [
+                self._schedule_retry(group, device, devices)
+        degraded = []
+        for owned, holders in zip(page, places, strict=True):
+            missing = [
                 index
-                for index, device in where.items()
+                for index, device in holders.items()
                 if (answer := held.get(device)) is not None and (owned.stored.block, index) not in answer
             ]
-            if gone:
-                names = sorted({hex_id(where[index]) for index in gone})
+            if missing:
+                names = sorted({hex_id(holders[index]) for index in missing})
                 _log.warning("fragments are missing from their devices", block=owned.stored.block.hex(), devices=names)
-                short.append((owned, without(owned.stored, gone)))
-        return await self._name_missing(group, short)
+                degraded.append((owned, without(owned.stored, missing)))
+        return await self._commit_missing(group, degraded)
 
     def _places(self, owned: OwnedBlock, devices: Mapping[DeviceId, int]) -> dict[int, DeviceId]:
-        """Which fragments of the block the devices asked should hold."""
+        """Returns the locations of the block's fragments that should be on `devices`."""
         try:
             where = locations(self._topology, owned.stored)
         except Unavailable:
             return {}
         return {index: device for index, device in where.items() if device in devices}
 
-    async def _name_missing(self, group: GroupId, short: Sequence[tuple[OwnedBlock, StoredBlock]]) -> list[OwnedBlock]:
-        """Give each block its new row, and return those that did not change meanwhile."""
-        updates = [UpdateBlock(old=owned.stored, new=new) for owned, new in short]
+    async def _commit_missing(
+        self, group: GroupId, degraded: Sequence[tuple[OwnedBlock, StoredBlock]]
+    ) -> list[OwnedBlock]:
+        """Commits the new rows, and returns the blocks that were not changed concurrently."""
+        updates = [UpdateBlock(old=owned.stored, new=new) for owned, new in degraded]
         errors = await update_rows(self._catalogue, group, updates, deadline=self._clock.monotonic() + ASK_SECONDS)
         for error in errors:
             if error is not None and not isinstance(error, (NotFound, Conflict)):
                 raise error
-        return [replace(owned, stored=new) for (owned, new), error in zip(short, errors, strict=True) if error is None]
+        return [
+            replace(owned, stored=new) for (owned, new), error in zip(degraded, errors, strict=True) if error is None
+        ]
 
 
 def without(row: StoredBlock, gone: Collection[int]) -> StoredBlock:
-    """Return the row with these fragments named missing."""
+    """Returns the row with these fragments marked as missing."""
     return replace(
         row,
         missing=tuple(sorted({*row.missing, *gone})),

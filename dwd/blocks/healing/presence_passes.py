@@ -15,19 +15,19 @@ from dwd.runtime.passes import Passes
 
 
 class PresencePasses:
-    """A pass asks all devices that are up. Those that came up after it began are asked again by the next one."""
+    """A pass checks all devices that are up. Devices that came up during a pass are checked again by the next one."""
 
     def __init__(self, *, presence: Presence, passes: Passes, topology: Topology, clock: Clock) -> None:
         self._presence, self._passes, self._topology, self._clock = presence, passes, topology, clock
         self._rest_until: dict[GroupId, float] = {}
 
     def keep(self, groups: Collection[GroupId]) -> None:
-        """Forgets all other shards, except for what is saved."""
+        """Drops the in-memory state of all other shards. Their saved progress remains."""
         self._rest_until = {group: until for group, until in self._rest_until.items() if group in groups}
 
     async def resume(self, walk: Walk) -> Walk | None:
-        """Gives a new walk the position and the devices of the pass that is due. Returns None if none is."""
-        group, last = walk.group, await self._passes.read(_name(walk))
+        """Sets the walk's cursor and devices from the pass that is due. Returns None if no pass is due."""
+        group, last = walk.group, await self._passes.read(_pass_name(walk))
         if group not in self._rest_until:
             self._rest_until[group] = 0.0
             age_seconds = (self._clock.unix_ms() - last.began_ms) / 1000
@@ -35,27 +35,27 @@ class PresencePasses:
                 self._presence.asked(group, self._list_up_since(last.began_ms), age_seconds=age_seconds)
         if self._clock.monotonic() < self._rest_until[group] or not self._presence.due(group):
             return None
-        current = await self._passes.resume(_name(walk), period_seconds=0)
+        current = await self._passes.resume(_pass_name(walk), period_seconds=0)
         if current is None:
             return None
         walk.after, walk.asking = BlockId(current.cursor), self._list_up_since(math.inf)
         return walk
 
     async def advance(self, walk: Walk) -> None:
-        await self._passes.advance(_name(walk), walk.after)
+        await self._passes.advance(_pass_name(walk), walk.after)
 
     async def finish(self, walk: Walk) -> None:
-        """Ends the pass. The rest keeps a silent or flapping device from causing one pass after another."""
+        """Ends the pass and delays the next, so that a failing or flapping device cannot cause constant passes."""
         now = self._clock.monotonic()
         self._rest_until[walk.group] = now + min(DAY_SECONDS, REST_SHARE * (now - walk.began))
-        up_throughout = self._list_up_since((await self._passes.read(_name(walk))).began_ms)
+        up_throughout = self._list_up_since((await self._passes.read(_pass_name(walk))).began_ms)
         self._presence.asked(walk.group, dict(walk.asking.items() & up_throughout.items()))
-        await self._passes.finish(_name(walk))
+        await self._passes.finish(_pass_name(walk))
 
     def _list_up_since(self, since_ms: float) -> dict[DeviceId, int]:
         up = (view for view in self._topology.devices().values() if view.health is DeviceHealth.UP)
         return {view.device: view.changed_ms for view in up if view.changed_ms <= since_ms}
 
 
-def _name(walk: Walk) -> str:
+def _pass_name(walk: Walk) -> str:
     return f"presence-{walk.group}"

@@ -1,13 +1,13 @@
-"""The job `bucket.profile` changes a bucket's policy and re-encodes its blocks while the bucket is in use.
+"""The `bucket.profile` job changes a bucket's policy and re-encodes its blocks while the bucket is in use.
 
-Steps: the policy is set in the control group; every shard that owns keys of the bucket is told its new epoch, so that
-nobody writes by the old policy any more (what was already written by it is accepted with its target profile noted, and
-re-encoded later); then all block rows are walked, and what is stored otherwise is re-encoded, paced, some blocks at a
-time. Objects inside their commands have no blocks and stay as they are.
+It first sets the policy in the control group. It then sends the new bucket epoch to the bucket's shards, which stops
+writes under the old policy. Blocks already written under it are accepted, marked with their target profile, and
+re-encoded later. Finally it scans all block rows and re-encodes those with another profile, at a limited rate. Inline
+objects have no blocks and are unaffected.
 
-Idempotent: a block that is as it should be is passed over, so a runner may begin again anywhere. A block that was
-deleted, overwritten or repaired meanwhile is left to whoever did that; passes are repeated until one finds nothing to
-do. Blocks that cannot be read now are counted, do not stop the rest, and fail the job at its end by name.
+The job skips blocks that already match, so a runner can resume anywhere. It also skips blocks that are concurrently
+deleted, overwritten or repaired, and repeats the scan until nothing is left. Unreadable blocks do not stop the scan,
+but the job fails at the end and lists them.
 """
 
 from __future__ import annotations
@@ -51,7 +51,7 @@ from dwd.runtime.pacing import TokenBucket
 CALL_SECONDS = 20.0
 BLOCK_SECONDS = 60.0
 SCAN_ROWS = 256
-"""Rows of a page: so many blocks may be walked again by another runner."""
+"""The rows per page. A runner that takes over may rescan this many."""
 AT_ONCE = 2
 """How many blocks are re-encoded at once. Each keeps the block and its fragments in memory."""
 PASSES_MAX = 16
@@ -64,7 +64,7 @@ _FLAGS = {"yes": True, "no": False}
 
 @frozen
 class Walk:
-    """Where the walk stands, and what it did. `changed`: blocks this pass found otherwise than they should be."""
+    """The scan's position and counters. `changed` counts the blocks in this pass that did not match the policy."""
 
     group: int = 0
     after: str = ""
@@ -83,12 +83,12 @@ class Walk:
     def decode(cls, encoded: bytes) -> Walk:
         if not encoded:
             return cls()
-        found = json.loads(encoded)
-        return cls(**{**found, "unreadable": tuple(found["unreadable"])})
+        fields = json.loads(encoded)
+        return cls(**{**fields, "unreadable": tuple(fields["unreadable"])})
 
 
 class ProfileKind:
-    """`JobKind`."""
+    """Implements `JobKind` for changing a bucket's profile."""
 
     name = "bucket.profile"
 
@@ -102,7 +102,7 @@ class ProfileKind:
         bytes_per_second: int,
     ) -> None:
         self._meta, self._store, self._topology, self._clock = meta, store, topology, clock
-        self._anew = Reencoder(store)
+        self._reencoder = Reencoder(store)
         self._bytes = TokenBucket(clock, rate=bytes_per_second, burst=max(bytes_per_second, BLOCK_BYTES))
 
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:  # noqa: ARG002 - nothing to override
@@ -133,7 +133,8 @@ class ProfileKind:
                 f"failures tolerated: {now} now, {afterwards} afterwards",
                 "existing objects are re-encoded and stay readable" if convert else "existing objects are not changed",
             ),
-            warnings=_warnings(before, after) + convert_option.describe(self._meta, row.name, policy, convert=convert),
+            warnings=_list_warnings(before, after)
+            + convert_option.describe(self._meta, row.name, policy, convert=convert),
             estimates=tuple(estimates),
             total=total,
             unit="blocks",
@@ -142,9 +143,9 @@ class ProfileKind:
 
     async def run(self, job: RunningJob) -> None:
         if job.step_name == SET:
-            await self._set(job)
+            await self._set_policy(job)
         elif job.step_name == TELL:
-            await self._tell(job)
+            await self._notify_shards(job)
         else:
             await self._reencode_all(job)
 
@@ -154,19 +155,19 @@ class ProfileKind:
         """
         if STORE not in job.plan.steps:
             return
-        walk = await self._pass(job, Walk())
+        walk = await self._run_pass(job, Walk())
         if walk.changed:
             raise Unavailable(
                 "bucket.profile_left",
                 f"{counted(walk.changed, 'block was', 'blocks were')} added during the conversion; checking again",
             )
         if walk.unreadable_count:
-            raise _unreadable(walk)
+            raise _unreadable_error(walk)
 
     async def cancelled(self, job: RunningJob) -> None:
-        """The policy stays, every block is readable in the profile it has; the job can be started again."""
+        """Does nothing: the new policy stays, all blocks remain readable, and the job can be started again."""
 
-    async def _set(self, job: RunningJob) -> None:
+    async def _set_policy(self, job: RunningJob) -> None:
         row = await self._bucket(job.arguments["bucket"])
         policy, convert = requested_policy(row.policy, job.arguments)
         if is_auto(policy) and not convert:  # before the policy, which would start repair's conversions
@@ -184,15 +185,15 @@ class ProfileKind:
         if is_auto(policy) and convert:
             await convert_option.reset(self._meta, job)
 
-    async def _tell(self, job: RunningJob) -> None:
-        _ = await self._present(job)
+    async def _notify_shards(self, job: RunningJob) -> None:
+        _ = await self._require_policy(job)
         row = await self._bucket(job.arguments["bucket"])
         for group in self._meta.holders(row.name):
             await job.shard(group, UnsealBucket(bucket=row.name, bucket_epoch=row.epoch))
-        job.conclude(f"new writes to bucket {row.name} use {_words(row.policy)}")
+        job.conclude(f"new writes to bucket {row.name} use {_format_policy(row.policy)}")
 
-    async def _present(self, job: RunningJob) -> Policy:
-        """The bucket's policy, which is still this job's. Raises Conflict, NotFound."""
+    async def _require_policy(self, job: RunningJob) -> Policy:
+        """Returns the bucket's policy. Raises Conflict if it is no longer the one this job set, or NotFound."""
         row = await self._bucket(job.arguments["bucket"])
         if requested_policy(row.policy, job.arguments)[0] != row.policy:
             raise Conflict("bucket.policy_changed", f"the policy of bucket {row.name} was changed concurrently")
@@ -201,7 +202,7 @@ class ProfileKind:
     async def _reencode_all(self, job: RunningJob) -> None:
         walk = Walk.decode(job.cursor)
         while True:
-            walk = await self._pass(job, walk)
+            walk = await self._run_pass(job, walk)
             if not walk.changed or walk.passes >= PASSES_MAX:
                 break
             walk = replace(
@@ -209,15 +210,15 @@ class ProfileKind:
             )
         job.conclude(f"re-encoded {counted(walk.stored, 'block', commas=True)} ({format_bytes(walk.stored_bytes)})")
 
-    async def _pass(self, job: RunningJob, walk: Walk) -> Walk:
-        """From where the walk stands over all rows of all shards that own keys of the bucket."""
+    async def _run_pass(self, job: RunningJob, walk: Walk) -> Walk:
+        """Scans and converts the bucket's blocks in all its shards, starting from the walk's position."""
         for group in sorted(self._meta.holders(job.arguments["bucket"])):
             if group < walk.group:
                 continue
             walk = walk if group == walk.group else replace(walk, group=group, after="")
             more = True
             while more:
-                policy = await self._present(job)
+                policy = await self._require_policy(job)
                 page, ahead, more = await self._page(job, walk)
                 walk = await self._convert(job, ahead, page, policy)
                 done = min(walk.walked, job.plan.total) if not walk.passes else job.plan.total
@@ -233,45 +234,45 @@ class ProfileKind:
 
     async def _convert(self, job: RunningJob, walk: Walk, page: tuple[OwnedBlock, ...], policy: Policy) -> Walk:
         """Re-encodes the blocks that need it. Raises the first transient error after all were tried."""
-        due = [owned for owned in page if not self._is_as_it_should_be(owned, policy)]
-        gate = asyncio.Semaphore(AT_ONCE)
-        passing: list[DwError] = []
+        due = [owned for owned in page if not self._matches_policy(owned, policy)]
+        semaphore = asyncio.Semaphore(AT_ONCE)
+        errors: list[DwError] = []
         unreadable: list[str] = []
-        stored: list[int] = []
+        stored_sizes: list[int] = []
 
-        async def one(owned: OwnedBlock) -> None:
-            async with gate:
-                if any(isinstance(error, LeaseLost) for error in passing):
+        async def try_convert(owned: OwnedBlock) -> None:
+            async with semaphore:
+                if any(isinstance(error, LeaseLost) for error in errors):
                     return
                 try:
-                    if await self._one(job, GroupId(walk.group), owned, policy):
-                        stored.append(owned.stored.length)
+                    if await self._convert_block(job, GroupId(walk.group), owned, policy):
+                        stored_sizes.append(owned.stored.length)
                     await job.report()
                 except Corrupt:
                     unreadable.append(owned.stored.block.hex())
                 except DwError as error:
-                    passing.insert(0 if isinstance(error, LeaseLost) else len(passing), error)
+                    errors.insert(0 if isinstance(error, LeaseLost) else len(errors), error)
 
         async with asyncio.TaskGroup() as tasks:
             for owned in due:
-                _ = tasks.create_task(one(owned))
-        if passing:
-            raise passing[0]
+                _ = tasks.create_task(try_convert(owned))
+        if errors:
+            raise errors[0]
         return replace(
             walk,
             changed=walk.changed + len(due) - len(unreadable),
-            stored=walk.stored + len(stored),
-            stored_bytes=walk.stored_bytes + sum(stored),
+            stored=walk.stored + len(stored_sizes),
+            stored_bytes=walk.stored_bytes + sum(stored_sizes),
             unreadable=(*walk.unreadable, *unreadable)[:UNREADABLE_SHOWN],
             unreadable_count=walk.unreadable_count + len(unreadable),
         )
 
-    async def _one(self, job: RunningJob, group: GroupId, owned: OwnedBlock, policy: Policy) -> bool:
+    async def _convert_block(self, job: RunningJob, group: GroupId, owned: OwnedBlock, policy: Policy) -> bool:
         """Returns whether the block was re-encoded."""
         old = owned.stored
         scheme, wanted = target_profile(self._store, owned, policy, self._meta.view.topology())
         if old.profile == scheme.scheme:
-            return await self._say(job, group, old, replace(old, wanted=wanted))
+            return await self._update_row(job, group, old, replace(old, wanted=wanted))
         pause = self._bytes.take(old.length)
         while pause:
             await job.wait(pause)
@@ -282,11 +283,12 @@ class ProfileKind:
 
         deadline = self._clock.monotonic() + BLOCK_SECONDS
         return (
-            await self._anew.reencode(owned, scheme, commit, wanted=wanted, deadline=deadline) is ReencodeResult.STORED
+            await self._reencoder.reencode(owned, scheme, commit, wanted=wanted, deadline=deadline)
+            is ReencodeResult.STORED
         )
 
-    async def _say(self, job: RunningJob, group: GroupId, old: StoredBlock, new: StoredBlock) -> bool:
-        """The bytes are as they should be, the row says otherwise."""
+    async def _update_row(self, job: RunningJob, group: GroupId, old: StoredBlock, new: StoredBlock) -> bool:
+        """Corrects the row of a block that is already encoded correctly. Returns False, as nothing is re-encoded."""
         try:
             await job.shard(group, UpdateBlock(old=old, new=new))
         except LeaseLost:
@@ -295,7 +297,7 @@ class ProfileKind:
             return False  # deleted, or repaired: the next pass finds it
         return False
 
-    def _is_as_it_should_be(self, owned: OwnedBlock, policy: Policy) -> bool:
+    def _matches_policy(self, owned: OwnedBlock, policy: Policy) -> bool:
         scheme, wanted = target_profile(self._store, owned, policy, self._meta.view.topology())
         return (owned.stored.profile, owned.stored.wanted) == (scheme.scheme, wanted)
 
@@ -326,33 +328,31 @@ class ProfileKind:
 
 
 def requested_policy(policy: Policy, arguments: Mapping[str, str]) -> tuple[Policy, bool]:
-    """Returns `policy` with the changes in `arguments`, and whether existing blocks are to be re-encoded.
-    Raises InvalidArgument.
-    """
+    """Returns `policy` updated from `arguments`, and whether to re-encode existing blocks. Raises InvalidArgument."""
     unknown = set(arguments) - ARGUMENTS
     if unknown:
         raise InvalidArgument("bucket.arguments", f"bucket.profile does not accept {', '.join(sorted(unknown))}")
     tier, criticality = arguments.get("tier", ""), arguments.get("criticality", "")
     fallback, convert = arguments.get("fallback", ""), arguments.get("convert", "yes")
-    for value, names, what in (
+    for value, names, name in (
         (tier, TIERS, "tier"),
         (criticality, CRITICALITIES, "criticality"),
         (fallback, _FLAGS, "fallback"),
         (convert, _FLAGS, "convert"),
     ):
         if value and value not in names:
-            raise InvalidArgument("bucket.arguments", f"{what} must be one of {', '.join(names)}, not {value[:40]!r}")
-    wish = replace(
+            raise InvalidArgument("bucket.arguments", f"{name} must be one of {', '.join(names)}, not {value[:40]!r}")
+    requested = replace(
         policy,
         profile=arguments.get("profile") or policy.profile,
         tier=TIERS[tier] if tier else policy.tier,
         criticality=CRITICALITIES[criticality] if criticality else policy.criticality,
         allow_fallback=_FLAGS[fallback] if fallback else policy.allow_fallback,
     )
-    return wish, _FLAGS[convert or "yes"]
+    return requested, _FLAGS[convert or "yes"]
 
 
-def _words(policy: Policy) -> str:
+def _format_policy(policy: Policy) -> str:
     words = [policy.profile or AUTO]
     if policy.profile in {"", AUTO}:
         words += [f"tier {tier_name(policy.tier)}"] if policy.tier else []
@@ -361,27 +361,27 @@ def _words(policy: Policy) -> str:
 
 
 def _describe(policy: Policy, choice: Choice) -> str:
-    words = _words(policy)
+    words = _format_policy(policy)
     return words if choice.profile.scheme == policy.profile else f"{words} ({choice.profile.scheme})"
 
 
-def _warnings(before: Choice, after: Choice) -> tuple[str, ...]:
-    found = []
+def _list_warnings(before: Choice, after: Choice) -> tuple[str, ...]:
+    warnings = []
     if after.profile.losses_survived < before.profile.losses_survived:
-        found.append("the new profile tolerates fewer failures")
+        warnings.append("the new profile tolerates fewer failures")
     if after.shortfall:
-        found.append(
+        warnings.append(
             f"{after.profile.name} {after.shortfall}: blocks are written with a weaker profile and upgraded later"
         )
     if not after.profile.parity:
-        found.append("losing one device causes data loss")
-    return tuple(found)
+        warnings.append("losing one device causes data loss")
+    return tuple(warnings)
 
 
-def _unreadable(walk: Walk) -> Corrupt:
-    named = ", ".join(walk.unreadable)
+def _unreadable_error(walk: Walk) -> Corrupt:
+    ids = ", ".join(walk.unreadable)
     return Corrupt(
         "bucket.blocks_unreadable",
-        f"{counted(walk.unreadable_count, 'unreadable block was', 'unreadable blocks were')} not converted: {named}",
+        f"{counted(walk.unreadable_count, 'unreadable block was', 'unreadable blocks were')} not converted: {ids}",
         hint="bring the devices back online, or check `dwctl heal list`; then start the job again",
     )

@@ -1,4 +1,4 @@
-"""Makes the fragments that a shard's leader orders, usually on the node that is to hold them.
+"""Rebuilds the fragments listed in a shard leader's request (an *order*), usually on the node that will store them.
 
 A fragment whose place changes is copied from where it is. What is missing or cannot be read is decoded from the others,
 which are verified against the block's checksum. Blocks go side by side, so a device syncs many fragments at once.
@@ -42,29 +42,29 @@ from dwd.runtime.concurrency import run_all
 from dwd.runtime.files import Buffer
 
 BEGIN_SECONDS = 2.0
-"""Blocks whose turn has not come by then go back to the leader, so that a slow pace makes no order time out."""
+"""Blocks not started within this time are returned to the leader, so that throttling does not time out an order."""
 WRITE_SHARE = 0.8
 """Reading and writing get this share of an order's time. The rest is kept for reading back."""
 CHARGE_BYTES_MIN = BLOCK_BYTES // 16
-"""A small block takes this much of the window, which bounds their number."""
+"""The minimum charged to the byte budget per block, which limits how many small blocks run at once."""
 
-_Made: TypeAlias = tuple[Buffer, Sequence[int]]
+_FragmentData: TypeAlias = tuple[Buffer, Sequence[int]]
 """The bytes of a fragment and the checksums of its pages."""
 
 
 @dataclass(slots=True, kw_only=True, eq=False)
 class _Run:
-    """What the blocks of one order share."""
+    """The state shared by the blocks of one order."""
 
     layout: Layout
     purpose: Purpose
     deadline: float
     full: dict[DeviceId, bytes] = field(default_factory=dict)
-    """The refusals of devices that have no space: nothing more is read for them."""
+    """The encoded NoSpace error of each full device. Nothing more is read for these devices."""
 
 
 class Rebuilder:
-    """Carries out all orders to one process. It works on `at_once` blocks of full size, or on more smaller ones."""
+    """Executes rebuild orders, up to `at_once` full-size blocks at a time, or more if they are smaller."""
 
     def __init__(
         self,
@@ -84,12 +84,13 @@ class Rebuilder:
         }
 
     def answers(self, device: DeviceId) -> bool:
-        """Tell whether the device is up and has not failed repair's reads of late."""
+        """Returns whether the device is up and has not recently failed a repair read."""
         return self._readers[Purpose.REPAIR].answers(device)
 
     async def rebuild(self, order: RebuildOrder, *, deadline: float) -> RebuildReport:
-        """Carry out as much of the order as can begin soon. Raises InvalidArgument, and Conflict
-        blocks.order_too_new when this node has yet to learn of its layout or devices.
+        """Rebuilds those blocks of the order that can start promptly.
+
+        Raises InvalidArgument, or Conflict blocks.order_too_new if this node does not know the layout or a device yet.
         """
         now = self._clock.monotonic()
         run = _Run(
@@ -109,7 +110,7 @@ class Rebuilder:
                     except Busy:
                         break
                     begun.append((block, RebuiltBlock(unread=block.unread)))
-                    _ = tasks.create_task(self._one(run, *begun[-1], leases[-1]))
+                    _ = tasks.create_task(self._rebuild_block(run, *begun[-1], leases[-1]))
         finally:
             for lease in leases:  # a task that is cancelled before it runs gives nothing back
                 lease.give()
@@ -117,13 +118,13 @@ class Rebuilder:
         return RebuildReport(blocks=tuple(report for _, report in begun))
 
     def _checked(self, order: RebuildOrder) -> Layout:
-        """Return the layout of an order that can be carried out here."""
-        if len(order.blocks) > ORDER_BLOCKS_MAX or not all(map(_well_formed, order.blocks)):
+        """Validates the order and returns its layout."""
+        if len(order.blocks) > ORDER_BLOCKS_MAX or not all(map(_is_well_formed, order.blocks)):
             raise InvalidArgument(
                 "blocks.order_malformed", "a rebuild request has too many blocks or invalid fragments"
             )
-        layout, known = self._topology.layout_of(order.layout_epoch), self._topology.devices()
-        if layout is None or any(at.device not in known for block in order.blocks for at in block.make):
+        layout, devices = self._topology.layout_of(order.layout_epoch), self._topology.devices()
+        if layout is None or any(target.device not in devices for block in order.blocks for target in block.make):
             raise Conflict(
                 "blocks.order_too_new",
                 f"this node does not know layout {order.layout_epoch} or a device in the rebuild request",
@@ -131,14 +132,14 @@ class Rebuilder:
             )
         return layout
 
-    async def _one(self, run: _Run, block: BlockOrder, report: RebuiltBlock, lease: Lease) -> None:
+    async def _rebuild_block(self, run: _Run, block: BlockOrder, report: RebuiltBlock, lease: Lease) -> None:
         try:
-            if all(at.device in run.full for at in block.make):
+            if all(target.device in run.full for target in block.make):
                 report.refusal = run.full[block.make[0].device]
                 return
-            async with self._memory.holding(_memory_of(block), deadline=run.deadline, line=run.purpose):
-                made = await self._copy(run, block, report) or await self._decode(run, block, report)
-                await run_all([self._put(run, block, report, *each) for each in zip(block.make, made, strict=True)])
+            async with self._memory.holding(_estimate_memory(block), deadline=run.deadline, line=run.purpose):
+                contents = await self._copy(run, block, report) or await self._decode(run, block, report)
+                await run_all([self._put(run, block, report, *pair) for pair in zip(block.make, contents, strict=True)])
         except InvariantViolation:
             raise
         except DwError as error:
@@ -146,34 +147,39 @@ class Rebuilder:
         finally:
             lease.give()
 
-    async def _copy(self, run: _Run, block: BlockOrder, report: RebuiltBlock) -> list[_Made] | None:
-        """Fetch the ordered fragments as they are. Returns None when one of them cannot be had."""
+    async def _copy(self, run: _Run, block: BlockOrder, report: RebuiltBlock) -> list[_FragmentData] | None:
+        """Fetches existing copies of the requested fragments. Returns None if any is unavailable."""
         row = block.owned.stored
         places, length = locations(self._topology, row), parse_scheme(row.profile).fragment_length(row.length)
-        indexes = [at.index for at in block.make]
+        indexes = [target.index for target in block.make]
         if not all(index in places and index not in report.unread and self.answers(places[index]) for index in indexes):
             return None
-        made: list[_Made] = []
+        contents: list[_FragmentData] = []
         for index in indexes:
             key = FragmentKey(row.block, index)
             try:
-                got = await self._fragments.get(
+                fetched = await self._fragments.get(
                     places[index], key, offset=0, length=length, deadline=run.deadline, purpose=run.purpose
                 )
             except (NotFound, Corrupt):
-                got = None
+                fetched = None
             except DwError:
                 return None
-            if got is None or mismatch(got.head, row) or got.head.key != key or len(got.content) != length:
+            if (
+                fetched is None
+                or mismatch(fetched.head, row)
+                or fetched.head.key != key
+                or len(fetched.content) != length
+            ):
                 report.unread += (index,)
                 return None
             report.read += (FragmentAt(index=index, device=places[index]),)
             report.read_bytes += length
-            made.append((got.content, got.head.pages))
-        return made
+            contents.append((fetched.content, fetched.head.pages))
+        return contents
 
-    async def _decode(self, run: _Run, block: BlockOrder, report: RebuiltBlock) -> list[_Made]:
-        """Read the whole block, which verifies it against its checksum, and compute the ordered fragments alone."""
+    async def _decode(self, run: _Run, block: BlockOrder, report: RebuiltBlock) -> list[_FragmentData]:
+        """Reads and verifies the whole block, then computes only the requested fragments."""
         row = block.owned.stored
         if report.unread:
             row = replace(row, missing=tuple(sorted({*row.missing, *report.unread})))
@@ -185,10 +191,14 @@ class Rebuilder:
         report.decoded = True
         report.read_bytes += profile.data * size
         report.read += tuple(FragmentAt(index=i, device=device) for i, device in places.items() if i < profile.data)
-        columns = {index: _column(views, index * size, size) for index in range(profile.data)}
-        return [(each, page_checksums(each)) for each in rebuild(profile, columns, [at.index for at in block.make])]
+        columns = {index: _slice_column(views, index * size, size) for index in range(profile.data)}
+        return [
+            (data, page_checksums(data)) for data in rebuild(profile, columns, [target.index for target in block.make])
+        ]
 
-    async def _put(self, run: _Run, block: BlockOrder, report: RebuiltBlock, at: FragmentAt, made: _Made) -> None:
+    async def _put(
+        self, run: _Run, block: BlockOrder, report: RebuiltBlock, at: FragmentAt, made: _FragmentData
+    ) -> None:
         row, (content, pages) = block.owned.stored, made
         key = FragmentKey(row.block, at.index)
         head = encode_head(
@@ -215,34 +225,34 @@ class Rebuilder:
             report.written += (at,)
 
     async def _verify(self, begun: Sequence[tuple[BlockOrder, RebuiltBlock]], deadline: float) -> None:
-        """Read back what was written, with one call a device."""
+        """Reads back the written fragments, with one call per device."""
         written: dict[DeviceId, dict[FragmentKey, RebuiltBlock]] = {}
         for block, report in begun:
-            for at in report.written:
-                written.setdefault(at.device, {})[FragmentKey(block.owned.stored.block, at.index)] = report
+            for target in report.written:
+                written.setdefault(target.device, {})[FragmentKey(block.owned.stored.block, target.index)] = report
 
         async def read_back(device: DeviceId, reports: Mapping[FragmentKey, RebuiltBlock]) -> None:
-            why: DwError = Corrupt(
+            failure: DwError = Corrupt(
                 "blocks.copy_unsound", f"cannot read back the copy just written to device {hex_id(device)}"
             )
             try:
                 held = await self._fragments.held(device, [k.block for k in reports], verify=True, deadline=deadline)
             except DwError as error:
-                held, why = (), error
+                held, failure = (), error
             for key in reports.keys() - {fragment.key for fragment in held if fragment.sound}:
-                reports[key].failure = wire.encode(why)
+                reports[key].failure = wire.encode(failure)
 
-        await run_all([read_back(*each) for each in written.items()])
+        await run_all([read_back(*entry) for entry in written.items()])
 
 
-def _well_formed(block: BlockOrder) -> bool:
+def _is_well_formed(block: BlockOrder) -> bool:
     row = block.owned.stored
-    indexes = {at.index for at in block.make if 0 <= at.index < parse_scheme(row.profile).fragments}
+    indexes = {target.index for target in block.make if 0 <= target.index < parse_scheme(row.profile).fragments}
     return 0 < len(indexes) == len(block.make) and 0 < row.length <= PACKED_BLOCK_BYTES_MAX
 
 
-def _memory_of(block: BlockOrder) -> int:
-    """Count the bytes of the fragments read and of those made. A copy is written from the buffer it was read into."""
+def _estimate_memory(block: BlockOrder) -> int:
+    """Returns the memory needed for the fragments read and rebuilt. A replica reuses its read buffer."""
     profile = parse_scheme(block.owned.stored.profile)
     read = 0 if profile.kind is Kind.COPIES else profile.data
     return (read + len(block.make)) * profile.fragment_length(block.owned.stored.length)
@@ -252,7 +262,7 @@ def _owner(block: BlockOrder) -> Owner:
     return Owner(bucket=block.owned.bucket, key=block.owned.key)
 
 
-def _column(views: Sequence[memoryview], start: int, size: int) -> Buffer:
+def _slice_column(views: Sequence[memoryview], start: int, size: int) -> Buffer:
     """Return `size` bytes of a block from `start`, padded with zeros. Nothing is copied where one view has them all."""
     parts = []
     for view in views:

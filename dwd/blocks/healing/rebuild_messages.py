@@ -20,7 +20,7 @@ class FragmentAt:
 
 @frozen
 class BlockOrder:
-    """Names the fragments to `make` of one block. Those in `unread` are known to be gone or wrong."""
+    """Requests the fragments of one block that are listed in `make`. Those in `unread` are missing or corrupt."""
 
     owned: OwnedBlock
     make: tuple[FragmentAt, ...]
@@ -29,7 +29,7 @@ class BlockOrder:
 
 @frozen
 class RebuildOrder:
-    """`layout_epoch` names the layout that the leader planned by. Blocks are `urgent` when they are exposed."""
+    """A rebuild request planned with `layout_epoch`. It is `urgent` if one more loss makes a block unreadable."""
 
     blocks: tuple[BlockOrder, ...]
     layout_epoch: LayoutEpoch
@@ -38,7 +38,7 @@ class RebuildOrder:
 
 @dataclass(slots=True, kw_only=True)
 class RebuiltBlock:
-    """Tells what became of one block. Errors are encoded by `dwd.base.wire`, and empty where there was none."""
+    """The result for one block. Error fields are encoded by `dwd.base.wire`, and are empty on success."""
 
     read: tuple[FragmentAt, ...] = ()
     written: tuple[FragmentAt, ...] = ()
@@ -47,9 +47,9 @@ class RebuiltBlock:
     read_bytes: int = 0
     decoded: bool = False
     refusal: bytes = b""
-    """Says why a device did not take its fragment. Another device may."""
+    """The error with which a device rejected its fragment. Another device may accept it."""
     failure: bytes = b""
-    """Says why the block could not be read, or a fragment not be read back."""
+    """The error from reading the block or from verifying a written fragment."""
 
 
 @frozen
@@ -60,7 +60,7 @@ class RebuildReport:
 
 
 class NodeRebuilder(Protocol):
-    """Carries out the orders to this node, as `Rebuilder` does."""
+    """Executes rebuild requests on this node. `Rebuilder` implements it."""
 
     def answers(self, device: DeviceId) -> bool: ...
 
@@ -71,7 +71,8 @@ class Rebuilds(Protocol):
     """Reaches the `Rebuilder` of other nodes."""
 
     async def rebuild(self, node: NodeId, order: RebuildOrder, *, deadline: float) -> RebuildReport:
-        """Has the node carry out the order. Raises Unavailable and DeadlineExceeded when it does not answer. Any
-        other DwError means that it declines, as a node of an earlier release does with VersionRefused.
+        """Sends the request to a node. Raises Unavailable or DeadlineExceeded if the node does not respond.
+
+        Any other DwError is a rejection, such as VersionRefused from an earlier release.
         """
         ...

@@ -1,4 +1,4 @@
-"""Decides whether all that some devices held can be rebuilt from the others.
+"""Decides whether all data on a set of devices can be rebuilt from the other devices.
 
 Usually the layouts and the stored profiles prove it. A shard's rows are scanned only if some partition could have a
 block that cannot be rebuilt.
@@ -31,7 +31,7 @@ _NO_BLOCK = BlockId(bytes(BLOCK_ID_BYTES))
 
 
 class RebuildChecker:
-    """Runs checks against the devices that answer now. While no device changes, it repeats a failed check rarely."""
+    """Runs checks against the devices that respond. A failed check is retried with backoff until a device changes."""
 
     def __init__(self, *, shards: Shards, topology: Topology, recount: Recount, clock: Clock) -> None:
         self._shards, self._topology, self._recount, self._clock = shards, topology, recount, clock
@@ -40,7 +40,7 @@ class RebuildChecker:
         """When each check failed last, and the pause before the next one."""
 
     async def can_rebuild(self, absent: Set[DeviceId]) -> bool:
-        """Raises what `RebuildCheck.passes` raises."""
+        """Returns whether the data on the `absent` devices can be rebuilt. Raises what `RebuildCheck.passes` raises."""
         devices, now = dict(self._topology.devices()), self._clock.monotonic()
         if devices != self._devices:
             self._devices, self._failed = devices, {}
@@ -71,7 +71,7 @@ class RebuildCheck:
     deadline: float
 
     async def passes(self) -> bool:
-        """Raises Unavailable or DeadlineExceeded if a shard cannot tell."""
+        """Returns whether every block can be rebuilt. Raises Unavailable or DeadlineExceeded if a shard cannot tell."""
         for group in self.shards.shards():
             counts = await self.shards.counts(group, deadline=self.deadline)
             answer = await self.shards.read_group(group, GetHoldings(bucket=EVERY_BUCKET), deadline=self.deadline)
@@ -115,7 +115,7 @@ class RebuildCheck:
             after = rows[-1].block
 
     def _is_row_lost(self, row: StoredBlock) -> bool:
-        """A fragment that is marked missing is no source, but an absent device may still have it."""
+        """Returns whether the block would be lost. A missing fragment is no source, but may be on an absent device."""
         homes = locations(self.topology, replace(row, missing=()))
         maybe_held = [homes[index] for index in row.missing if homes.get(index) in self.absent]
         return self._is_lost(row.profile, [*locations(self.topology, row).values(), *maybe_held])

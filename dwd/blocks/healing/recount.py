@@ -1,4 +1,4 @@
-"""What the devices really hold of given blocks: asked of them, not taken from rows or reports."""
+"""Queries devices for the fragments that they actually hold, without trusting rows or reports."""
 
 from __future__ import annotations
 
@@ -22,27 +22,27 @@ ASK_SECONDS = 10.0
 class FragmentState(Enum):
     SOUND = "sound"
     BAD = "bad"
-    """There, but a page fails its checksum."""
+    """The fragment exists, but a page fails its checksum."""
     MISSING = "missing"
     AWAY = "away"
-    """Its device does not answer; nobody can say."""
+    """The state is unknown because the device does not respond."""
 
 
 @frozen
 class BlockState:
-    """`fragments[i]`: device and state of fragment i; device None: it is nowhere."""
+    """`fragments[i]` holds the device and state of fragment i. The device is None if the row marks it missing."""
 
     stored: StoredBlock
     fragments: tuple[tuple[DeviceId | None, FragmentState], ...]
 
     @property
     def redundant(self) -> bool:
-        """Every fragment is where the row says and sound, and none is on a substitute."""
+        """Whether every fragment is intact and on its assigned device, with none on a substitute."""
         return not self.stored.needs_repair and all(s is FragmentState.SOUND for _, s in self.fragments)
 
     @property
     def losses_left(self) -> int:
-        """How many more fragments may be lost; negative: not readable now."""
+        """How many more fragments may be lost. It is negative if the block is unreadable."""
         sound = sum(state is FragmentState.SOUND for _, state in self.fragments)
         return sound - parse_scheme(self.stored.profile).data
 
@@ -52,36 +52,36 @@ class Recount:
         self._topology, self._fragments, self._clock = topology, fragments, clock
 
     async def recount(self, rows: Sequence[StoredBlock], *, verify: bool, deadline: float) -> list[BlockState]:
-        """The state of each block, in order. Raises Unavailable for layouts unknown here."""
-        where = [locations(self._topology, row) for row in rows]
-        asked: dict[DeviceId, list[BlockId]] = {}
-        for row, places in zip(rows, where, strict=True):
+        """Returns the state of each block, in order. Raises Unavailable if this node lacks a layout."""
+        row_places = [locations(self._topology, row) for row in rows]
+        expected: dict[DeviceId, list[BlockId]] = {}
+        for row, places in zip(rows, row_places, strict=True):
             for device in set(places.values()):
-                asked.setdefault(device, []).append(row.block)
-        held = await self.ask(asked, verify=verify, deadline=deadline)
-        return [_state(row, places, held) for row, places in zip(rows, where, strict=True)]
+                expected.setdefault(device, []).append(row.block)
+        held = await self.ask(expected, verify=verify, deadline=deadline)
+        return [_build_block_state(row, places, held) for row, places in zip(rows, row_places, strict=True)]
 
     async def ask(
         self, asked: Mapping[DeviceId, Sequence[BlockId]], *, verify: bool, deadline: float
     ) -> dict[DeviceId, dict[tuple[BlockId, int], HeldFragment] | None]:
-        """What each device holds of the blocks it is asked for; None: it does not answer."""
+        """Returns the fragments that each device holds of the given blocks, or None for an unresponsive device."""
 
-        async def one(device: DeviceId) -> dict[tuple[BlockId, int], HeldFragment]:
-            found: dict[tuple[BlockId, int], HeldFragment] = {}
-            for at in range(0, len(asked[device]), BLOCKS_ASKED_MAX):
-                piece = asked[device][at : at + BLOCKS_ASKED_MAX]
+        async def query_device(device: DeviceId) -> dict[tuple[BlockId, int], HeldFragment]:
+            held: dict[tuple[BlockId, int], HeldFragment] = {}
+            for start in range(0, len(asked[device]), BLOCKS_ASKED_MAX):
+                batch = asked[device][start : start + BLOCKS_ASKED_MAX]
                 until = min(deadline, self._clock.monotonic() + ASK_SECONDS) if not verify else deadline
-                for fragment in await self._fragments.held(device, piece, verify=verify, deadline=until):
-                    found[fragment.key.block, fragment.key.index] = fragment
-            return found
+                for fragment in await self._fragments.held(device, batch, verify=verify, deadline=until):
+                    held[fragment.key.block, fragment.key.index] = fragment
+            return held
 
         views = self._topology.devices()
         up = [device for device in asked if device in views and views[device].health is DeviceHealth.UP]
-        answers = await fan_out(up, one, at_once=ASKS_AT_ONCE)
+        answers = await fan_out(up, query_device, at_once=ASKS_AT_ONCE)
         return {device: answers.get(device) for device in asked}
 
 
-def _state(
+def _build_block_state(
     row: StoredBlock,
     places: Mapping[int, DeviceId],
     held: Mapping[DeviceId, Mapping[tuple[BlockId, int], HeldFragment] | None],
@@ -96,7 +96,7 @@ def _state(
         if answer is None:
             fragments.append((device, FragmentState.AWAY))
             continue
-        found = answer.get((row.block, index))
-        state = FragmentState.MISSING if found is None else FragmentState.SOUND
-        fragments.append((device, FragmentState.BAD if found is not None and found.sound is False else state))
+        fragment = answer.get((row.block, index))
+        state = FragmentState.MISSING if fragment is None else FragmentState.SOUND
+        fragments.append((device, FragmentState.BAD if fragment is not None and fragment.sound is False else state))
     return BlockState(stored=row, fragments=tuple(fragments))

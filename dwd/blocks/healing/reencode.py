@@ -34,7 +34,7 @@ from dwd.runtime.observability import metrics
 from dwd.runtime.observability.metrics import Audience
 
 Commit = Callable[[StoredBlock, StoredBlock], Awaitable[None]]
-"""Has metadata put the second block in the first one's place, as `BlockCatalogue.replace_block`."""
+"""Replaces the first block with the second in metadata, like `BlockCatalogue.replace_block`."""
 
 _REENCODED = metrics.counter(
     "dwd.blocks.reencoded",
@@ -49,9 +49,9 @@ def target_profile(
     store: ErasureBlockStore, owned: OwnedBlock, bucket: Policy, topology: ClusterTopology
 ) -> tuple[Profile, str]:
     """Returns the profile to use now under the bucket's policy, and the desired scheme to record in the row."""
-    depot = class_remote_tier(owned.storage_class, topology)
-    if depot:
-        return parse_scheme(depot), ""
+    remote_tier = class_remote_tier(owned.storage_class, topology)
+    if remote_tier:
+        return parse_scheme(remote_tier), ""
     return store.effective(class_policy(owned.storage_class, bucket, topology), owned.stored.length)
 
 
@@ -62,7 +62,7 @@ class ReencodeResult(Enum):
 
 
 class Reencoder:
-    """Stateless; any node may do it for any block."""
+    """Re-encodes blocks. It has no state, so any node can process any block."""
 
     def __init__(self, store: ErasureBlockStore) -> None:
         self._store = store
@@ -70,8 +70,10 @@ class Reencoder:
     async def reencode(
         self, owned: OwnedBlock, scheme: Profile, commit: Commit, *, wanted: str = "", deadline: float
     ) -> ReencodeResult:
-        """Store the block under `scheme`, its row saying that it should be `wanted`. Raises what reading and writing a
-        block raise, LeaseLost, and what `commit` raises but for a block that is not there or not the same any more.
+        """Re-encodes the block with `scheme`, and records `wanted` as the desired profile in its row.
+
+        Returns GONE if the block was deleted or changed meanwhile. Raises LeaseLost, read and write errors, and any
+        other error from `commit`.
         """
         old, owner = owned.stored, Owner(bucket=owned.bucket, key=owned.key)
         budget, is_recall = self._store.background, is_remote_tier(old.profile)
@@ -117,12 +119,16 @@ class Reencoder:
     async def upgrade(
         self, catalogue: BlockCatalogue, group: GroupId, owned: OwnedBlock, *, deadline: float
     ) -> ReencodeResult | None:
-        """Store a block as its row says it should be, if there are devices for that now, or as what stands in for that
-        where the layout has become too small for what it is; None: neither. Raises as `reencode`.
+        """Re-encodes a block with its desired profile, if enough devices are now available.
+
+        Uses a fallback profile if the layout has become too small for the current one. Returns None if neither applies.
+        Raises the same errors as `reencode`.
         """
         old = owned.stored
         if old.wanted == old.profile:
-            return await _unless_gone(catalogue.update_block(group, old, replace(old, wanted=""), deadline=deadline))
+            return await _apply_unless_gone(
+                catalogue.update_block(group, old, replace(old, wanted=""), deadline=deadline)
+            )
         scheme = self._store.better(old, owned.bucket)
         if scheme is None:
             return None
@@ -136,7 +142,7 @@ class Reencoder:
         )
 
 
-async def _unless_gone(change: Awaitable[None]) -> ReencodeResult:
+async def _apply_unless_gone(change: Awaitable[None]) -> ReencodeResult:
     try:
         await change
     except (NotFound, Conflict):

@@ -1,4 +1,4 @@
-"""Makes blocks whole again, and moves them to where the newest layout wants them: one procedure for both.
+"""Restores the redundancy of blocks and moves them to the newest layout, with one procedure for both.
 
 The shard's leader plans where each fragment goes, and orders it from the node that is to hold it
 (`dwd.blocks.healing.rebuild`). Fragments are written and read back before the row names them, the row changes by
@@ -56,14 +56,14 @@ from dwd.runtime.concurrency import run_all
 DEAD_AFTER_MS = 600_000
 DELETE_SECONDS = 10.0
 ORDER_SHARE = 0.5
-"""An order gets this share of the time that is left, so that another node can be tried and the rows be changed."""
+"""A rebuild request gets this share of the remaining time. The rest is for trying another node and updating rows."""
 
 _log = structlog.get_logger("dwd.blocks")
 
 
 @frozen
 class _Plan:
-    """`final[i]`: where fragment i will be, None: nowhere. `make`: those to be written there."""
+    """`final[i]` is the planned device of fragment i, or None. `make` lists the fragments that must be written."""
 
     final: tuple[DeviceId | None, ...]
     make: tuple[int, ...]
@@ -74,7 +74,7 @@ class _Plan:
 
 @frozen
 class _Batch:
-    """What the blocks of one repair share. No fragment was written for them before `began`."""
+    """The state shared by the blocks of one repair. All their new fragments are written after `began`."""
 
     group: GroupId
     layout: Layout
@@ -85,7 +85,7 @@ class _Batch:
 
 @dataclass(slots=True, kw_only=True)
 class _Work:
-    """One block under repair, and which devices would not take it: each is asked once."""
+    """The state of one block under repair. A device that refused a fragment is not tried again."""
 
     owned: OwnedBlock
     layout: Layout
@@ -96,30 +96,30 @@ class _Work:
     refused: set[DeviceId] = field(default_factory=set)
     refusal: DwError | None = None
     unread: set[int] = field(default_factory=set)
-    """Fragments that could not be had from where the row says."""
+    """The fragments that could not be read from their recorded locations."""
     here: bool = False
-    """The target cannot make the fragments, so this node makes them and sends them there."""
+    """True if the target node failed to rebuild the fragments, so this node rebuilds and sends them."""
 
     @property
     def row(self) -> StoredBlock:
         return self.owned.stored
 
     def take(self, order: BlockOrder, report: RebuiltBlock) -> None:
-        """Enter a report that tells of no failure."""
-        account = self.account
-        account.decoded |= report.decoded
-        account.read.update((at.index, at.device) for at in report.read)
-        account.read_bytes += report.read_bytes
-        account.written.update((at.index, at.device) for at in report.written)
-        account.written_bytes += len(report.written) * parse_scheme(self.row.profile).fragment_length(self.row.length)
+        """Adds a report without a failure to the block's result."""
+        result = self.account
+        result.decoded |= report.decoded
+        result.read.update((fragment.index, fragment.device) for fragment in report.read)
+        result.read_bytes += report.read_bytes
+        result.written.update((fragment.index, fragment.device) for fragment in report.written)
+        result.written_bytes += len(report.written) * parse_scheme(self.row.profile).fragment_length(self.row.length)
         self.unread.update(report.unread)
-        self.refused.update(at.device for at in order.make if at not in report.written)
+        self.refused.update(fragment.device for fragment in order.make if fragment not in report.written)
         if report.refusal and self.refusal is None:
             self.refusal = wire.decode(report.refusal)
 
 
 class Repairer:
-    """Leads repairs. `rebuilder` makes fragments on this node, and `others` reaches those of the other nodes."""
+    """Coordinates repairs. `rebuilder` rebuilds fragments on this node, and `others` does so on other nodes."""
 
     def __init__(
         self,
@@ -135,14 +135,14 @@ class Repairer:
         converter: Converter | None = None,
     ) -> None:
         self._topology, self._fragments, self._converter = topology, fragments, converter
-        self._rebuilder, self._others, self._anew = rebuilder, others, anew
+        self._rebuilder, self._others, self._reencoder = rebuilder, others, anew
         self._catalogue, self._clock, self._dead_after_ms = catalogue, clock, dead_after_ms
         self._recount = Recount(topology=topology, fragments=fragments, clock=clock)
 
     async def repair(
         self, group: GroupId, blocks: Sequence[OwnedBlock], *, deadline: float, urgent: bool = False
     ) -> list[RepairResult]:
-        """Repair up to ORDER_BLOCKS_MAX blocks, and tell what became of each. Raises Unavailable without a layout."""
+        """Repairs up to ORDER_BLOCKS_MAX blocks and returns a result for each. Raises Unavailable without a layout."""
         converted: dict[BlockId, RepairResult] = {}
         if self._converter is not None:
             converted = await self._converter.convert(group, blocks, deadline=deadline, urgent=urgent)
@@ -163,48 +163,49 @@ class Repairer:
     ) -> list[RepairResult]:
         """Brings each block to the profile that its row names, on the newest layout."""
         layout, now_ms = self._topology.layout(), self._clock.unix_ms()
-        world = cluster_state_of(layout.epoch, self._topology.devices(), now_ms, self._dead_after_ms)
-        world = world.for_exposed_blocks() if urgent else world
+        state = cluster_state_of(layout.epoch, self._topology.devices(), now_ms, self._dead_after_ms)
+        state = state.for_exposed_blocks() if urgent else state
         batch = _Batch(group=group, layout=layout, urgent=urgent, began=stamp_of(now_ms), deadline=deadline)
-        accounts, works = [RepairResult() for _ in blocks], []
-        for owned, account in zip(blocks, accounts, strict=True):
+        results, works = [RepairResult() for _ in blocks], []
+        for owned, result in zip(blocks, results, strict=True):
             try:
-                upgraded = await self._anew.upgrade(self._catalogue, group, owned, deadline=deadline)
+                upgraded = await self._reencoder.upgrade(self._catalogue, group, owned, deadline=deadline)
                 if upgraded is not None:
-                    account.decoded = upgraded is ReencodeResult.STORED
-                    account.outcome = Outcome.WHOLE if account.decoded else Outcome.GONE
+                    result.decoded = upgraded is ReencodeResult.STORED
+                    result.outcome = Outcome.WHOLE if result.decoded else Outcome.GONE
                     continue
                 places = locations(self._topology, owned.stored)
             except DwError as error:
-                account.fail(error)
+                result.fail(error)
                 continue
             target = layout.places(owned.stored.block, parse_scheme(owned.stored.profile).fragments)
-            works.append(_Work(owned=owned, layout=layout, world=world, places=places, target=target, account=account))
+            works.append(_Work(owned=owned, layout=layout, world=state, places=places, target=target, account=result))
         await self._advance(batch, works)
-        return accounts
+        return results
 
     async def _advance(self, batch: _Batch, works: Sequence[_Work]) -> None:
-        """Commit the blocks that have all their fragments, and order what the others lack, device by device."""
+        """Commits the blocks that have all their fragments, and sends one rebuild request per device for the rest."""
         ready: list[tuple[_Work, _Plan]] = []
         orders: dict[tuple[NodeId, DeviceId], list[tuple[_Work, BlockOrder]]] = {}
         for work in works:
             plan = self._plan(work)
             make = tuple(FragmentAt(index=i, device=d) for i, d in plan.wanted() if (i, d) not in work.account.written)
             if make:
-                target = maker_of(work.row, [at.device for at in make])
+                target = maker_of(work.row, [fragment.device for fragment in make])
                 node = self._topology.local_node if work.here else self._topology.devices()[target].node
                 order = BlockOrder(owned=work.owned, make=make, unread=tuple(sorted(work.unread)))
                 orders.setdefault((node, target), []).append((work, order))
             else:
                 ready.append((work, plan))
-        steps = [self._order(batch, node, ordered) for (node, _), ordered in orders.items()]
+        steps = [self._rebuild_on(batch, node, ordered) for (node, _), ordered in orders.items()]
         await run_all([*steps, self._commit(batch, ready)] if ready else steps)
 
-    async def _order(self, batch: _Batch, node: NodeId, ordered: Sequence[tuple[_Work, BlockOrder]]) -> None:
-        """Have a node make fragments, and go on with the blocks. Each pass writes a fragment, gives up a device or
-        takes the block over, so the passes end.
+    async def _rebuild_on(self, batch: _Batch, node: NodeId, ordered: Sequence[tuple[_Work, BlockOrder]]) -> None:
+        """Asks a node to rebuild fragments, then calls `_advance` again.
+
+        The recursion ends because each round writes a fragment, excludes a device, or moves the work to this node.
         """
-        again = []
+        pending = []
         for (work, order), report in zip(ordered, await self._ask(batch, node, [o for _, o in ordered]), strict=True):
             if report is None:
                 work.account.outcome = Outcome.LATER
@@ -217,12 +218,13 @@ class Repairer:
                 continue
             else:
                 work.here = True
-            again.append(work)
-        await self._advance(batch, again)
+            pending.append(work)
+        await self._advance(batch, pending)
 
     async def _ask(self, batch: _Batch, node: NodeId, blocks: Sequence[BlockOrder]) -> list[RebuiltBlock | None]:
-        """Return a report for each block, or None where it was not begun. A node's silence counts as its device's
-        refusal, unless the block has other targets that are not to blame.
+        """Sends a rebuild request, and returns a report for each block, or None if it was not started.
+
+        An unresponsive node counts as a refusal by its device, unless the block also has other target devices.
         """
         order = RebuildOrder(blocks=tuple(blocks), layout_epoch=batch.layout.epoch, urgent=batch.urgent)
         now = self._clock.monotonic()
@@ -234,25 +236,25 @@ class Repairer:
                 report = await self._others.rebuild(node, order, deadline=deadline)
         except DwError as error:
             _log.info("rebuild request failed", peer=hex_id(node), error=str(error))
-            why, silent = wire.encode(error), isinstance(error, (Unavailable, DeadlineExceeded))
-            refused, failed = RebuiltBlock(refusal=why), RebuiltBlock(failure=why)
-            return [refused if silent and len(block.make) == 1 else failed for block in blocks]
+            encoded_error, unresponsive = wire.encode(error), isinstance(error, (Unavailable, DeadlineExceeded))
+            refused, failed = RebuiltBlock(refusal=encoded_error), RebuiltBlock(failure=encoded_error)
+            return [refused if unresponsive and len(block.make) == 1 else failed for block in blocks]
         return [*report.blocks, *[None] * (len(blocks) - len(report.blocks))]
 
     async def _commit(self, batch: _Batch, ready: Sequence[tuple[_Work, _Plan]]) -> None:
-        """Change the rows, then delete the copies that they gave up."""
+        """Updates the rows, then deletes the copies that they no longer reference."""
         changed, updates = [], []
         for work, plan in ready:
-            new = _row(work.row, plan, work.target, batch.layout.epoch)
+            new = _build_row(work.row, plan, work.target, batch.layout.epoch)
             if new != work.row:
                 changed.append((work, plan))
                 updates.append(UpdateBlock(old=work.row, new=new, made=batch.began if work.account.written else NEVER))
             elif work.refusal is not None and not work.account.written:
                 work.account.fail(work.refusal)
             else:
-                short = new.not_as_wanted or not work.world.dead.isdisjoint(work.places.values())
-                work.account.outcome = Outcome.WAITING if short else Outcome.WHOLE
-        left = await self._left(changed, batch.deadline)
+                degraded = new.not_as_wanted or not work.world.dead.isdisjoint(work.places.values())
+                work.account.outcome = Outcome.WAITING if degraded else Outcome.WHOLE
+        old_copies = await self._left(changed, batch.deadline)
         errors = await update_rows(self._catalogue, batch.group, updates, deadline=batch.deadline)
         swapped: set[BlockId] = set()
         deleted: dict[DeviceId, list[FragmentKey]] = {}
@@ -260,7 +262,7 @@ class Repairer:
             if error is None:
                 swapped.add(work.row.block)
                 work.account.outcome = Outcome.BETTER if update.new.not_as_wanted else Outcome.WHOLE
-            elif isinstance(error, NotFound):  # its id never comes back: so goes what was written for it
+            elif isinstance(error, NotFound):  # block ids are never reused, so the new fragments can be deleted
                 work.account.outcome = Outcome.GONE
                 for index, device in work.account.written:
                     deleted.setdefault(device, []).append(FragmentKey(work.row.block, index))
@@ -268,55 +270,62 @@ class Repairer:
                 work.account.outcome = Outcome.GONE
             else:
                 work.account.fail(error)
-        await self._forget({device: [c for c in copies if c.key.block in swapped] for device, copies in left.items()})
-        await run_all([delete_all(self._fragments, self._clock, *each) for each in deleted.items()])
+        await self._forget(
+            {device: [c for c in copies if c.key.block in swapped] for device, copies in old_copies.items()}
+        )
+        await run_all([delete_all(self._fragments, self._clock, *entry) for entry in deleted.items()])
 
     def _plan(self, work: _Work) -> _Plan:
-        """Where each fragment will be: no two on one device, bar those that lie so already and can go nowhere else."""
+        """Assigns each fragment a device. Two share a device only if they already do and have nowhere else to go."""
         fragments = range(len(work.target))
         final: list[DeviceId | None] = [None] * len(work.target)
         make: list[int] = []
         for index in fragments:
-            if work.places.get(index) == work.target[index] not in final and self._there(index, work):
+            if work.places.get(index) == work.target[index] not in final and self._is_present(index, work):
                 final[index] = work.target[index]
-        for index in fragments:  # what can only stay
-            if final[index] is None and not self._takes(work.target[index], work):
-                self._stay(index, work, final)
+        for index in fragments:  # fragments whose assigned device accepts no writes
+            if final[index] is None and not self._can_write(work.target[index], work):
+                self._keep_in_place(index, work, final)
         for index in fragments:
             home = work.target[index]
-            if final[index] is None and home not in final and self._takes(home, work):
+            if final[index] is None and home not in final and self._can_write(home, work):
                 final[index] = home
                 make.append(index)
         for index in fragments:
-            self._stay(index, work, final)
-        self._lend(work, final, make)
+            self._keep_in_place(index, work, final)
+        self._choose_substitutes(work, final, make)
         for index in fragments:
-            now = work.places.get(index)
-            if final[index] is None and self._may_return(now) and index not in work.unread:
-                final[index] = now  # no better place: what may come back is not given up
+            current = work.places.get(index)
+            if final[index] is None and self._may_return(current) and index not in work.unread:
+                final[index] = current  # there is no better device, and this one may come back
         return _Plan(final=tuple(final), make=tuple(make))
 
-    def _there(self, index: int, work: _Work) -> bool:
-        now = work.places.get(index)
-        known = now is not None and now in self._topology.devices()
-        return known and now not in work.world.dead and index not in work.unread
+    def _is_present(self, index: int, work: _Work) -> bool:
+        current = work.places.get(index)
+        known = current is not None and current in self._topology.devices()
+        return known and current not in work.world.dead and index not in work.unread
 
-    def _stay(self, index: int, work: _Work, final: list[DeviceId | None]) -> None:
-        """Leave the fragment where it is, if that is as good as any other place."""
-        now = work.places.get(index)
-        if final[index] is None and self._there(index, work) and now not in work.world.leaving and now not in final:
-            final[index] = now
+    def _keep_in_place(self, index: int, work: _Work, final: list[DeviceId | None]) -> None:
+        """Keeps the fragment on its current device, if that is usable and not assigned another fragment."""
+        holder = work.places.get(index)
+        if (
+            final[index] is None
+            and self._is_present(index, work)
+            and holder not in work.world.leaving
+            and holder not in final
+        ):
+            final[index] = holder
 
     def _may_return(self, device: DeviceId | None) -> bool:
         view = self._topology.devices().get(device) if device is not None else None
         return view is not None and view.health is not DeviceHealth.LOST
 
-    def _takes(self, device: DeviceId, work: _Work) -> bool:
+    def _can_write(self, device: DeviceId, work: _Work) -> bool:
         view = self._topology.devices().get(device)
         return view is not None and view.writable and self._rebuilder.answers(device) and device not in work.refused
 
-    def _lend(self, work: _Work, final: list[DeviceId | None], make: list[int]) -> None:
-        """Find places for fragments that are nowhere good and whose own device cannot take them."""
+    def _choose_substitutes(self, work: _Work, final: list[DeviceId | None], make: list[int]) -> None:
+        """Chooses substitute devices for the fragments that still have no device."""
         if None not in final:
             return
         devices = self._topology.devices()
@@ -325,37 +334,39 @@ class Repairer:
         domains = goal_domains(self._topology, self._topology.goal(work.owned.bucket))
         for index, place in enumerate(final):
             if place is None:
-                found = substitute(index, final, order, nodes, lambda one: self._takes(one, work), domains=domains)
-                if found is not None:
-                    final[index] = found
+                chosen = substitute(
+                    index, final, order, nodes, lambda device: self._can_write(device, work), domains=domains
+                )
+                if chosen is not None:
+                    final[index] = chosen
                     make.append(index)
 
     async def _left(self, changed: Sequence[tuple[_Work, _Plan]], deadline: float) -> dict[DeviceId, list[CopyKey]]:
-        """Return the copies that the new rows give up, as they are before the rows change."""
+        """Returns the copies that the new rows will no longer reference. It must run before the rows change."""
         leaving: dict[DeviceId, list[tuple[BlockId, int]]] = {}
         for work, plan in changed:
             for index, device in work.places.items():
                 if plan.final[index] not in {None, device}:
                     leaving.setdefault(device, []).append((work.row.block, index))
-        asked = {device: [block for block, _ in keys] for device, keys in leaving.items()}
-        held = await self._recount.ask(asked, verify=False, deadline=deadline)
+        blocks = {device: [block for block, _ in keys] for device, keys in leaving.items()}
+        held = await self._recount.ask(blocks, verify=False, deadline=deadline)
         return {
-            device: [CopyKey(found[key].key, found[key].copy) for key in keys if key in found]
+            device: [CopyKey(on_device[key].key, on_device[key].copy) for key in keys if key in on_device]
             for device, keys in leaving.items()
-            if (found := held.get(device))
+            if (on_device := held.get(device))
         }
 
     async def _forget(self, left: Mapping[DeviceId, list[CopyKey]]) -> None:
-        """Delete copies as far as their devices answer. What stays is a stray."""
+        """Deletes copies on a best-effort basis. The orphan sweep removes any that remain."""
 
-        async def forget(device: DeviceId, copies: list[CopyKey]) -> None:
+        async def delete(device: DeviceId, copies: list[CopyKey]) -> None:
             with suppress(DwError):
                 await self._fragments.delete_copies(device, copies, deadline=self._clock.monotonic() + DELETE_SECONDS)
 
-        await run_all([forget(device, copies) for device, copies in left.items() if copies])
+        await run_all([delete(device, copies) for device, copies in left.items() if copies])
 
 
-def _row(row: StoredBlock, plan: _Plan, target: tuple[DeviceId, ...], epoch: LayoutEpoch) -> StoredBlock:
+def _build_row(row: StoredBlock, plan: _Plan, target: tuple[DeviceId, ...], epoch: LayoutEpoch) -> StoredBlock:
     return replace(
         row,
         layout_epoch=epoch,
