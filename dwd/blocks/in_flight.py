@@ -15,7 +15,7 @@ A = TypeVar("A")
 
 
 class InFlight(Generic[Q, A]):
-    """`requests` holds each request until `ended` has returned it or it was dropped."""
+    """A set of concurrent requests. Each stays in `requests` until `ended` returns it or it is dropped."""
 
     __slots__ = ("_clock", "_ended", "_failed", "_for_all", "_tasks", "_waiter", "requests")
 
@@ -27,16 +27,16 @@ class InFlight(Generic[Q, A]):
         self._for_all = self._failed = False
 
     def begin(self, request: Q, ask: Callable[[], Awaitable[A]]) -> None:
-        """Calls `ask`. It costs a task only where it returns a coroutine. A refusal counts as its answer."""
+        """Starts a request, creating a task only if `ask` returns a coroutine. A DwError becomes its result."""
         answer: asyncio.Future[A]
         try:
-            asked = ask()
+            call = ask()
         except DwError as error:
-            asked = answer = asyncio.get_running_loop().create_future()
+            call = answer = asyncio.get_running_loop().create_future()
             answer.set_exception(error.with_traceback(None))  # this frame would close a cycle around the fragment
-        if not isinstance(asked, asyncio.Future):
-            asked = self._tasks.spawn(asked, name="fragment")  # type: ignore[arg-type]  # it is a coroutine
-        answer = asked
+        if not isinstance(call, asyncio.Future):
+            call = self._tasks.spawn(call, name="fragment")  # type: ignore[arg-type]  # it is a coroutine
+        answer = call
         self.requests[answer] = request
         if answer.done():
             self._note(answer)
@@ -46,7 +46,7 @@ class InFlight(Generic[Q, A]):
     async def wait(self, seconds: float, *, for_all: bool) -> None:
         """Wait at most `seconds` for a request to end. With `for_all`, wait until all have ended or one has failed."""
         self._for_all = for_all
-        if not self._enough():
+        if not self._should_wake():
             loop = asyncio.get_running_loop()
             self._waiter = loop.create_future()
             timer = loop.call_later(seconds, self._wake)
@@ -57,7 +57,7 @@ class InFlight(Generic[Q, A]):
         self._failed = False
 
     def ended(self) -> tuple[Q, asyncio.Future[A], float] | None:
-        """Takes the request that ended first, with its answer and the monotonic time at which that came."""
+        """Removes and returns the earliest finished request, with its future and monotonic completion time."""
         answer = next(iter(self._ended), None)
         return None if answer is None else (self.requests.pop(answer), answer, self._ended.pop(answer))
 
@@ -72,10 +72,10 @@ class InFlight(Generic[Q, A]):
         if answer in self.requests:
             self._ended[answer] = self._clock.monotonic()
             self._failed |= failed
-            if self._enough():
+            if self._should_wake():
                 self._wake()
 
-    def _enough(self) -> bool:
+    def _should_wake(self) -> bool:
         return self._failed or len(self._ended) >= (len(self.requests) if self._for_all else 1)
 
     def _wake(self) -> None:

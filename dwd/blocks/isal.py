@@ -1,4 +1,4 @@
-"""Erasure coding with ISA-L: parity and missing fragments computed from buffers where they lie.
+"""Computes parity and missing fragments with ISA-L, without copying the input buffers.
 
 ISA-L comes with pyeclib, whose own calls copy every byte twice, page in fresh memory and hold the interpreter lock
 (4 MiB as 4+2: 4.2 ms). Called directly the same routines take under 1 ms, read the caller's buffer, and release the
@@ -27,20 +27,20 @@ from dwd.runtime.files import Buffer
 from dwd.runtime.isal_library import load_isal
 
 _TABLE_BYTES = 32
-"""Expanded multiplication table ISA-L wants for one coefficient."""
+"""The size of ISA-L's expanded multiplication table for one coefficient."""
 _HEADER_BYTES = 80
-"""What liberasurecode puts in front of a fragment."""
+"""The size of the header that liberasurecode prepends to a fragment."""
 
 
 class FragmentMath(Protocol):
     """Linear algebra over fragments, all of the same length, given by index."""
 
     def parity(self, data: int, parity: int, fragments: Sequence[Buffer]) -> list[Buffer]:
-        """The `parity` fragments of the `data` fragments given in order."""
+        """Computes the `parity` parity fragments from the `data` data fragments, which must be in order."""
         ...
 
     def rebuild(self, data: int, parity: int, have: Mapping[int, Buffer], want: Sequence[int]) -> list[Buffer]:
-        """Fragments `want`, from at least `data` others."""
+        """Reconstructs the fragments in `want` from at least `data` others."""
         ...
 
 
@@ -54,11 +54,11 @@ class IsalMath:
 
     def parity(self, data: int, parity: int, fragments: Sequence[Buffer]) -> list[Buffer]:
         rows = tuple(range(data, data + parity))
-        return self._multiply(self._tables(data, parity, tuple(range(data)), rows), fragments, parity)
+        return self._multiply(self._build_tables(data, parity, tuple(range(data)), rows), fragments, parity)
 
     def rebuild(self, data: int, parity: int, have: Mapping[int, Buffer], want: Sequence[int]) -> list[Buffer]:
         sources = tuple(sorted(have)[:data])
-        tables = self._tables(data, parity, sources, tuple(want))
+        tables = self._build_tables(data, parity, sources, tuple(want))
         return self._multiply(tables, [have[i] for i in sources], len(want))
 
     def _multiply(self, tables: ctypes.Array[ctypes.c_char], sources: Sequence[Buffer], count: int) -> list[Buffer]:
@@ -66,53 +66,53 @@ class IsalMath:
         if any(len(s) != length for s in sources):
             raise InvariantViolation("fragments of different lengths")
         views = [memoryview(source) for source in sources]
-        made = [allocate_write_once(length) for _ in range(count)]
+        buffers = [allocate_write_once(length) for _ in range(count)]
         inputs = (ctypes.c_void_p * len(sources))(*map(address_of, views))
-        outputs = (ctypes.c_void_p * count)(*(address_of(target) for target, _ in made))
+        outputs = (ctypes.c_void_p * count)(*(address_of(target) for target, _ in buffers))
         if length:
             self._encode(length, len(sources), count, tables, inputs, outputs)
-        return [fragment for _, fragment in made]
+        return [fragment for _, fragment in buffers]
 
-    def _tables(
+    def _build_tables(
         self, data: int, parity: int, sources: tuple[int, ...], want: tuple[int, ...]
     ) -> ctypes.Array[ctypes.c_char]:
         if len(sources) != data or not want or max(*sources, *want) >= data + parity:
             raise InvariantViolation("impossible set of fragments", data=data, parity=parity, sources=len(sources))
-        return _tables(self._lib, data, parity, sources, want)
+        return _build_tables(self._lib, data, parity, sources, want)
 
 
 class PyeclibMath:
-    """The same code through pyeclib's public calls."""
+    """Computes the same erasure code through pyeclib's public API."""
 
     def parity(self, data: int, parity: int, fragments: Sequence[Buffer]) -> list[Buffer]:
         if not len(fragments[0]):
             return [b""] * parity
-        made = _driver(data, parity).encode(b"".join(fragments))
-        return [memoryview(fragment)[_HEADER_BYTES:] for fragment in made[data:]]
+        encoded = _get_driver(data, parity).encode(b"".join(fragments))
+        return [memoryview(fragment)[_HEADER_BYTES:] for fragment in encoded[data:]]
 
     def rebuild(self, data: int, parity: int, have: Mapping[int, Buffer], want: Sequence[int]) -> list[Buffer]:
         length = len(next(iter(have.values())))
         if not length:
             return [b""] * len(want)
-        headers = _headers(data, parity, length)
+        headers = _build_headers(data, parity, length)
         framed = [headers[i] + bytes(have[i]) for i in sorted(have)[:data]]
         ordered = sorted(want)
-        made = dict(zip(ordered, _driver(data, parity).reconstruct(framed, ordered), strict=True))
-        return [memoryview(made[index])[_HEADER_BYTES:] for index in want]
+        rebuilt = dict(zip(ordered, _get_driver(data, parity).reconstruct(framed, ordered), strict=True))
+        return [memoryview(rebuilt[index])[_HEADER_BYTES:] for index in want]
 
 
 @lru_cache(maxsize=1)
 def fragment_math() -> FragmentMath:
-    """The fastest one there is here."""
+    """Returns the fastest implementation available."""
     library = load_isal("ec_encode_data", "ec_init_tables", "gf_gen_cauchy1_matrix")
     return PyeclibMath() if library is None else IsalMath(library)
 
 
 @lru_cache(maxsize=4096)
-def _tables(
+def _build_tables(
     lib: ctypes.CDLL, data: int, parity: int, sources: tuple[int, ...], want: tuple[int, ...]
 ) -> ctypes.Array[ctypes.c_char]:
-    """ISA-L's expanded form of the matrix that makes fragments `want` out of `sources`."""
+    """Returns ISA-L's expanded tables for the matrix that computes the fragments `want` from `sources`."""
     total = data + parity
     generator = ctypes.create_string_buffer(total * data)
     lib.gf_gen_cauchy1_matrix(generator, total, data)
@@ -123,11 +123,11 @@ def _tables(
         raise InvariantViolation("a Cauchy matrix did not invert", data=data, parity=parity)
     matrix = bytearray()
     for fragment in want:
-        row, back = rows[fragment * data : (fragment + 1) * data], inverse.raw
+        row, inverted = rows[fragment * data : (fragment + 1) * data], inverse.raw
         for column in range(data):
             value = 0
             for i in range(data):
-                value ^= lib.gf_mul(ctypes.c_ubyte(row[i]), ctypes.c_ubyte(back[i * data + column])) & 0xFF
+                value ^= lib.gf_mul(ctypes.c_ubyte(row[i]), ctypes.c_ubyte(inverted[i * data + column])) & 0xFF
             matrix.append(value)
     tables = ctypes.create_string_buffer(_TABLE_BYTES * data * len(want))
     lib.ec_init_tables(data, len(want), bytes(matrix), tables)
@@ -135,14 +135,14 @@ def _tables(
 
 
 @lru_cache(maxsize=64)
-def _driver(data: int, parity: int) -> pyeclib.ec_iface.ECDriver:
+def _get_driver(data: int, parity: int) -> pyeclib.ec_iface.ECDriver:
     return pyeclib.ec_iface.ECDriver(ec_type="isa_l_rs_cauchy", k=data, m=parity)
 
 
 @lru_cache(maxsize=64)
-def _headers(data: int, parity: int, length: int) -> tuple[bytes, ...]:
-    """Headers of liberasurecode depend on shape and size only (checksums off): those of zeros serve all."""
-    return tuple(fragment[:_HEADER_BYTES] for fragment in _driver(data, parity).encode(bytes(length * data)))
+def _build_headers(data: int, parity: int, length: int) -> tuple[bytes, ...]:
+    """Returns liberasurecode's headers by encoding zeros. With checksums off, they do not depend on the data."""
+    return tuple(fragment[:_HEADER_BYTES] for fragment in _get_driver(data, parity).encode(bytes(length * data)))
 
 
 if sys.implementation.name != "cpython":

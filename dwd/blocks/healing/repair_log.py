@@ -59,9 +59,9 @@ _COLUMNS = (
 class RepairState(Enum):
     DONE = "done"
     PARKED = "parked"
-    """Nothing can be done for now, as while devices are away; it is tried again by itself."""
+    """The repair is deferred, for example while devices are down. It is retried automatically."""
     FAILED = "failed"
-    """Something went wrong; it is tried again by itself."""
+    """The repair failed with an error. It is retried automatically."""
 
 
 Fragment = tuple[int, DeviceId]
@@ -69,7 +69,7 @@ Fragment = tuple[int, DeviceId]
 
 @frozen
 class Entry:
-    """A repair that ended at `at_ms`, after the block waited `waited_ms`. `tries` counts failures, this one too."""
+    """A repair that ended at `at_ms`, after the block waited `waited_ms`. `tries` counts failures, including this."""
 
     at_ms: int
     block: BlockId
@@ -126,8 +126,8 @@ class RepairLog:
         return taken
 
     def flush(self, entries: Sequence[Entry], now_ms: int) -> None:
-        """Raises StorageFailed."""
-        with self._using():
+        """Writes the entries and prunes old ones. Raises StorageFailed."""
+        with self._transaction():
             for entry in entries:
                 if entry.state is not RepairState.DONE:
                     self._db.execute("DELETE FROM repairs WHERE block = ? AND state <> 'done'", (entry.block,))
@@ -135,7 +135,7 @@ class RepairLog:
                     self._db.execute("DELETE FROM repairs WHERE block = ? AND state = 'parked'", (entry.block,))
                 self._db.execute(
                     f"INSERT INTO repairs ({_COLUMNS}) VALUES (?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?)",
-                    _values(entry),
+                    _encode_entry(entry),
                 )
             if abs(now_ms - self._expired_ms) >= HOUR_MS:  # this reads every row
                 self._db.execute("DELETE FROM repairs WHERE at_ms < ?", (now_ms - AGE_MS_MAX,))
@@ -157,37 +157,37 @@ class RepairLog:
             conditions.append("substr(hex(block), 1, length(?)) = upper(?)")
             values += [wanted.block, wanted.block]
         limit = max(1, min(wanted.limit, LIMIT_MAX))
-        with self._using():
+        with self._transaction():
             rows: list[Any] = self._db.execute(
                 f"SELECT {_COLUMNS} FROM repairs WHERE {' AND '.join(conditions)} ORDER BY at_ms DESC, id DESC LIMIT ?",
                 [*values, limit],
             ).fetchall()
-        return [_entry(row) for row in rows]
+        return [_decode_entry(row) for row in rows]
 
     def close(self) -> None:
         with self._lock:
             self._db.close()
 
     @contextlib.contextmanager
-    def _using(self) -> Iterator[None]:
+    def _transaction(self) -> Iterator[None]:
         with self._lock:
             try:
                 with self._db:
                     yield
             except apsw.Error as error:
-                raise _translated(error, "the repair log") from error
+                raise _translate_error(error, "the repair log") from error
 
 
-def _translated(error: apsw.Error, what: str) -> DwError:
-    lacking = short_of(error)
-    if lacking is not None:
-        return shortage(lacking, "using the repair log")
+def _translate_error(error: apsw.Error, what: str) -> DwError:
+    resource = short_of(error)
+    if resource is not None:
+        return shortage(resource, "using the repair log")
     return StorageFailed("blocks.ledger", f"{what}: {error}")
 
 
 def _open(path: str, vfs: str) -> apsw.Connection:
     """Opens the log. An unreadable log is replaced by an empty one, because nothing depends on it."""
-    for again in (False, True):
+    for is_retry in (False, True):
         try:
             db = apsw.Connection(path, vfs=vfs or None)
             db.execute("PRAGMA journal_mode = WAL")
@@ -201,8 +201,8 @@ def _open(path: str, vfs: str) -> apsw.Connection:
                     db.execute(f"PRAGMA user_version = {SCHEMA_VERSION}")
             _ = db.execute("SELECT count(*) FROM repairs").fetchone()
         except apsw.Error as error:
-            if again or short_of(error) is not None:
-                raise _translated(error, "cannot open the repair log") from error
+            if is_retry or short_of(error) is not None:
+                raise _translate_error(error, "cannot open the repair log") from error
             for suffix in ("", "-wal", "-shm"):
                 Path(path + suffix).unlink(missing_ok=True)
         else:
@@ -210,7 +210,7 @@ def _open(path: str, vfs: str) -> apsw.Connection:
     raise StorageFailed("blocks.ledger", "cannot open the repair log")
 
 
-def _values(entry: Entry) -> tuple[Any, ...]:
+def _encode_entry(entry: Entry) -> tuple[Any, ...]:
     return (
         entry.at_ms,
         entry.block,
@@ -232,7 +232,7 @@ def _values(entry: Entry) -> tuple[Any, ...]:
     )
 
 
-def _entry(row: Sequence[Any]) -> Entry:
+def _decode_entry(row: Sequence[Any]) -> Entry:
     return Entry(
         at_ms=row[0],
         block=BlockId(row[1]),
@@ -263,7 +263,7 @@ def _unpack(packed: str) -> tuple[Fragment, ...]:
 
 
 class RepairLogWorker:
-    """Worker "blocks.ledger". It writes the buffered entries."""
+    """Writes the repair log's buffered entries."""
 
     name = "blocks.ledger"
     idle_seconds = 1.0

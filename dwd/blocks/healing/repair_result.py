@@ -19,9 +19,9 @@ class Outcome(Enum):
     GONE = "gone"
     """The block was deleted or changed meanwhile."""
     LATER = "later"
-    """Its turn did not come on the node that is to rebuild it."""
+    """The rebuilding node did not start the block in time, so it is requeued."""
     FAILED = "failed"
-    """The account's error says why."""
+    """The repair failed. `RepairResult.error` has the reason."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -30,7 +30,7 @@ class RepairResult:
 
     outcome: Outcome = Outcome.WAITING
     decoded: bool = False
-    """The whole block was read to make what was missing; else fragments were copied as they are."""
+    """True if the whole block was read and decoded, and False if fragments were only copied."""
     read: set[tuple[int, DeviceId]] = field(default_factory=set)
     written: set[tuple[int, DeviceId]] = field(default_factory=set)
     read_bytes: int = 0

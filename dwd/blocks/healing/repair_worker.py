@@ -1,4 +1,4 @@
-"""Heals what the walk found, most urgent first, over all shards led here; and makes durable what reads found wrong.
+"""Runs the queued repairs, most urgent first, and records the damage that reads report in the block rows.
 
 A failed repair is deferred with a reason and retried later. It never blocks others. Every attempt is in the repair log.
 """
@@ -34,14 +34,14 @@ from dwd.runtime.worker import UNTIL_CHANGE, Progress
 
 BATCH_SECONDS = BLOCK_COPY_SECONDS_MAX
 BATCHES_MAX = 24
-"""Beyond so many batches, only a target that has none gets one. So the work under way grows with the devices."""
+"""With this many batches running, only idle targets get another. So concurrency grows with the device count."""
 TARGETS_MAX = 256
 TARGET_BATCHES_MAX = 3
-"""A target has the next batch at hand while one is read back and the rows of another are changed."""
+"""Pipelines a target's work: one batch is rebuilt while another is verified and a third is committed."""
 TURN_SECONDS = 2.0
-"""How long one piece of work goes on handing out batches. They outlast it, so a slow target holds up no other."""
+"""How long one `work` call dispatches batches. They keep running afterward, so a slow target blocks no other."""
 RATE_SECONDS = 10.0
-"""What a rate is told over."""
+"""The window over which the repair rate is averaged."""
 RECENT_MAX = 4_096
 AWAY = "devices are unavailable or full"
 
@@ -62,28 +62,28 @@ _log = structlog.get_logger("dwd.blocks")
 
 @dataclass(slots=True, kw_only=True)
 class Healed:
-    """Of this node since it started."""
+    """This node's repair statistics since it started."""
 
     blocks: int = 0
     read_bytes: int = 0
     written_bytes: int = 0
     failures: int = 0
     recent: deque[tuple[float, int]] = field(default_factory=lambda: deque(maxlen=RECENT_MAX))
-    """When (monotonic seconds) the last ones were healed, and the bytes written for each."""
+    """The monotonic time and bytes written of each recent repair."""
     untold: Counter[tuple[Cause, GroupId]] = field(default_factory=Counter)
-    """Blocks that were made whole, until the history of events takes note of them."""
+    """Counts the fully repaired blocks that are not yet recorded in the event history."""
 
     def rate(self, now: float) -> tuple[float, float]:
-        """Bytes and blocks a second, of late."""
-        seen = [(at, size) for at, size in self.recent if now - at <= RATE_SECONDS]
-        if not seen:
+        """Returns the recent repair rate as (bytes per second, blocks per second)."""
+        samples = [(ended_at, size) for ended_at, size in self.recent if now - ended_at <= RATE_SECONDS]
+        if not samples:
             return 0.0, 0.0
-        span = RATE_SECONDS if len(self.recent) < RECENT_MAX else max(1.0, now - seen[0][0])
-        return sum(size for _, size in seen) / span, len(seen) / span
+        span = RATE_SECONDS if len(self.recent) < RECENT_MAX else max(1.0, now - samples[0][0])
+        return sum(size for _, size in samples) / span, len(samples) / span
 
 
 class RepairWorker:
-    """Worker "blocks.repair". It hands out batches and takes their accounts; `close` ends those under way."""
+    """Dispatches repair batches and records their results. `close` cancels the running ones."""
 
     name = "blocks.repair"
     idle_seconds = 5.0
@@ -103,17 +103,17 @@ class RepairWorker:
         self._walker, self._repair_log, self._clock = walker, ledger, clock
         self._tasks = Tasks(self.name, lambda _name, _error: None)  # `work` raises what a batch raised
         self._batches: dict[asyncio.Task[None], tuple[DeviceId | None, bool]] = {}
-        """The target of each batch under way, and whether its blocks are exposed."""
+        """The target of each running batch, and whether it is urgent."""
         self.healed = Healed()
 
     async def work(self) -> Progress:
-        """Keep every target busy until nothing is left or this turn is over."""
+        """Keeps every target busy until no work is left or TURN_SECONDS have passed."""
         until = self._clock.monotonic() + TURN_SECONDS
-        while (left := until - self._clock.monotonic()) > 0:
+        while (seconds_left := until - self._clock.monotonic()) > 0:
             self._hand_out()
             if not self._batches:
                 return Progress.IDLE
-            done, _ = await asyncio.wait(self._batches, timeout=left, return_when=asyncio.FIRST_COMPLETED)
+            done, _ = await asyncio.wait(self._batches, timeout=seconds_left, return_when=asyncio.FIRST_COMPLETED)
             for task in done:
                 del self._batches[task]
                 task.result()
@@ -123,7 +123,7 @@ class RepairWorker:
         await self._tasks.close()
 
     def _hand_out(self) -> None:
-        """Begin batches up to the limits. Those of exposed blocks are counted apart, to wait for no paced ones."""
+        """Starts batches up to the limits. Urgent ones are counted separately, so they skip throttled work."""
         while True:
             urgent = self._queue.exposed_wait()
             counts = Counter(target for target, exposed in self._batches.values() if exposed == urgent)
@@ -144,12 +144,12 @@ class RepairWorker:
             for item in items:
                 self._queue.done(item)
         waiting = {item.block: item for item in items}
-        for owned, account in healed:
+        for owned, result in healed:
             item = waiting.pop(owned.stored.block)
-            if account.error is not None:
-                self._failed(item, account.error, began)
-            elif account.outcome is not Outcome.LATER:
-                self._account(item, owned, account, began)
+            if result.error is not None:
+                self._record_failure(item, result.error, began)
+            elif result.outcome is not Outcome.LATER:
+                self._record_result(item, owned, result, began)
             else:
                 _ = self._queue.offer(item)
             if self._queue.retries != retries:
@@ -158,39 +158,41 @@ class RepairWorker:
             _ = self._queue.parked.pop(block, None)
 
     async def _repair(self, items: Sequence[Item], began: float) -> list[tuple[OwnedBlock, RepairResult]]:
-        """Repair the blocks by their rows as they are now: those in the queue may be old."""
+        """Reloads the blocks' rows, since the queued ones may be stale, and repairs the blocks."""
         group, urgent = items[0].group, items[0].urgency is Urgency.EXPOSED
-        found = await self._catalogue.find(group, tuple(item.block for item in items), deadline=began + CALL_SECONDS)
-        accounts = await self._repairer.repair(group, found.blocks, deadline=began + BATCH_SECONDS, urgent=urgent)
-        return list(zip(found.blocks, accounts, strict=True))
+        current = await self._catalogue.find(group, tuple(item.block for item in items), deadline=began + CALL_SECONDS)
+        results = await self._repairer.repair(group, current.blocks, deadline=began + BATCH_SECONDS, urgent=urgent)
+        return list(zip(current.blocks, results, strict=True))
 
-    def _failed(self, item: Item, error: DwError, began: float) -> None:
-        parked = self._queue.park(item, error.code, error.message)
+    def _record_failure(self, item: Item, error: DwError, began: float) -> None:
+        deferred = self._queue.park(item, error.code, error.message)
         self.healed.failures += 1
         _REPAIRS.add(1, cause=item.cause.value, outcome=Outcome.FAILED.value)
         _log.warning("block repair failed", block=item.block.hex(), cause=item.cause.value, error=str(error))
-        self._note(item, RepairResult(), began, RepairState.FAILED, f"{error.code}: {error.message}", parked.tries + 1)
+        self._note(
+            item, RepairResult(), began, RepairState.FAILED, f"{error.code}: {error.message}", deferred.tries + 1
+        )
 
-    def _account(self, item: Item, owned: OwnedBlock, account: RepairResult, began: float) -> None:
-        _REPAIRS.add(1, cause=item.cause.value, outcome=account.outcome.value)
-        _READ.add(account.read_bytes)
-        _WRITTEN.add(account.written_bytes)
+    def _record_result(self, item: Item, owned: OwnedBlock, result: RepairResult, began: float) -> None:
+        _REPAIRS.add(1, cause=item.cause.value, outcome=result.outcome.value)
+        _READ.add(result.read_bytes)
+        _WRITTEN.add(result.written_bytes)
         _SECONDS.record(self._clock.monotonic() - began)
-        self.healed.read_bytes += account.read_bytes
-        self.healed.written_bytes += account.written_bytes
-        if account.outcome in {Outcome.WAITING, Outcome.BETTER}:
-            parked = self._queue.park(item, "blocks.waiting", AWAY)
-            if account.outcome is Outcome.WAITING:
-                self._note(item, account, began, RepairState.PARKED, AWAY, parked.tries + 1)
+        self.healed.read_bytes += result.read_bytes
+        self.healed.written_bytes += result.written_bytes
+        if result.outcome in {Outcome.WAITING, Outcome.BETTER}:
+            deferred = self._queue.park(item, "blocks.waiting", AWAY)
+            if result.outcome is Outcome.WAITING:
+                self._note(item, result, began, RepairState.PARKED, AWAY, deferred.tries + 1)
                 return
         else:
             _ = self._queue.parked.pop(item.block, None)
-        if account.written or account.decoded:  # else somebody had healed it already
-            self.healed.recent.append((self._clock.monotonic(), account.written_bytes))
-            self.healed.blocks += account.outcome is Outcome.WHOLE
-            self.healed.untold[item.cause, item.group] += account.outcome is Outcome.WHOLE
-            self._note(item, account, began, RepairState.DONE, account.outcome.value, 0)
-        if account.outcome is Outcome.WHOLE:
+        if result.written or result.decoded:  # else somebody had healed it already
+            self.healed.recent.append((self._clock.monotonic(), result.written_bytes))
+            self.healed.blocks += result.outcome is Outcome.WHOLE
+            self.healed.untold[item.cause, item.group] += result.outcome is Outcome.WHOLE
+            self._note(item, result, began, RepairState.DONE, result.outcome.value, 0)
+        if result.outcome is Outcome.WHOLE:
             self._walker.healed(item.group, owned)
 
     def _note(
@@ -221,9 +223,9 @@ class RepairWorker:
 
 
 class ReportWorker:
-    """Worker "blocks.reports": makes what reads found wrong durable, by naming it missing in the block's row.
+    """Marks the fragments that reads found damaged as missing in their blocks' rows.
 
-    The leader of the shard repairs it from there, wherever that is.
+    The shard's leader, which may be another node, then repairs them.
     """
 
     name = "blocks.reports"

@@ -28,7 +28,7 @@ from dwd.meta.core.shard.rows import OwnedBlock
 
 PAGE_SECONDS = 10.0
 REST_SHARE = 10.0
-"""The rest after a pass, as a multiple of the time that it took."""
+"""The pause after a pass, as a multiple of the time that it took."""
 NO_SPACE_DEFERRED_MAX = 1_000
 """While this many repairs wait for space, no block is queued only to be converted."""
 LAST_PLACEMENT = 0xFFFF
@@ -49,12 +49,12 @@ class Walk:
     position: LogIndex
     """The shard's applied index when the pass began."""
     devices: object
-    """The device table at that time. Any change makes it another object."""
+    """The device table when the pass began. Every change replaces it, so it is compared by identity."""
     exposed_before: Mapping[BlockId, int]
-    """Since when blocks have been exposed, according to the last count."""
+    """When each block became exposed, according to the last count."""
     candidates: frozenset[Candidate]
     asking: dict[DeviceId, int] = field(default_factory=dict)
-    """The devices that are asked what they hold, and when they came up."""
+    """The devices whose contents this pass checks, and when each came up."""
     urgency: Urgency | None = None
     """If set, only repairs of this urgency are queued."""
     after: BlockId = FROM_THE_START
@@ -72,7 +72,7 @@ class Walk:
 
 @frozen
 class RowScanner:
-    """Holds no state of its own. Without `profiles`, no block is converted."""
+    """Scans block rows, keeping all state in the `Walk`. Without `profiles`, no block is converted."""
 
     catalogue: BlockCatalogue
     topology: Topology
@@ -120,7 +120,7 @@ class RowScanner:
         return needs_of(row, where, layout.places(row.block, fragments), target, world, nodes or self._map_nodes())
 
     def include_conversion(self, owned: OwnedBlock, needs: BlockNeeds, walk: Walk) -> BlockNeeds:
-        """Returns `needs` with the conversion that `auto` can make now, and notes a required one in the walk."""
+        """Adds any currently possible `auto` conversion to `needs`, and records a required one in the walk."""
         conversion = None if self.profiles is None else self.profiles.plan_conversion(owned)
         if conversion is None:
             return needs

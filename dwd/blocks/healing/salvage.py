@@ -1,4 +1,4 @@
-"""Makes unreadable blocks readable again from fragments that are on a device, but that their rows no longer name.
+"""Recovers unreadable blocks from fragments that still exist on a device but are no longer in the block's row.
 
 A disk that returns has such fragments, if they were marked missing or were rebuilt elsewhere while it was away.
 
@@ -47,7 +47,7 @@ class Salvager:
         self._up: dict[DeviceId, int] = {}
         """The devices that are up, and since when."""
         self._searched: set[BlockId] = set()
-        """The blocks of which these devices have too few fragments."""
+        """The blocks for which a search of these devices found too few fragments."""
 
     async def salvage(self, group: GroupId, page: Sequence[OwnedBlock]) -> tuple[list[OwnedBlock], set[DeviceId]]:
         """Returns the changed rows, and the devices that have to be asked again because a call failed."""
@@ -98,18 +98,18 @@ class Salvager:
 
     async def _verify(self, row: StoredBlock, holders: Sequence[tuple[int, DeviceId]]) -> dict[int, DeviceId]:
         """Returns a device for each intact fragment, preferably the one in the row. Raises Unavailable."""
-        asked = {device: [row.block] for _, device in holders}
-        named, intact = locations(self._topology, row), dict[int, DeviceId]()
-        for device, fragments in (await self._recount.ask(asked, verify=True, deadline=self._deadline())).items():
+        queries = {device: [row.block] for _, device in holders}
+        recorded, intact = locations(self._topology, row), dict[int, DeviceId]()
+        for device, fragments in (await self._recount.ask(queries, verify=True, deadline=self._deadline())).items():
             if fragments is None:
                 raise Unavailable("blocks.device_failed", f"device {device:016x} did not respond")
             for (_, index), fragment in fragments.items():
-                if fragment.sound and (index not in intact or named.get(index) == device):
+                if fragment.sound and (index not in intact or recorded.get(index) == device):
                     intact[index] = device
         return intact
 
     def _place(self, row: StoredBlock, places: Mapping[int, DeviceId]) -> StoredBlock:
-        """Returns the row that names these places."""
+        """Returns the row updated with these fragment locations."""
         homes = locations(self._topology, replace(row, handoffs=(), missing=()))
         moved = [index for index, home in homes.items() if places.get(index, home) != home]
         return replace(

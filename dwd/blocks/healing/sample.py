@@ -1,7 +1,7 @@
-"""Once a pass, a sample of blocks is put to the proof from end to end: all fragments fetched, the block decoded from
-parity, its checksum compared, and every fragment compared with what the block's bytes encode to.
+"""Verifies a random sample of blocks end to end during each scrub period.
 
-Scrubbing proves that each device holds what it was given; this proves that together they are the block.
+It fetches all fragments, decodes the block from parity, checks its checksum, and compares each fragment with a fresh
+encoding. A scrub shows only that each fragment is intact. This shows that together they form the block.
 """
 
 from __future__ import annotations
@@ -38,13 +38,13 @@ from dwd.runtime.observability.metrics import Audience
 from dwd.runtime.worker import Progress
 
 SAMPLES_A_PASS = 1_000
-"""Of each shard, spread over the period."""
+"""The number of blocks sampled per shard, spread over the period."""
 PLACEMENTS = 1 << 16
 BLOCK_SECONDS = 60.0
 SAMPLE_FACTOR = 2
-"""Memory a proof takes, in blocks with their fragments: those fetched, and those encoded to compare."""
+"""Verification holds two sets of fragments in memory: the fetched ones and the re-encoded ones."""
 
-_PROVED = metrics.counter(
+_SAMPLED = metrics.counter(
     "dwd.blocks.sampled",
     "Sampled blocks decoded end to end, by outcome",
     "{block}",
@@ -55,13 +55,13 @@ _log = structlog.get_logger("dwd.blocks")
 
 
 @dataclass(slots=True)
-class _Looked:
+class _Sample:
     sound: dict[int, Buffer] = field(default_factory=dict)
     bad: list[int] = field(default_factory=list)
 
 
 class SampleWorker:
-    """Worker "blocks.sample", on the leader of each shard. `period_days` follows the cluster's setting."""
+    """Samples the shards that this node leads. `period_days` returns the current cluster setting."""
 
     name = "blocks.sample"
     idle_seconds = 5.0
@@ -78,7 +78,7 @@ class SampleWorker:
         rng: Rng,
         memory: ByteBudget,
     ) -> None:
-        """`memory` is what background work of the node may hold."""
+        """`memory` is the node's budget for background work."""
         self._catalogue, self._topology, self._fragments = catalogue, topology, fragments
         self._reports, self._period_days, self._clock, self._rng = reports, period_days, clock, rng
         self._memory = memory
@@ -90,19 +90,19 @@ class SampleWorker:
 
     async def work(self) -> Progress:
         now = self._clock.monotonic()
-        every = self._period_days() * DAY_SECONDS / SAMPLES_A_PASS
+        interval = self._period_days() * DAY_SECONDS / SAMPLES_A_PASS
         groups = self._catalogue.groups()
-        self._next_at = {group: self._next_at.get(group, now + self._rng.uniform(0, every)) for group in groups}
-        for group, at in self._next_at.items():
-            if at <= now:
-                self._next_at[group] = now + every
+        self._next_at = {group: self._next_at.get(group, now + self._rng.uniform(0, interval)) for group in groups}
+        for group, due_at in self._next_at.items():
+            if due_at <= now:
+                self._next_at[group] = now + interval
                 owned = await self._draw(group)
                 if owned is not None:
-                    await self._prove(owned)
+                    await self._verify_within_budget(owned)
         return Progress.IDLE
 
     async def _draw(self, group: GroupId) -> OwnedBlock | None:
-        """A block of a placement drawn by lot, or the nearest after it, if it is on devices."""
+        """Returns the first block from a random placement on, or None if there is none or it is in a remote tier."""
         for first in (self._rng.below(PLACEMENTS), 0):
             page = await self._catalogue.block_page(
                 group,
@@ -116,15 +116,18 @@ class SampleWorker:
                 return None if is_remote_tier(page.blocks[0].stored.profile) else page.blocks[0]
         return None
 
-    async def _prove(self, owned: OwnedBlock) -> None:
+    async def _verify_within_budget(self, owned: OwnedBlock) -> None:
         size = SAMPLE_FACTOR * memory_of(parse_scheme(owned.stored.profile), owned.stored.length)
         async with self._memory.holding(size, deadline=self._memory.soon(BLOCK_SECONDS), line=SampleWorker):
             _ = await self.prove(owned)
 
     async def prove(self, owned: OwnedBlock) -> bool:
-        """Whether everything the row says is so; what is not is reported. Raises Unavailable (an unknown layout)."""
+        """Verifies the block, reports bad fragments, and returns whether it passed.
+
+        Raises Unavailable if the layout is unknown.
+        """
         row, scheme = owned.stored, parse_scheme(owned.stored.profile)
-        looked = _Looked()
+        sample = _Sample()
         for index, device in locations(self._topology, row).items():
             try:
                 fetched = await self._fragments.get(
@@ -136,46 +139,47 @@ class SampleWorker:
                     purpose=Purpose.REPAIR,
                 )
             except (NotFound, Corrupt):
-                looked.bad.append(index)
+                sample.bad.append(index)
                 continue
             except DwError:
-                continue  # it is away: repair's affair, if it stays so
+                continue  # repair handles a device that stays unavailable
             if mismatch(fetched.head, row):
-                looked.bad.append(index)
+                sample.bad.append(index)
             else:
-                looked.sound[index] = fetched.content
-        if len(looked.sound) >= scheme.data:
-            odd = odd_fragments(scheme, looked.sound, row.length, row.crc32c)
-            if odd is None:
-                _PROVED.add(1, outcome="undecided")
+                sample.sound[index] = fetched.content
+        if len(sample.sound) >= scheme.data:
+            mismatched = odd_fragments(scheme, sample.sound, row.length, row.crc32c)
+            if mismatched is None:
+                _SAMPLED.add(1, outcome="undecided")
                 _log.error(
                     "sampled block cannot be decoded from any combination of its fragments", block=row.block.hex()
                 )
                 return False
-            looked.bad.extend(odd)
-        if looked.bad:  # whoever deleted or moved the block meanwhile changed its row: the report then comes to nothing
-            for index in looked.bad:
+            sample.bad.extend(mismatched)
+        if sample.bad:  # the report has no effect if a concurrent delete or move changed the row
+            for index in sample.bad:
                 self._reports.add(row, Owner(bucket=owned.bucket, key=owned.key), index, "sample")
-            _log.warning("sampled block failed verification", block=row.block.hex(), fragments=looked.bad)
-        _PROVED.add(1, outcome="bad" if looked.bad else "sound")
-        return not looked.bad
+            _log.warning("sampled block failed verification", block=row.block.hex(), fragments=sample.bad)
+        _SAMPLED.add(1, outcome="bad" if sample.bad else "sound")
+        return not sample.bad
 
 
 def odd_fragments(scheme: Profile, sound: dict[int, Buffer], length: int, crc: int) -> list[int] | None:
-    """Which of the fragments, each sound by itself, do not belong to the block of that checksum. None: it cannot be
-    told, and none of them may be blamed, for a fragment that is blamed is given up.
+    """Returns the individually intact fragments that do not belong to the block with checksum `crc`.
+
+    Returns None if that cannot be determined. It never guesses, because a reported fragment is discarded.
     """
     if scheme.kind is Kind.COPIES:
-        odd = [index for index, content in sound.items() if crc32c(content) != crc]
-        return odd if len(odd) < len(sound) else None
-    order = sorted(sound, reverse=True)  # parity first: that is what nobody reads
-    for without in (None, *order):
-        used = [index for index in order if index != without][: scheme.data]
+        mismatched = [index for index, content in sound.items() if crc32c(content) != crc]
+        return mismatched if len(mismatched) < len(sound) else None
+    order = sorted(sound, reverse=True)  # parity first, because normal reads do not use it
+    for excluded in (None, *order):
+        used = [index for index in order if index != excluded][: scheme.data]
         if len(used) < scheme.data:
             continue
         parts = rebuild(scheme, {index: sound[index] for index in used}, range(scheme.data))
         block = b"".join(bytes(part) for part in parts)[:length]
         if crc32c(block) == crc:
-            wanted = encode(scheme, block)
-            return [index for index, content in sound.items() if bytes(content) != bytes(wanted[index])]
+            expected = encode(scheme, block)
+            return [index for index, content in sound.items() if bytes(content) != bytes(expected[index])]
     return None

@@ -1,4 +1,4 @@
-"""What dashboards watch of healing, in the shards that this node leads."""
+"""Exports healing metrics for the shards that this node leads."""
 
 from __future__ import annotations
 
@@ -42,23 +42,23 @@ _PARKED = gauge(
 
 
 def watch_healing(counting: Callable[[], WalkCounts], parked: Callable[[], int], clock: Clock) -> Callable[[], None]:
-    """Reports what the walks have counted. Returns what ends that."""
-    most_bytes = 0
+    """Exports the scan counts as gauges, and returns a function that unregisters them."""
+    peak_bytes = 0
 
     def age() -> float:
         oldest = min(counting().exposed.values(), default=0)
         return max(0.0, (clock.unix_ms() - oldest) / 1000) if oldest else 0.0
 
     def todo(size: Callable[[Amount], int]) -> Reading:
-        found = counting().todo
-        return [(size(found.get(urgency, Amount())), {"urgency": urgency.name.lower()}) for urgency in Urgency]
+        pending = counting().todo
+        return [(size(pending.get(urgency, Amount())), {"urgency": urgency.name.lower()}) for urgency in Urgency]
 
     def progress() -> float:
-        """A rebuild is as large as the most that was seen to be left of it."""
-        nonlocal most_bytes
-        left = sum(amount.bytes for urgency, amount in counting().todo.items() if urgency is not Urgency.MOVE)
-        most_bytes = max(most_bytes, left) if left else 0
-        return 1 - left / most_bytes if left else 1.0
+        """Returns the completed fraction, taking the largest backlog seen as the rebuild's total size."""
+        nonlocal peak_bytes
+        bytes_left = sum(amount.bytes for urgency, amount in counting().todo.items() if urgency is not Urgency.MOVE)
+        peak_bytes = max(peak_bytes, bytes_left) if bytes_left else 0
+        return 1 - bytes_left / peak_bytes if bytes_left else 1.0
 
     watches = ExitStack()
     watches.callback(_EXPOSED.watch(age))

@@ -1,7 +1,7 @@
-"""The job `cluster.verify`: every device is asked for every fragment that should exist, whatever rows and reports say.
+"""The `cluster.verify` job checks with the devices that every expected fragment exists.
 
-What is missing or bad is handed to repair as it is found. The cursor holds where the next page begins and what was
-counted so far, so that another runner goes on without counting anything twice.
+Missing and corrupt fragments are reported to repair immediately. The cursor holds the next page's position and the
+counts so far, so another runner can resume without counting anything twice.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ YES, NO = "yes", "no"
 
 @frozen
 class VerifyProgress:
-    """The counts so far. The job resumes behind `after` in `group`, which is 0 before the first shard."""
+    """The counts so far. The job resumes past `after` in `group`, which is 0 before the first shard."""
 
     group: int = 0
     after: str = ""
@@ -53,14 +53,14 @@ class VerifyProgress:
         return cls(**json.loads(encoded)) if encoded else cls()
 
     def facts(self) -> str:
-        """For `JobInfo.result`: the counts as JSON."""
+        """Returns the counts as JSON, for `JobInfo.result`."""
         counts = dataclasses.asdict(self) | {"blocks_total": self.blocks_done, "finished": True}
         del counts["group"], counts["after"]
         return json.dumps(counts, separators=(",", ":"))
 
     def count(self, state: BlockState) -> VerifyProgress:
         kinds = [kind for _, kind in state.fragments]
-        away = FragmentState.AWAY in kinds
+        has_unreachable = FragmentState.AWAY in kinds
         return replace(
             self,
             blocks_done=self.blocks_done + 1,
@@ -68,13 +68,13 @@ class VerifyProgress:
             fragments_found=self.fragments_found + kinds.count(FragmentState.SOUND),
             fragments_bad=self.fragments_bad + kinds.count(FragmentState.BAD),
             blocks_degraded=self.blocks_degraded + (not state.redundant),
-            blocks_unreadable=self.blocks_unreadable + (state.losses_left < 0 and not away),
-            blocks_unknown=self.blocks_unknown + away,
+            blocks_unreadable=self.blocks_unreadable + (state.losses_left < 0 and not has_unreachable),
+            blocks_unknown=self.blocks_unknown + has_unreachable,
         )
 
 
 class VerifyKind:
-    """`JobKind`; one step."""
+    """Implements `JobKind` with a single step."""
 
     name = "cluster.verify"
 
@@ -126,21 +126,21 @@ class VerifyKind:
             states = await self._recount.recount(rows, verify=verify, deadline=deadline)
             for owned, state in zip(page.blocks, states, strict=True):
                 tally = tally.count(state)
-                self._hand_on(owned, state)
+                self._report_damage(owned, state)
             more = page.more and bool(rows)
             after = rows[-1].block if rows else after
             tally = replace(tally, after=after.hex())
             await job.report(done=tally.blocks_done, cursor=tally.encode())
         return tally
 
-    def _hand_on(self, owned: OwnedBlock, state: BlockState) -> None:
+    def _report_damage(self, owned: OwnedBlock, state: BlockState) -> None:
         for index, (device, kind) in enumerate(state.fragments):
             if device is not None and kind in {FragmentState.BAD, FragmentState.MISSING}:
                 owner = Owner(bucket=owned.bucket, key=owned.key)
                 self._found.add(owned.stored, owner, index, f"recount_{kind.value}")
 
     async def verify(self, job: RunningJob) -> None:
-        """The count is the answer."""
+        """Does nothing, because the job is itself a verification."""
 
     async def cancelled(self, job: RunningJob) -> None:
-        """It changed nothing."""
+        """Does nothing, because the job has nothing to undo."""

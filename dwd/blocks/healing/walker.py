@@ -40,9 +40,9 @@ from dwd.runtime.worker import Progress
 
 PAGE = 512
 SMALL_SHARD_ROWS = 2 * PAGE
-"""A pass over this many rows takes two steps, so nothing needs to be remembered about it."""
+"""A pass over this many rows takes only two steps, so its progress is not saved."""
 REFRESH_SECONDS = 60.0
-"""The longest rest of a count once the work that it found is done."""
+"""The longest pause before a recount, once the work found by the last count is done."""
 QUEUE_LOW = QUEUE_MAX // 4
 """A refill waits while this many blocks of its urgency or a higher one are queued."""
 
@@ -77,7 +77,7 @@ class Survival:
 
 
 class Walker:
-    """Worker "blocks.walk"."""
+    """Scans the block rows of the shards that this node leads, and keeps the resulting counts."""
 
     name = "blocks.walk"
     idle_seconds = 1.0
@@ -107,7 +107,7 @@ class Walker:
         self._seen: tuple[frozenset[DeviceId], int] = (frozenset(), 0)
 
     def tally(self) -> HealthCounts:
-        """Returns the sum over the shards led here, as last counted."""
+        """Returns the degraded and at-risk block totals from the last count of each shard that this node leads."""
         total = self.counting()
         return HealthCounts(degraded=total.degraded, at_risk=total.at_risk)
 
@@ -122,7 +122,7 @@ class Walker:
         return total
 
     def summarize_protection(self) -> Protection:
-        """Returns what the blocks of the shards led here survive, from memory."""
+        """Returns the failure tolerance of the blocks in this node's shards, from cached counts."""
         total = Protection(is_recounting=bool(self._shards and self.uncounted()))
         if not self._shards:
             return total
@@ -145,7 +145,7 @@ class Walker:
         return total
 
     def survival(self, bucket: str) -> list[Survival]:
-        """Returns, for each shard led here, what is known of the bucket's blocks."""
+        """Returns the failure tolerance of the bucket's blocks in each shard that this node leads."""
         world, now = self._world(), self._clock.monotonic()
         reports = []
         for group in self._catalogue.groups():
@@ -155,8 +155,8 @@ class Walker:
                 reports.append(Survival(group=group, rows_tell=True))
             elif walk is not None and walk.full:
                 counts = walk.counting.survives
-                known = counts.get(bucket, Counter[int]()) if len(counts) < BUCKETS_MAX else counts.get(bucket)
-                reports.append(Survival(group=group, counts=known, age_seconds=now - walk.began))
+                bucket_counts = counts.get(bucket, Counter[int]()) if len(counts) < BUCKETS_MAX else counts.get(bucket)
+                reports.append(Survival(group=group, counts=bucket_counts, age_seconds=now - walk.began))
             else:
                 reports.append(Survival(group=group))
         return reports
@@ -182,11 +182,11 @@ class Walker:
             walk.counting.healed(stored, counted)
 
     def dropped(self, group: GroupId) -> None:
-        """Has the shard's work queued again, after the caller dropped a block that it had taken from the queue."""
+        """Schedules a refill for the shard, after the caller dropped a block that it took from the queue."""
         self._queue.overflowed.setdefault(group, set()).update(Urgency)
 
     def verdict(self, row: StoredBlock) -> BlockNeeds | None:
-        """Returns what a walk would find for one block now, or None if its layout is unknown here."""
+        """Returns the block's current repair needs, or None if this node does not know its layout."""
         return self._scanner.assess(row, self._world())
 
     @property
@@ -199,8 +199,8 @@ class Walker:
 
     async def work(self) -> Progress:
         world, groups = self._world(), self._catalogue.groups()
-        self._keep(groups)
-        self._unpark(world)
+        self._retain_shards(groups)
+        self._retry_deferred(world)
         _ = self._queue.due()
         busy = False
         for shard in self._shards.values():
@@ -219,7 +219,7 @@ class Walker:
         walk = shard.count = shard.count or await self._begin_count(shard, world)
         if walk is None:
             return False
-        # A pass cannot rule out what was no candidate during a part of it.
+        # A pass can rule out only what was a candidate for its whole duration.
         walk.candidates &= frozenset(self._get_inventory(shard.group).candidates)
         if await self._scanner.scan_page(walk, PAGE):
             return True
@@ -274,7 +274,7 @@ class Walker:
         return False
 
     async def _step_refill(self, shard: _Shard, world: ClusterState) -> bool:
-        """Queues what found no room, one urgency after the other. So a long rebuild reads each row only a few times."""
+        """Requeues overflowed blocks one urgency at a time, so a long rebuild reads each row only a few times."""
         walk, overflowed = shard.refill, self._queue.overflowed.setdefault(shard.group, set())
         if walk is not None and walk.urgency is not None and overflowed and min(overflowed) < walk.urgency:
             overflowed.add(walk.urgency)
@@ -338,7 +338,7 @@ class Walker:
             self._topology.layout().epoch, self._topology.devices(), self._clock.unix_ms(), self._dead_after_ms
         )
 
-    def _keep(self, groups: Sequence[GroupId]) -> None:
+    def _retain_shards(self, groups: Sequence[GroupId]) -> None:
         """Forgets the shards that are now led elsewhere, because this node misses their changes."""
         self._shards = {group: self._shards.get(group) or _Shard(group=group) for group in groups}
         self._presence.keep(groups)
@@ -347,7 +347,7 @@ class Walker:
         if self._inventory is not None:
             self._inventory.keep(groups)
 
-    def _unpark(self, world: ClusterState) -> None:
+    def _retry_deferred(self, world: ClusterState) -> None:
         """Retries deferred repairs as soon as a device returns or the layout changes."""
         up = frozenset(self._topology.devices()) - world.down
         if up - self._seen[0] or world.epoch != self._seen[1]:

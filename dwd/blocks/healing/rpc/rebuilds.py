@@ -1,4 +1,4 @@
-"""Orders to rebuild fragments over gRPC: both ends of the service dwd.blocks.v1.Rebuilds."""
+"""The client and server of the gRPC service dwd.blocks.v1.Rebuilds, which carries rebuild requests."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ class GrpcRebuilds:
 
 
 def serve_rebuilds(server: RpcServer, rebuilder: NodeRebuilder, clock: Clock) -> None:
-    """Add the service to a server that has not started yet. An order is cancelled when its caller goes away."""
+    """Adds the service to a server that has not started yet. A request is canceled if its caller disconnects."""
 
     async def rebuild(request: bytes, context: grpc.aio.ServicerContext[Any, Any]) -> bytes:
         seconds = min(context.time_remaining() or ORDER_SECONDS_MAX, ORDER_SECONDS_MAX)
