@@ -1,4 +1,4 @@
-"""How each device has been answering: what is slow for it, which are slow beside the others, whom not to ask at all.
+"""Tracks each device's latency and failures, to decide when to hedge and which devices to avoid.
 
 Latencies are kept per device as a short ring of recent ones and a smoothed value. A device is *slow* when it takes
 several times as long as the others do: reads then take other fragments from the start, and one small probe a second
@@ -28,9 +28,9 @@ from dwd.runtime.observability.metrics import Audience
 
 SAMPLES = 64
 SAMPLES_MIN = SAMPLES // 8
-"""Below this nothing is known."""
+"""The minimum number of samples for computing a percentile."""
 LOOK_EVERY = 8
-"""Samples between two looks at the percentiles of a ring."""
+"""The percentile is recomputed after this many new samples."""
 SMOOTHING = 0.3
 """Weight of a new sample."""
 WRITE_SLOW_FACTOR = 4.0
@@ -39,13 +39,13 @@ WRITE_SLOW_SECONDS_MAX = 2.0
 READ_HEDGE_SECONDS_MIN = 0.02
 READ_HEDGE_SECONDS_MAX = 1.0
 READ_HEDGE_OTHERS = 2.0
-"""Nor is a device waited for longer than so many times the others' usual p95."""
+"""The hedge delay is also capped at this multiple of the median p95 of all devices."""
 SLUGGISH_FACTOR = 4.0
-"""Times as slow as the middle one of all devices."""
+"""A device is slow if its latency exceeds this multiple of the median over all devices."""
 SLUGGISH_SECONDS_MIN = 0.015
 PROBE_SECONDS = 1.0
 TYPICAL_SECONDS = 0.25
-"""How long a look at all devices is believed."""
+"""How long the medians over all devices are cached."""
 
 _OPENED = metrics.counter(
     "dwd.blocks.breaker.opened",
@@ -72,7 +72,7 @@ _LEVEL = {BreakerState.CLOSED: 0, BreakerState.HALF_OPEN: 1, BreakerState.OPEN: 
 
 @dataclass(slots=True)
 class _Ring:
-    """Recent times of one kind; the percentile is looked at now and then only."""
+    """A ring buffer of recent latencies, with a periodically recomputed percentile."""
 
     share: float
     samples: deque[float] = field(default_factory=lambda: deque(maxlen=SAMPLES))
@@ -96,7 +96,7 @@ class _Record:
     opened_unix_ms: int = 0
     inflight: int = 0
     seconds: float = 0.0
-    """Smoothed time of reads, 0 unknown."""
+    """The smoothed read latency, or 0 if unknown."""
     probe_due: float = 0.0
 
 
@@ -111,56 +111,59 @@ class LatencyStatus:
 
 
 class Latencies:
-    """Owned by one event loop. `show` puts it into the metrics."""
+    """The latency statistics and circuit breakers of all devices. Use it from a single event loop."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
         self._records: dict[DeviceId, _Record] = {}
-        self._typical: tuple[float, float] = (0.0, 0.0)
-        """The middle device's smoothed time and p95."""
-        self._looked = float("-inf")
+        self._medians: tuple[float, float] = (0.0, 0.0)
+        """The medians of the devices' smoothed latency and p95."""
+        self._medians_at = float("-inf")
 
     def began(self, device: DeviceId) -> float:
-        """A request is under way; pass the result to one of the methods that end it, once."""
-        record, now = self._record(device), self._clock.monotonic()
+        """Records the start of a request and returns its start time.
+
+        The caller must end it with exactly one call to `answered`, `failed`, `gave_up` or `overtaken`.
+        """
+        record, now = self._get_record(device), self._clock.monotonic()
         record.inflight += 1
         record.breaker.began(now)
         return now
 
     def answered(self, device: DeviceId, began: float, *, write: bool, at: float | None = None) -> None:
-        """Record an answer that came at the monotonic time `at`, by default now."""
-        record = self._record(device)
+        """Records a response that arrived at the monotonic time `at`, which defaults to now."""
+        record = self._get_record(device)
         record.inflight -= 1
         record.breaker.succeeded()
-        took = (self._clock.monotonic() if at is None else at) - began
+        latency = (self._clock.monotonic() if at is None else at) - began
         if write:
-            record.writes.add(took)
+            record.writes.add(latency)
         else:
-            self._learn(record, took)
+            self._learn(record, latency)
 
     def failed(self, device: DeviceId) -> None:
-        record = self._record(device)
+        record = self._get_record(device)
         record.inflight -= 1
         if record.breaker.failed(self._clock.monotonic()):
             record.opened_unix_ms = self._clock.unix_ms()
             _OPENED.add(1)
 
     def gave_up(self, device: DeviceId) -> None:
-        """Nothing was learned: the caller went away."""
-        record = self._record(device)
+        """Ends a request that the caller abandoned, without recording a latency."""
+        record = self._get_record(device)
         record.inflight -= 1
         record.breaker.abandoned(self._clock.monotonic())
 
     def overtaken(self, device: DeviceId, began: float) -> None:
-        """A read that others answered meanwhile: it would have taken at least this long."""
-        record, now = self._record(device), self._clock.monotonic()
+        """Ends a read that lost to its hedge. The elapsed time is a lower bound on its latency."""
+        record, now = self._get_record(device), self._clock.monotonic()
         record.inflight -= 1
         record.breaker.abandoned(now)
         if now - began > max(record.seconds, READ_HEDGE_SECONDS_MIN):
             self._learn(record, now - began)
 
     def usable(self, device: DeviceId, *, came_back_ms: int = 0) -> bool:
-        """False while its circuit is open. A device that came back since (Unix milliseconds) starts afresh."""
+        """Returns False while the breaker is open. It resets if the device came back (Unix ms) after it opened."""
         record = self._records.get(device)
         if record is None or record.breaker.state is BreakerState.CLOSED:
             return True
@@ -169,7 +172,7 @@ class Latencies:
         return record.breaker.allows(self._clock.monotonic())
 
     def sluggish(self, device: DeviceId) -> bool:
-        """Whether it answers several times as slowly as the others do."""
+        """Returns whether the device is several times slower than the median device."""
         record = self._records.get(device)
         if record is None or record.seconds < SLUGGISH_SECONDS_MIN:
             return False
@@ -177,7 +180,7 @@ class Latencies:
 
     def probe(self, device: DeviceId) -> bool:
         """Returns True once each time a slow device is due for a probe."""
-        record, now = self._record(device), self._clock.monotonic()
+        record, now = self._get_record(device), self._clock.monotonic()
         if now < record.probe_due:
             return False
         record.probe_due = now + PROBE_SECONDS
@@ -203,29 +206,29 @@ class Latencies:
         )
 
     def write_slow_seconds(self, device: DeviceId) -> float:
-        """After this a write is called slow: its p99 times four, within bounds."""
-        p99 = self._record(device).writes.percentile
+        """Returns the time after which a write counts as slow: four times the device's p99, within bounds."""
+        p99 = self._get_record(device).writes.percentile
         if p99 is None:
             return WRITE_SLOW_SECONDS_MAX
         return min(WRITE_SLOW_SECONDS_MAX, max(WRITE_SLOW_SECONDS_MIN, p99 * WRITE_SLOW_FACTOR))
 
     def read_hedge_seconds(self, device: DeviceId) -> float:
-        """After this another device is asked as well: its p95, or what is long beside the others, within bounds."""
-        p95, usual = self._record(device).reads.percentile, self._look()[1]
-        after = READ_HEDGE_SECONDS_MAX / 4 if p95 is None else p95
-        if usual:
-            after = min(after, READ_HEDGE_OTHERS * usual)
-        return min(READ_HEDGE_SECONDS_MAX, max(READ_HEDGE_SECONDS_MIN, after))
+        """Returns the delay before a hedged read: the device's p95, capped relative to the others and bounded."""
+        p95, median_p95 = self._get_record(device).reads.percentile, self._look()[1]
+        delay = READ_HEDGE_SECONDS_MAX / 4 if p95 is None else p95
+        if median_p95:
+            delay = min(delay, READ_HEDGE_OTHERS * median_p95)
+        return min(READ_HEDGE_SECONDS_MAX, max(READ_HEDGE_SECONDS_MIN, delay))
 
     def show(self) -> Callable[[], None]:
-        """Into the metrics; call what is returned to take it out again."""
-        unwatch = (_BREAKERS.watch(self._levels), _SLUGGISH.watch(self._slow_levels))
+        """Registers the gauges, and returns a function that unregisters them."""
+        callbacks = (_BREAKERS.watch(self._report_breakers), _SLUGGISH.watch(self._report_slow_devices))
 
-        def hide() -> None:
-            for one in unwatch:
-                one()
+        def unregister() -> None:
+            for callback in callbacks:
+                callback()
 
-        return hide
+        return unregister
 
     def _learn(self, record: _Record, took: float) -> None:
         record.reads.add(took)
@@ -233,25 +236,25 @@ class Latencies:
 
     def _look(self) -> tuple[float, float]:
         now = self._clock.monotonic()
-        if now - self._looked >= TYPICAL_SECONDS:
-            self._looked = now
-            known = [r for r in self._records.values() if r.seconds]
-            percentiles = [r.reads.percentile for r in known if r.reads.percentile is not None]
-            self._typical = (
-                statistics.median(r.seconds for r in known) if known else 0.0,
+        if now - self._medians_at >= TYPICAL_SECONDS:
+            self._medians_at = now
+            measured = [r for r in self._records.values() if r.seconds]
+            percentiles = [r.reads.percentile for r in measured if r.reads.percentile is not None]
+            self._medians = (
+                statistics.median(r.seconds for r in measured) if measured else 0.0,
                 statistics.median(percentiles) if percentiles else 0.0,
             )
-        return self._typical
+        return self._medians
 
-    def _levels(self) -> Iterator[tuple[float, dict[str, str | int]]]:
+    def _report_breakers(self) -> Iterator[tuple[float, dict[str, str | int]]]:
         for device, record in list(self._records.items()):
             yield _LEVEL[record.breaker.state], {"device": hex_id(device)}
 
-    def _slow_levels(self) -> Iterator[tuple[float, dict[str, str | int]]]:
+    def _report_slow_devices(self) -> Iterator[tuple[float, dict[str, str | int]]]:
         for device in list(self._records):
             yield float(self.sluggish(device)), {"device": hex_id(device)}
 
-    def _record(self, device: DeviceId) -> _Record:
+    def _get_record(self, device: DeviceId) -> _Record:
         record = self._records.get(device)
         if record is None:
             record = self._records[device] = _Record()

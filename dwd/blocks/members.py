@@ -1,6 +1,6 @@
-"""Reading a member of a bundle with the care that a block of its own would get.
+"""Reads and verifies one small object (a *member*) from a shared block (a *bundle*).
 
-The checksums of pages cover every read. A read of the whole member is checked against the member's checksum too.
+Page checksums cover every read. A read of the whole member also verifies the member's own checksum.
 """
 
 from __future__ import annotations

@@ -22,7 +22,7 @@ from dwd.meta.core.shard.queries import BlocksAnswer, GetBlocks
 from dwd.meta.core.shard.rows import PlacedBlock
 
 LOAD_AFTER_SECONDS = 5.0
-"""A read that ends sooner, such as a seek in a video, loads nothing ahead."""
+"""The delay before prefetching, so that short reads such as video seeks prefetch nothing."""
 PAGE_SECONDS = 30.0
 RETRY_SECONDS = 1.0
 ESTIMATED_ROW_BYTES = 64
@@ -36,9 +36,11 @@ class BlockIds:
         self._packed, self._lowest, self._highest = b"".join(ids), min(ids, default=b""), max(ids, default=b"")
 
     def select(self, sorted_ids: Sequence[BlockId]) -> set[BlockId]:
-        """Returns those of the IDs that the page has."""
-        near = set(sorted_ids[bisect_left(sorted_ids, self._lowest) : bisect_right(sorted_ids, self._highest)])
-        return near and {block for (block,) in struct.iter_unpack(f"{BLOCK_ID_BYTES}s", self._packed) if block in near}
+        """Returns the given IDs that are in this page."""
+        in_range = set(sorted_ids[bisect_left(sorted_ids, self._lowest) : bisect_right(sorted_ids, self._highest)])
+        return in_range and {
+            block for (block,) in struct.iter_unpack(f"{BLOCK_ID_BYTES}s", self._packed) if block in in_range
+        }
 
 
 @frozen
@@ -49,7 +51,7 @@ class _Page:
 
 
 class BlockList:
-    """The blocks that `query` and its later pages name. The reads of one object share it."""
+    """All pages of the result of `query`. Concurrent reads of one object share the list."""
 
     def __init__(self, meta: MetaClient, clock: Clock, query: GetBlocks) -> None:
         self._meta, self._clock, self._query = meta, clock, query
@@ -71,7 +73,7 @@ class BlockList:
         return bool(self._pages) and self._pages[-1].end >= self.end
 
     def is_in_merge(self) -> bool:
-        """Returns whether its shard is being merged, which removes the lists of deleted objects without asking."""
+        """Returns whether its shard is being merged, which removes the lists of deleted objects despite pins."""
         reshardings = self._meta.view.topology().shard_map.reshardings
         return any(len(change.parents) > 1 and any(map(self.is_in, change.parents)) for change in reshardings)
 
@@ -93,7 +95,7 @@ class BlockList:
         return await self._fetch_page(position)
 
     async def load(self) -> None:
-        """Loads all pages, after a delay or when `needed_now` is set. Outlasts elections."""
+        """Loads all pages, after a delay or when `needed_now` is set. Retries through errors such as elections."""
         with suppress(TimeoutError):
             async with asyncio.timeout(LOAD_AFTER_SECONDS):
                 await self.needed_now.wait()

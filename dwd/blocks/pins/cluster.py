@@ -15,7 +15,7 @@ from dwd.blocks.pins.messages import PinAnswer, PinQuery, merge_answers
 from dwd.runtime.concurrency import map_concurrent
 
 SILENCE_SECONDS = 300.0
-"""A node that fails for this long counts as having no pins: reads retry unreachable fragments no longer.
+"""A node that fails for this long is assumed to have no pins, because reads stop retrying by then.
 
 Until then it may have pinned anything, so a dead node delays collection, drains and resharding by this much.
 """
@@ -32,7 +32,7 @@ class _Contact:
     first_failed: float = -math.inf
     last_failed: float = -math.inf
     is_skipped: bool = False
-    """It is down, and that was logged."""
+    """True once the node has been logged as skipped for being down."""
 
     @property
     def is_given_up(self) -> bool:
@@ -40,7 +40,7 @@ class _Contact:
 
     @property
     def retry_at(self) -> float:
-        """The pause grows with the outage."""
+        """The time of the next attempt. The delay grows with the length of the outage."""
         if self.last_failed == self.first_failed:
             return -math.inf
         return self.last_failed + min(RETRY_SECONDS, self.last_failed - self.first_failed)
@@ -59,15 +59,15 @@ class ClusterPins:
         self._contacts: dict[NodeId, _Contact] = {}
 
     async def ask(self, query: PinQuery) -> PinAnswer:
-        """Raises Unavailable while it is waiting for a node."""
+        """Returns the merged pins of all nodes. Raises Unavailable while still waiting for a failing node."""
         nodes = self._nodes()
         contacts = self._contacts = {node: self._contacts.get(node) or _Contact() for node in nodes}
-        asked = [node for node, may_have_pins in nodes.items() if may_have_pins]
-        for node in nodes.keys() - asked:
+        targets = [node for node, may_have_pins in nodes.items() if may_have_pins]
+        for node in nodes.keys() - targets:
             if not contacts[node].is_skipped:
                 contacts[node].is_skipped = True
                 _log.warning("collecting garbage despite a silent node's downloads", node=hex_id(node), error="down")
-        answers = await map_concurrent(asked, lambda node: self._try_node(node, contacts[node], query))
+        answers = await map_concurrent(targets, lambda node: self._try_node(node, contacts[node], query))
         if None in answers:
             raise Unavailable("blocks.pins_unknown", "a node did not report which blocks its downloads need")
         return merge_answers(list(filter(None, answers)))
@@ -86,7 +86,7 @@ class ClusterPins:
         return answer
 
     def _note_failure(self, node: NodeId, contact: _Contact, error: DwError) -> bool:
-        """Returns whether to go on without the node."""
+        """Records a failure, and returns whether to proceed without the node."""
         now = self._clock.monotonic()
         if now > contact.last_failed + FORGET_SECONDS:
             contact.first_failed = now

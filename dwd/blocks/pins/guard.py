@@ -1,4 +1,4 @@
-"""Decides, on a shard's leader, which garbage stays for running reads, and for how long."""
+"""Decides, on a shard's leader, which deleted blocks to keep for running reads, and for how long."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from dwd.blocks.pins.registry import SHARE_SECONDS
 from dwd.meta.core.shard.rows import GcRow
 
 PIN_SECONDS_MAX = ORPHAN_GRACE_SECONDS / 2 + SHARE_SECONDS
-"""Gives every read 12 hours. The orphan sweeps know no pins, but wait for most of their grace period."""
+"""Allows every read 12 hours. Orphan sweeps ignore pins, but wait for most of their grace period."""
 DRAIN_WAIT_SECONDS_MAX = 300.0
 SPACE_SECONDS = 5.0
 """How long the list of nearly full devices is reused."""
@@ -47,14 +47,14 @@ class PinGuard:
         rows, full = [row for row in rows if row.stored.block in pinned], await self._find_full_devices()
         oldest_ms = self._clock.unix_ms() - 1000 * PIN_SECONDS_MAX
         overdue = {row.stored.block for row in rows if stamp_ms(row.since) < oldest_ms}
-        crowding = {row.stored.block for row in rows if full and not full.isdisjoint(devices_of(row.stored))}
-        for reason, cut in (("time limit", overdue), ("device nearly full", crowding)):
-            if cut:
-                _log.warning("deleting blocks that a download still reads", reason=reason, blocks=len(cut))
-        return pinned - overdue - crowding
+        on_full_devices = {row.stored.block for row in rows if full and not full.isdisjoint(devices_of(row.stored))}
+        for reason, released in (("time limit", overdue), ("device nearly full", on_full_devices)):
+            if released:
+                _log.warning("deleting blocks that a download still reads", reason=reason, blocks=len(released))
+        return pinned - overdue - on_full_devices
 
     async def may_drain(self, shard: GroupId) -> bool:
-        """Returns whether the shard may remove the block lists of deleted objects, because all reads have theirs."""
+        """Returns whether the shard may remove deleted objects' block lists, which running reads must load first."""
         try:
             must_wait = (await self._ask(PinQuery(draining_shards=(shard,)))).is_loading
         except DwError:

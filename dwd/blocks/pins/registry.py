@@ -36,7 +36,7 @@ _log = structlog.get_logger("dwd.blocks")
 
 
 class Pin:
-    """Holds a read's blocks in its context: those that came with the row, and the `rest` of a longer list."""
+    """A context manager that pins a read's blocks: those returned with the row, and the `rest` of a long list."""
 
     rest: BlockList | None = None
     _ids: BlockIds | None = None
@@ -59,7 +59,7 @@ class Pin:
         return bucket == self.bucket or any(placed.owned.bucket == bucket for placed in self._extents)
 
     def select(self, sorted_ids: Sequence[BlockId], in_rest: set[BlockId]) -> set[BlockId]:
-        """Returns those of the IDs that it pins. `in_rest` are those that `rest` has."""
+        """Returns the given IDs that this read pins. `in_rest` are the ones found in `rest`."""
         if self._ids is None:
             self._ids = BlockIds(self._extents)
         return (self._ids.select(sorted_ids) | in_rest) - (self._disposed or set())
@@ -73,7 +73,7 @@ class Pin:
 
 
 class PinRegistry:
-    """A read is in `active` while it runs. In a daemon, the answers include those of its gateway `workers`."""
+    """Tracks running reads in `active`. A daemon's registry also reports the pins of its gateway `workers`."""
 
     def __init__(self) -> None:
         self.active: set[Pin] = set()
@@ -115,7 +115,7 @@ class PinRegistry:
                 del self._lists[blocks.manifest]
 
     async def answer(self, query: PinQuery) -> PinAnswer:
-        """Raises DwError if a worker does not respond."""
+        """Returns the pins of this process and its workers. Raises DwError if a worker does not respond."""
         return merge_answers(await map_concurrent([self._answer_here, *self.workers], lambda ask: ask(query)))
 
     async def _answer_here(self, query: PinQuery) -> PinAnswer:

@@ -1,4 +1,4 @@
-"""Which profile a bucket's blocks get: what it asks for, or what `auto` chooses; why, and at what price.
+"""Chooses the redundancy profile for a bucket's blocks, either as requested or by `auto`, and explains the choice.
 
 `auto` asks two questions.
 
@@ -97,9 +97,10 @@ ZONES_MATTER = frozenset({Tier.ENTERPRISE, Tier.HIGH_STAKES, Tier.HYPERSCALE})
 
 @frozen
 class Choice:
-    """`survives` is what a block survives on the domains it was chosen for, which need not be all that the profile
-    could; `shortfall` says what is missing for that, empty when nothing is. `meanwhile`: what is written until then in
-    its place.
+    """A chosen profile and the reasons for it.
+
+    `survives` is the failure tolerance on the given domains, which may be below the profile's maximum. `shortfall`
+    describes what the cluster lacks for the profile, or is empty. `meanwhile` is the fallback used until then.
     """
 
     profile: Profile
@@ -111,13 +112,13 @@ class Choice:
 
 @lru_cache(maxsize=1024)
 def choose(policy: Policy, domains: Domains, tier: Tier = TIER_DEFAULT) -> Choice:
-    """What the policy means on these domains; `tier` is the cluster's. Raises InvalidArgument."""
+    """Resolves a policy to a profile for these domains. `tier` is the cluster default. Raises InvalidArgument."""
     if policy.profile in {"", AUTO}:
         profile, reasons = _choose_auto(policy.tier or tier or TIER_DEFAULT, policy, domains)
     else:
-        profile, reasons = parse_profile(policy.profile), _asked_for(policy.profile)
+        profile, reasons = parse_profile(policy.profile), _explain_request(policy.profile)
     if policy.thrifty:
-        profile, reasons = _thriftiest(profile, policy.goal, domains, reasons)
+        profile, reasons = _choose_cheapest(profile, policy.goal, domains, reasons)
     missing = shortfall(profile, domains)
     meanwhile = in_place_of(profile, domains, allow_fallback=policy.allow_fallback)
     written = meanwhile or profile
@@ -131,9 +132,10 @@ def choose(policy: Policy, domains: Domains, tier: Tier = TIER_DEFAULT) -> Choic
 
 
 def validate(policy: Policy, domains: Domains, tier: Tier = TIER_DEFAULT) -> Choice:
-    """The choice, if the cluster can hold it. Raises InvalidArgument blocks.unknown_profile, blocks.too_few_devices:
-    a policy that cannot be kept is refused when it is set, unless the bucket allows a fallback. One that breaks the
-    bucket's goal is always refused (blocks.against_goal).
+    """Returns the choice for a policy that is being set, after checking that the cluster can satisfy it.
+
+    Raises InvalidArgument: blocks.unknown_profile, blocks.too_few_devices unless the bucket allows a fallback, or
+    blocks.against_goal if the profile misses the bucket's survival goal.
     """
     chosen = choose(policy, domains, tier)
     if chosen.shortfall and not policy.allow_fallback:
@@ -158,8 +160,9 @@ def validate(policy: Policy, domains: Domains, tier: Tier = TIER_DEFAULT) -> Cho
 
 @lru_cache(maxsize=1024)
 def shortfall(profile: Profile, domains: Domains) -> str:
-    """What the domains lack for this profile, empty when nothing: a device for every fragment, and, where there are
-    several nodes, so many of them that no node takes more fragments with it than may be lost.
+    """Describes what the domains lack for this profile, or returns an empty string.
+
+    Every fragment needs its own device. With several nodes, no node may hold more fragments than can be lost.
     """
     if domains.devices < profile.fragments:
         return f"needs {profile.fragments} devices, but the cluster has {domains.devices}"
@@ -178,39 +181,40 @@ def shortfall(profile: Profile, domains: Domains) -> str:
 
 @lru_cache(maxsize=512)
 def stand_ins(profile: Profile) -> tuple[Profile, ...]:
-    """Dearer profiles of fewer fragments that survive as many losses, in the order they are tried."""
+    """Returns the narrower, costlier profiles that tolerate as many losses, in order of preference."""
     if profile.kind is not Kind.REED_SOLOMON:
         return ()
     names = [f"rs-{k}-{profile.parity}" for k in range(profile.data - 1, 1, -1)]
     if profile.parity < COPIES_MAX:
         names.append(f"replica-{profile.parity + 1}")
-    return tuple(found for found in map(parse_profile, names) if found.fragments < profile.fragments)
+    return tuple(candidate for candidate in map(parse_profile, names) if candidate.fragments < profile.fragments)
 
 
 @lru_cache(maxsize=512)
 def weaker(profile: Profile) -> tuple[Profile, ...]:
-    """Copies that survive fewer losses, in the order they are tried."""
+    """Returns the replication profiles that tolerate fewer losses, in order of preference."""
     copies_max = min(profile.parity, COPIES_MAX)
-    found = (parse_profile(f"replica-{n}") for n in range(copies_max, 1, -1))
-    return tuple(one for one in found if one.fragments < profile.fragments)
+    candidates = (parse_profile(f"replica-{n}") for n in range(copies_max, 1, -1))
+    return tuple(candidate for candidate in candidates if candidate.fragments < profile.fragments)
 
 
 def fallbacks(profile: Profile) -> tuple[Profile, ...]:
-    """What may be stored instead, where the bucket allows a fallback."""
+    """Returns the profiles that may be used instead if the bucket allows a fallback."""
     return stand_ins(profile) + weaker(profile)
 
 
 def in_place_of(profile: Profile, domains: Domains, *, allow_fallback: bool) -> Profile | None:
-    """What is stored while these domains cannot hold the profile; None: they hold it, or nothing else may be stored.
-    Where no fallback is allowed a device for each fragment is enough to store it as it is.
+    """Returns the fallback to use while the domains cannot hold the profile, or None if none is needed or allowed.
+
+    Without `allow_fallback`, the profile itself is used as long as there is a device for each fragment.
     """
     if not shortfall(profile, domains) or (not allow_fallback and domains.devices >= profile.fragments):
         return None
-    tried = fallbacks(profile) if allow_fallback else stand_ins(profile)
-    return next((other for other in tried if not shortfall(other, domains)), None)
+    candidates = fallbacks(profile) if allow_fallback else stand_ins(profile)
+    return next((candidate for candidate in candidates if not shortfall(candidate, domains)), None)
 
 
-def _asked_for(name: str) -> tuple[str, ...]:
+def _explain_request(name: str) -> tuple[str, ...]:
     scheme = parse_profile(name).scheme
     return (f"{name} was requested explicitly",) if scheme == name else (f"{name} is an alias for {scheme}",)
 
@@ -218,69 +222,69 @@ def _asked_for(name: str) -> tuple[str, ...]:
 def _choose_auto(tier: Tier, policy: Policy, domains: Domains) -> tuple[Profile, tuple[str, ...]]:
     wanted = LOSSES[tier][policy.criticality]
     one_node = domains.nodes <= 1
-    at_hand = domains.devices if one_node else domains.nodes
-    of_whom = f"{tier_name(tier)}{'' if policy.tier else ' (cluster default)'}"
+    available = domains.devices if one_node else domains.nodes
+    tier_label = f"{tier_name(tier)}{'' if policy.tier else ' (cluster default)'}"
     reasons = [
-        f"tier {of_whom} and criticality {policy.criticality.name.lower()}: must survive {_losses(wanted)}",
-        f"{domains}: {counted(at_hand, 'failure domain')}{', the devices of the only node' if one_node else ''}",
+        f"tier {tier_label} and criticality {policy.criticality.name.lower()}: must survive {_format_losses(wanted)}",
+        f"{domains}: {counted(available, 'failure domain')}{', the devices of the only node' if one_node else ''}",
     ]
     rows = [
         parse_profile(name)
         for domains_min, name in LADDERS[wanted]
-        if max(at_hand, 1) >= domains_min and (tier is Tier.HYPERSCALE or name not in WIDE)
+        if max(available, 1) >= domains_min and (tier is Tier.HYPERSCALE or name not in WIDE)
     ]
-    keeping = [row for row in rows if profile_keeps(policy.goal, row, domains)]
+    viable = [row for row in rows if profile_keeps(policy.goal, row, domains)]
     if policy.goal is not Goal.NONE:
         reasons.append(
-            f"the goal is to survive the loss of a {policy.goal}{'' if keeping else '; no profile can on this cluster'}"
+            f"the goal is to survive the loss of a {policy.goal}{'' if viable else '; no profile can on this cluster'}"
         )
-    rows = keeping or rows
+    rows = viable or rows
     zoned = [p for p in rows if len(domains.zones) > 1 and survived(domains, data=p.data, parity=p.parity).zones]
     asks_for_zones = tier in ZONES_MATTER or policy.criticality in {Criticality.HIGH, Criticality.CRITICAL}
-    found = rows[-1]
+    chosen = rows[-1]
     if len(domains.zones) > 1:
         if not asks_for_zones and policy.goal is not Goal.ZONE:
             reasons.append("zone loss is considered only for tier enterprise or criticality high and above")
         elif zoned:
-            found = zoned[-1]
+            chosen = zoned[-1]
             reasons.append(f"one of the {len(domains.zones)} zones can be lost with all its nodes")
         else:
             reasons.append("no auto profile survives the loss of a zone on this cluster")
-    if found.parity < wanted:
+    if chosen.parity < wanted:
         reasons.append(
-            f"a stronger profile than {found.scheme} needs more failure domains: {_next_row(wanted, at_hand)}"
+            f"a stronger profile than {chosen.scheme} needs more failure domains: {_explain_minimum(wanted, available)}"
         )
-    return found, tuple(reasons)
+    return chosen, tuple(reasons)
 
 
-def _thriftiest(
+def _choose_cheapest(
     profile: Profile, goal: Goal, domains: Domains, reasons: tuple[str, ...]
 ) -> tuple[Profile, tuple[str, ...]]:
     """Returns the profile that survives as many losses in the least space; the given one if none costs less."""
-    at_hand = domains.devices if domains.nodes <= 1 else domains.nodes
-    rows = (parse_profile(name) for least, name in LADDERS.get(profile.parity, ()) if at_hand >= least)
+    available = domains.devices if domains.nodes <= 1 else domains.nodes
+    rows = (parse_profile(name) for domains_min, name in LADDERS.get(profile.parity, ()) if available >= domains_min)
     zones = survived(domains, data=profile.data, parity=profile.parity).zones
-    as_good = (
+    candidates = (
         row
         for row in rows
         if row.parity == profile.parity
         and profile_keeps(goal, row, domains)
         and survived(domains, data=row.data, parity=row.parity).zones >= zones
     )
-    found = min(as_good, key=lambda row: row.overhead, default=profile)
-    if found.overhead >= profile.overhead:
+    cheapest = min(candidates, key=lambda row: row.overhead, default=profile)
+    if cheapest.overhead >= profile.overhead:
         return profile, (*reasons, "no equally durable profile uses less space on this cluster")
-    return found, (*reasons, f"{found.scheme} is as durable as {profile.scheme} and uses less space")
+    return cheapest, (*reasons, f"{cheapest.scheme} is as durable as {profile.scheme} and uses less space")
 
 
 def profile_keeps(goal: Goal, profile: Profile, domains: Domains) -> bool:
     return keeps(goal, domains, data=profile.data, parity=profile.parity)
 
 
-def _next_row(wanted: int, at_hand: int) -> str:
-    needed = next((d for d, name in LADDERS[wanted] if d > at_hand and parse_profile(name).parity >= wanted), 0)
-    return f"surviving {_losses(wanted)} requires at least {needed}" if needed else "no auto profile qualifies"
+def _explain_minimum(wanted: int, available: int) -> str:
+    needed = next((d for d, name in LADDERS[wanted] if d > available and parse_profile(name).parity >= wanted), 0)
+    return f"surviving {_format_losses(wanted)} requires at least {needed}" if needed else "no auto profile qualifies"
 
 
-def _losses(count: int) -> str:
+def _format_losses(count: int) -> str:
     return "1 loss" if count == 1 else f"{count} losses"

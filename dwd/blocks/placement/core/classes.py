@@ -1,4 +1,4 @@
-"""Storage classes: what their names mean on a cluster whose disks are all alike.
+"""Maps S3 storage classes to redundancy policies, on a cluster whose disks are all alike.
 
 Every name of S3 is taken, and reads are answered at once whatever it is. What a class decides is how blocks survive
 losses, and at what price:
@@ -36,8 +36,9 @@ STORAGE_CLASSES = (
 
 
 def class_policy(storage_class: str, bucket: Policy, profile: str) -> Policy:
-    """What an object of the class asks of the block store, in a bucket of that policy. Empty: the standard class.
-    `profile`: what an operator gave the class; empty for nothing.
+    """Returns the policy for an object of this class, given its bucket's policy.
+
+    An empty class means STANDARD. `profile` is the operator's override for the class, or empty.
     """
     if storage_class in {"", STANDARD}:
         return bucket
@@ -49,7 +50,7 @@ def class_policy(storage_class: str, bucket: Policy, profile: str) -> Policy:
 
 
 def check_class(storage_class: str) -> str:
-    """Returns the name. Raises InvalidArgument objects.invalid_storage_class."""
+    """Validates and returns a class name. Raises InvalidArgument objects.invalid_storage_class."""
     if storage_class not in STORAGE_CLASSES:
         raise InvalidArgument(
             "objects.invalid_storage_class",

@@ -28,9 +28,9 @@ def choose_required_profile(stored: Profile, policy: Policy, domains: Domains, t
     if not is_auto(policy) or stored.kind is Kind.DEPOT:
         return None
     target = choose(policy, domains, tier).profile
-    now, then = (survived(domains, data=profile.data, parity=profile.parity) for profile in (stored, target))
+    before, after = (survived(domains, data=profile.data, parity=profile.parity) for profile in (stored, target))
     is_too_wide = stored.fragments > domains.devices
-    if not (is_too_wide or then.devices > now.devices or then.nodes > now.nodes):
+    if not (is_too_wide or after.devices > before.devices or after.nodes > before.nodes):
         return None
     for candidate in (target, *stand_ins(target), *(stand_ins(stored) if is_too_wide else ())):
         if candidate.fragments <= domains.devices and _is_as_safe(candidate, stored, policy.goal, domains):
@@ -52,10 +52,10 @@ def choose_cheaper_profile(stored: Profile, policy: Policy, domains: Domains, ti
 
 
 def _is_as_safe(candidate: Profile, stored: Profile, goal: Goal, domains: Domains) -> bool:
-    now, then = (survived(domains, data=profile.data, parity=profile.parity) for profile in (stored, candidate))
+    before, after = (survived(domains, data=profile.data, parity=profile.parity) for profile in (stored, candidate))
     return (
         candidate.parity >= stored.parity
-        and then.nodes >= now.nodes
-        and then.zones >= now.zones
+        and after.nodes >= before.nodes
+        and after.zones >= before.zones
         and profile_keeps(goal, candidate, domains) >= profile_keeps(goal, stored, domains)
     )

@@ -1,4 +1,4 @@
-"""The tree of failure domains below a layout: what each domain must hold of a list, and is to hold of all slots.
+"""Builds a layout's tree of failure domains, with each domain's limit per device list and its share of all slots.
 
     root > zone > rack > node > device
 
@@ -22,7 +22,7 @@ ROOT = 0
 
 @dataclass(slots=True)
 class Domain:
-    """`capacity`: devices below it."""
+    """One failure domain in the tree. `capacity` is the number of devices in it."""
 
     weight: int = 0
     capacity: int = 0
@@ -31,8 +31,10 @@ class Domain:
 
 
 class Domains:
-    """`paths[i]`: zone, rack, node and leaf of device i, as indexes of `all`. `node_of`: its node, counted from 0;
-    `node_paths`: zone, rack and node of each of those.
+    """The domain tree, stored as the flat list `all`.
+
+    `paths[i]` holds the indexes in `all` of device i's zone, rack, node and leaf. `node_of[i]` is its node's number,
+    counted from 0. `node_paths` holds the zone, rack and node indexes for each node number.
     """
 
     def __init__(self, table: Sequence[LayoutDevice], width: int) -> None:
@@ -43,59 +45,67 @@ class Domains:
         self.node_of: list[int] = []
         self.node_paths: list[tuple[int, int, int]] = []
         self._build(table)
-        for place in self.all:
-            capacities = [self.all[c].capacity for c in place.children] or [1]
-            place.levels = [_level(capacities, n) for n in range(min(width, place.capacity) + 2)]
+        for domain in self.all:
+            capacities = [self.all[c].capacity for c in domain.children] or [1]
+            domain.levels = [_compute_level(capacities, n) for n in range(min(width, domain.capacity) + 2)]
 
     def targets(self, partitions: int, width: int, held_for: Iterable[int]) -> list[list[float]]:
-        """By rank, then device: slots of ranks up to that one. `held_for`: the prefixes (fragments) to be balanced."""
+        """Returns `targets[rank][device]`, the slots that a device should hold in ranks up to `rank`.
+
+        `held_for` lists the fragment counts for which the layout must be balanced.
+        """
         rows: list[list[float]] = []
         low = [0.0] * len(self.paths)
         for high_at in sorted({min(width, max(1, n)) for n in held_for} | {width}):
-            low_at, high = len(rows), self._shares(partitions, high_at, None)
+            low_at, high = len(rows), self._compute_shares(partitions, high_at, None)
             between = [high]
             for n in range(
                 high_at - 1, low_at, -1
             ):  # downwards: what the levels force at n holds for those below it too
                 part = (n - low_at) / (n + 1 - low_at)
-                wishes = [a + (b - a) * part for a, b in zip(low, between[-1], strict=True)]
-                between.append(self._shares(partitions, n, wishes))
+                interpolated = [a + (b - a) * part for a, b in zip(low, between[-1], strict=True)]
+                between.append(self._compute_shares(partitions, n, interpolated))
             rows += reversed(between)
             low = high
         return rows
 
-    def _shares(self, partitions: int, held: int, wishes: Sequence[float] | None) -> list[float]:
-        """Slots of each device for prefixes of `held`: by `wishes`, else by weight, within what the levels allow."""
+    def _compute_shares(self, partitions: int, held: int, desired: Sequence[float] | None) -> list[float]:
+        """Returns each device's slots for list prefixes of length `held`, within the limits of `levels`.
+
+        Slots are divided in proportion to `desired` if it is given, and otherwise by weight.
+        """
         weights = [float(domain.weight) for domain in self.all]
-        if wishes is not None:
+        if desired is not None:
             weights = [0.0] * len(self.all)
-            for path, wish in zip(self.paths, wishes, strict=True):
+            for path, share in zip(self.paths, desired, strict=True):
                 for domain in path:
-                    weights[domain] += wish
+                    weights[domain] += share
         shares = [0.0] * len(self.all)
         queue = [(ROOT, held, float(partitions * held))]
         while queue:
             index, inside, total = queue.pop()
             shares[index] = total
-            place = self.all[index]
-            if not place.children:
+            parent = self.all[index]
+            if not parent.children:
                 continue
-            inside_max = [min(place.levels[min(inside, place.capacity)], self.all[c].capacity) for c in place.children]
+            inside_max = [
+                min(parent.levels[min(inside, parent.capacity)], self.all[c].capacity) for c in parent.children
+            ]
             caps = [partitions * n for n in inside_max]
-            split = _proportional([weights[c] for c in place.children], caps, total)
-            queue.extend(zip(place.children, inside_max, split, strict=True))
+            split = _split_by_weight([weights[c] for c in parent.children], caps, total)
+            queue.extend(zip(parent.children, inside_max, split, strict=True))
         return [shares[path[3]] for path in self.paths]
 
     def _build(self, table: Sequence[LayoutDevice]) -> None:
-        known: dict[tuple[object, ...], int] = {(): ROOT}
+        indexes: dict[tuple[object, ...], int] = {(): ROOT}
         nodes: dict[int, int] = {}
         for number, device in enumerate(table):
             path, parent = [], ROOT
             names = (device.zone, device.rack, device.node, device.device)
             for depth in range(1, len(names) + 1):
-                index = known.get(names[:depth])
+                index = indexes.get(names[:depth])
                 if index is None:
-                    index = known[names[:depth]] = len(self.all)
+                    index = indexes[names[:depth]] = len(self.all)
                     self.all.append(Domain())
                     self.all[parent].children.append(index)
                 path.append(index)
@@ -112,16 +122,16 @@ class Domains:
             self.node_of.append(node)
 
 
-def _level(capacities: Sequence[int], slots: int) -> int:
-    """The least possible load of the fullest child when `slots` are spread over children of these capacities."""
+def _compute_level(capacities: Sequence[int], slots: int) -> int:
+    """Returns the smallest possible load of the fullest child when `slots` are spread over these capacities."""
     level, wanted = 0, min(slots, sum(capacities))
     while sum(min(level, c) for c in capacities) < wanted:
         level += 1
     return level
 
 
-def _proportional(weights: Sequence[float], caps: Sequence[int], total: float) -> list[float]:
-    """`total` split by weight, nobody above its cap; what a cap cuts off goes to the others."""
+def _split_by_weight(weights: Sequence[float], caps: Sequence[int], total: float) -> list[float]:
+    """Splits `total` by weight without exceeding any cap, and redistributes the excess to the others."""
     shares = [0.0] * len(weights)
     free, rest = set(range(len(weights))), min(total, float(sum(caps)))
     while free:

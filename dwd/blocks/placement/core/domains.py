@@ -1,7 +1,7 @@
-"""The failure domains at hand, and how the fragments of a block come to lie over them.
+"""Describes a cluster's failure domains and how a block's fragments are spread over them.
 
-Placement fills domains evenly, zones before nodes before devices (`dwd.blocks.placement.core.placement`): what one loss
-takes with it follows from the shape of the cluster alone, and so does what a profile needs.
+Placement fills zones, then nodes, then devices evenly (`dwd.blocks.placement.core.placement`). So the cluster's shape
+alone determines the effect of a failure and what a profile requires.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ DEVICES_MAX = 65_535
 
 @frozen
 class Domains:
-    """`zones[z][n]`: devices of node n of zone z, each at least 1. A cluster without zones has one.
+    """The cluster's shape: node n of zone z has `zones[z][n]` devices, at least 1. No zones counts as one zone.
 
     `racks[z][r]` counts the devices of racks likewise. It is empty where every zone is one rack.
     """
@@ -45,7 +45,7 @@ class Domains:
 
 @frozen
 class Spread:
-    """Fragments of a block on each zone, node and device that has any, most first."""
+    """A block's nonzero fragment counts per zone, node and device, in descending order."""
 
     zones: tuple[int, ...]
     nodes: tuple[int, ...]
@@ -54,7 +54,7 @@ class Spread:
 
 @frozen
 class Survived:
-    """How many devices, nodes, zones may go at once, whichever they are."""
+    """The number of simultaneous device, node or zone failures tolerated in the worst case."""
 
     devices: int
     nodes: int
@@ -62,17 +62,18 @@ class Survived:
 
 
 def domains_of(devices: Iterable[tuple[str, Hashable]]) -> Domains:
-    """From the (zone, node) of each device."""
+    """Builds the cluster's shape from the (zone, node) of each device."""
     count = Counter(devices)
     by_zone: dict[str, list[int]] = {}
-    for (zone, _), held in count.items():
-        by_zone.setdefault(zone, []).append(held)
+    for (zone, _), device_count in count.items():
+        by_zone.setdefault(zone, []).append(device_count)
     return Domains(zones=tuple(sorted(tuple(sorted(nodes, reverse=True)) for nodes in by_zone.values())))
 
 
 def even_domains(*, devices: int = 0, nodes: int = 0, zones: int = 0) -> Domains:
-    """A cluster imagined: devices spread evenly over nodes, nodes over zones; what is not said (0) follows from the
-    rest, a node having one device. Raises InvalidArgument.
+    """Returns a hypothetical cluster with devices spread evenly over nodes, and nodes over zones.
+
+    A count of 0 is derived from the others, assuming one device per node. Raises InvalidArgument.
     """
     devices = devices or max(nodes, zones)
     nodes = nodes or max(devices, zones)
@@ -92,7 +93,7 @@ def even_domains(*, devices: int = 0, nodes: int = 0, zones: int = 0) -> Domains
 
 @lru_cache(maxsize=1024)
 def spread(domains: Domains, fragments: int) -> Spread:
-    """Where the fragments of a block come to lie: devices hold a second one only when each has one."""
+    """Returns how a block's fragments are distributed. A device gets a second one only after all have one."""
     in_zone, on_node = [0] * len(domains.zones), [[0] * len(zone) for zone in domains.zones]
     if not domains.devices:
         return Spread(zones=(), nodes=(), devices=())
@@ -106,31 +107,35 @@ def spread(domains: Domains, fragments: int) -> Spread:
         on_node[z][n] += 1
     held = [(devices, on_node[z][n]) for z, zone in enumerate(domains.zones) for n, devices in enumerate(zone)]
     return Spread(
-        zones=_falling(in_zone),
-        nodes=_falling(fragments for _, fragments in held),
-        devices=_falling(count // devices + (d < count % devices) for devices, count in held for d in range(devices)),
+        zones=_sort_descending(in_zone),
+        nodes=_sort_descending(fragments for _, fragments in held),
+        devices=_sort_descending(
+            count // devices + (d < count % devices) for devices, count in held for d in range(devices)
+        ),
     )
 
 
 def survived(domains: Domains, *, data: int, parity: int) -> Survived:
-    """What a block of so many fragments survives on these domains."""
-    found = spread(domains, data + parity)
+    """Returns the failures that a block with these fragment counts tolerates on the domains."""
+    counts = spread(domains, data + parity)
     return Survived(
-        devices=_losses(found.devices, parity), nodes=_losses(found.nodes, parity), zones=_losses(found.zones, parity)
+        devices=_count_tolerated(counts.devices, parity),
+        nodes=_count_tolerated(counts.nodes, parity),
+        zones=_count_tolerated(counts.zones, parity),
     )
 
 
 def keeps(goal: Goal, domains: Domains, *, data: int, parity: int) -> bool:
-    """Returns whether a block of so many fragments survives the loss of one domain of the goal's kind."""
+    """Returns whether a block with these fragment counts survives the loss of one domain of the goal's kind."""
     if goal is Goal.RACK and domains.racks:  # racks are filled within their zones as nodes are
         return survived(Domains(zones=domains.racks), data=data, parity=parity).nodes > 0
-    found = survived(domains, data=data, parity=parity)
-    losses = {Goal.DEVICE: found.devices, Goal.NODE: found.nodes}.get(goal, found.zones)
+    tolerance = survived(domains, data=data, parity=parity)
+    losses = {Goal.DEVICE: tolerance.devices, Goal.NODE: tolerance.nodes}.get(goal, tolerance.zones)
     return goal is Goal.NONE or losses > 0
 
 
-def _losses(held: tuple[int, ...], parity: int) -> int:
-    """Domains that may go, the fullest first, before more than `parity` fragments are gone."""
+def _count_tolerated(held: tuple[int, ...], parity: int) -> int:
+    """Returns how many domains can fail, fullest first, without losing more than `parity` fragments."""
     lost = 0
     for number, fragments in enumerate(held):
         lost += fragments
@@ -139,5 +144,5 @@ def _losses(held: tuple[int, ...], parity: int) -> int:
     return len(held)
 
 
-def _falling(counts: Iterable[int]) -> tuple[int, ...]:
+def _sort_descending(counts: Iterable[int]) -> tuple[int, ...]:
     return tuple(sorted((count for count in counts if count), reverse=True))

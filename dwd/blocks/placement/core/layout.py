@@ -42,7 +42,7 @@ DEVICES_MAX = 65_535
 
 _MAGIC = b"DWLY"
 LAYOUT_BYTES_MAX = COMMAND_BYTES_MAX - 64 * KIB
-"""Encoded: a layout rides in one command."""
+"""The limit on the encoded size, because a layout must fit in one command."""
 
 FORMAT = 2
 _HEAD = struct.Struct(">4sBQIBH")
@@ -51,7 +51,7 @@ _PLACE = struct.Struct(">Q")
 _DEVICE = struct.Struct(">QIH")
 _DEVICE_1 = struct.Struct(">QQI")
 _BYTE_INDEXES = 256
-"""So many devices are told apart by one byte."""
+"""Up to this many devices, a slot index is encoded in one byte."""
 _CRC = struct.Struct(">I")
 
 
@@ -85,26 +85,26 @@ class Layout:
         return partition_of(block, self.partitions)
 
     def device_list(self, partition: int) -> tuple[DeviceId, ...]:
-        """All devices of the partition in order: fragments first, then the preferred hand-off places."""
+        """Returns the partition's devices in order: the fragment holders, then the preferred handoff targets."""
         start = partition * self.width
         return tuple(self.devices[i].device for i in self.slots[start : start + self.width])
 
     def slots_held(self, fragments: int) -> Mapping[DeviceId, int]:
-        """How many fragments of all partitions each device holds, for a profile of so many."""
+        """Counts each device's fragments over all partitions, for a profile with `fragments` fragments."""
         held = Counter[int]()
         for rank in range(fragments):
             held.update(self.slots[rank % self.width :: self.width])
         return {device.device: held[index] for index, device in enumerate(self.devices)}
 
     def places(self, block: BlockId, fragments: int) -> tuple[DeviceId, ...]:
-        """Where each fragment of the block belongs, doubled up when there are fewer devices than fragments."""
+        """Returns the assigned device of each fragment. Devices repeat if there are fewer devices than fragments."""
         start = self.partition_of(block) * self.width
         slots, devices, width = self.slots, self.devices, self.width
         return tuple(devices[slots[start + i % width]].device for i in range(fragments))
 
 
 def partition_of(block: BlockId, partitions: int) -> int:
-    """The partition of `partitions` (a power of two) the block falls in."""
+    """Returns the block's partition. `partitions` must be a power of two."""
     return (block[8] << 8 | block[9]) * partitions >> PLACEMENT_BITS
 
 
@@ -113,7 +113,7 @@ def pack_slots(lists: Sequence[Sequence[int]]) -> array[int]:
 
 
 def encode_layout(layout: Layout) -> bytes:
-    """The compact form drawn above."""
+    """Encodes the layout in the format shown in the module docstring."""
     places = list(dict.fromkeys((d.node, d.zone, d.rack) for d in layout.devices))
     index = {place: number for number, place in enumerate(places)}
     parts = [
@@ -121,7 +121,7 @@ def encode_layout(layout: Layout) -> bytes:
         _PLACES.pack(len(places)),
     ]
     for node, zone, rack in places:
-        parts.append(_PLACE.pack(node) + _text(zone) + _text(rack))
+        parts.append(_PLACE.pack(node) + _encode_text(zone) + _encode_text(rack))
     parts += [_DEVICE.pack(d.device, d.weight, index[d.node, d.zone, d.rack]) for d in layout.devices]
     parts.append(_slots_to_wire(layout.slots, len(layout.devices)))
     body = b"".join(parts)
@@ -129,15 +129,15 @@ def encode_layout(layout: Layout) -> bytes:
 
 
 def encoded_bytes(devices: Sequence[LayoutDevice], partitions: int, width: int) -> int:
-    """How long a layout of that shape is, encoded."""
+    """Returns the encoded size of a layout with this shape."""
     places = {(d.node, d.zone, d.rack) for d in devices}
-    names = sum(_PLACE.size + len(_text(zone)) + len(_text(rack)) for _, zone, rack in places)
+    names = sum(_PLACE.size + len(_encode_text(zone)) + len(_encode_text(rack)) for _, zone, rack in places)
     table = _PLACES.size + names + _DEVICE.size * len(devices)
     return _HEAD.size + table + partitions * width * _index_bytes(len(devices)) + _CRC.size
 
 
 def decode_layout(raw: bytes) -> Layout:
-    """The inverse of `encode_layout`, also for version 1. Raises Corrupt, VersionRefused."""
+    """Decodes a layout of version 1 or 2. Raises Corrupt or VersionRefused."""
     if len(raw) < _HEAD.size + _CRC.size or zlib.crc32(raw[: -_CRC.size]) != _CRC.unpack(raw[-_CRC.size :])[0]:
         raise Corrupt("blocks.layout_corrupt", "layout checksum mismatch")
     magic, version, epoch, partitions, width, count = _HEAD.unpack_from(raw)
@@ -146,52 +146,52 @@ def decode_layout(raw: bytes) -> Layout:
     if version not in {1, FORMAT}:
         raise VersionRefused("blocks.layout_version", f"unsupported layout version {version}", version=version)
     try:
-        devices, at = (_devices_1 if version == 1 else _devices)(raw, count)
+        devices, offset = (_decode_devices_v1 if version == 1 else _decode_devices)(raw, count)
     except (IndexError, struct.error, UnicodeDecodeError):
         raise Corrupt("blocks.layout_corrupt", "the layout's device table is truncated") from None
-    slots = _slots_from_wire(raw[at : -_CRC.size], 2 if version == 1 else _index_bytes(count))
+    slots = _slots_from_wire(raw[offset : -_CRC.size], 2 if version == 1 else _index_bytes(count))
     if len(slots) != partitions * width or (slots and max(slots) >= count):
         raise Corrupt("blocks.layout_corrupt", "the layout's lists do not match its device table")
     return Layout(epoch=LayoutEpoch(epoch), partitions=partitions, width=width, devices=devices, slots=slots)
 
 
-def _devices(raw: bytes, count: int) -> tuple[tuple[LayoutDevice, ...], int]:
-    at = _HEAD.size
-    (number,) = _PLACES.unpack_from(raw, at)
-    at += _PLACES.size
+def _decode_devices(raw: bytes, count: int) -> tuple[tuple[LayoutDevice, ...], int]:
+    offset = _HEAD.size
+    (number,) = _PLACES.unpack_from(raw, offset)
+    offset += _PLACES.size
     places = []
     for _ in range(number):
-        (node,) = _PLACE.unpack_from(raw, at)
-        zone, at = _text_from(raw, at + _PLACE.size)
-        rack, at = _text_from(raw, at)
+        (node,) = _PLACE.unpack_from(raw, offset)
+        zone, offset = _decode_text(raw, offset + _PLACE.size)
+        rack, offset = _decode_text(raw, offset)
         places.append((NodeId(node), zone, rack))
-    found = []
+    devices = []
     for _ in range(count):
-        device, weight, index = _DEVICE.unpack_from(raw, at)
-        at += _DEVICE.size
+        device, weight, index = _DEVICE.unpack_from(raw, offset)
+        offset += _DEVICE.size
         node, zone, rack = places[index]
-        found.append(LayoutDevice(device=DeviceId(device), node=node, weight=weight, zone=zone, rack=rack))
-    return tuple(found), at
+        devices.append(LayoutDevice(device=DeviceId(device), node=node, weight=weight, zone=zone, rack=rack))
+    return tuple(devices), offset
 
 
-def _devices_1(raw: bytes, count: int) -> tuple[tuple[LayoutDevice, ...], int]:
-    at, found = _HEAD.size, []
+def _decode_devices_v1(raw: bytes, count: int) -> tuple[tuple[LayoutDevice, ...], int]:
+    offset, devices = _HEAD.size, []
     for _ in range(count):
-        device, node, weight = _DEVICE_1.unpack_from(raw, at)
-        zone, at = _text_from(raw, at + _DEVICE_1.size)
-        rack, at = _text_from(raw, at)
-        found.append(LayoutDevice(device=DeviceId(device), node=NodeId(node), weight=weight, zone=zone, rack=rack))
-    return tuple(found), at
+        device, node, weight = _DEVICE_1.unpack_from(raw, offset)
+        zone, offset = _decode_text(raw, offset + _DEVICE_1.size)
+        rack, offset = _decode_text(raw, offset)
+        devices.append(LayoutDevice(device=DeviceId(device), node=NodeId(node), weight=weight, zone=zone, rack=rack))
+    return tuple(devices), offset
 
 
-def _text(text: str) -> bytes:
+def _encode_text(text: str) -> bytes:
     raw = text.encode()
     return bytes((len(raw),)) + raw
 
 
-def _text_from(raw: bytes, at: int) -> tuple[str, int]:
-    length = raw[at]
-    return raw[at + 1 : at + 1 + length].decode(), at + 1 + length
+def _decode_text(raw: bytes, offset: int) -> tuple[str, int]:
+    length = raw[offset]
+    return raw[offset + 1 : offset + 1 + length].decode(), offset + 1 + length
 
 
 def _index_bytes(devices: int) -> int:
@@ -199,17 +199,17 @@ def _index_bytes(devices: int) -> int:
 
 
 def _slots_to_wire(slots: array[int], devices: int) -> bytes:
-    made = array("B" if _index_bytes(devices) == 1 else "H", slots)
+    packed = array("B" if _index_bytes(devices) == 1 else "H", slots)
     if byteorder == "little":
-        made.byteswap()
-    return made.tobytes()
+        packed.byteswap()
+    return packed.tobytes()
 
 
 def _slots_from_wire(raw: bytes, index_bytes: int) -> array[int]:
     if len(raw) % index_bytes:
         raise Corrupt("blocks.layout_corrupt", "the layout's lists are truncated")
-    made = array("B" if index_bytes == 1 else "H")
-    made.frombytes(raw)
+    packed = array("B" if index_bytes == 1 else "H")
+    packed.frombytes(raw)
     if byteorder == "little":
-        made.byteswap()
-    return array("H", made)
+        packed.byteswap()
+    return array("H", packed)

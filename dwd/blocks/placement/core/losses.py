@@ -18,7 +18,7 @@ _DOWN = -1
 
 
 class Located(Protocol):
-    """A device with its place."""
+    """A device with its node, rack and zone."""
 
     @property
     def device(self) -> DeviceId: ...
@@ -32,9 +32,9 @@ class Located(Protocol):
 
 @frozen
 class FragmentLosses:
-    """Counts the fragments of one block that are out of reach, in the partition where they are most.
+    """Counts a block's unavailable fragments in the worst partition.
 
-    `now` counts those on devices that are down. `then` adds those of one domain; it lacks the domains that hold none.
+    `now` counts those on down devices. `then` maps each domain that holds fragments to the count if it also fails.
     """
 
     now: int
@@ -61,25 +61,25 @@ def domains_by_device(devices: Iterable[Located], level: Goal) -> dict[DeviceId,
 
 
 def fragment_losses(layout: Layout, fragments: int, domains: Mapping[DeviceId, Hashable]) -> FragmentLosses:
-    """Looks at every partition once. `domains` holds the devices that are up; all others count as down."""
+    """Computes the worst-case losses over all partitions. Devices absent from `domains` count as down."""
     names = list(dict.fromkeys(domains.values()))
     numbers = {name: number for number, name in enumerate(names)}
-    of_slot = [numbers[domains[one.device]] if one.device in domains else _DOWN for one in layout.devices]
+    slot_domains = [numbers[domains[entry.device]] if entry.device in domains else _DOWN for entry in layout.devices]
     width = layout.width
-    ranks = [[of_slot[slot] for slot in layout.slots[rank % width :: width]] for rank in range(fragments)]
+    ranks = [[slot_domains[slot] for slot in layout.slots[rank % width :: width]] for rank in range(fragments)]
     holding = set[int]().union(*ranks)
     now, then = 0, [int(number in holding) for number in range(len(names))]
-    # Most partitions have every fragment up and in a domain of its own, and so say no more than that.
-    for stripe in {one for one in zip(*ranks, strict=True) if _DOWN in one or len(set(one)) < fragments}:
+    # Most partitions have every fragment up and in a domain of its own, so they cannot raise any count.
+    for stripe in {row for row in zip(*ranks, strict=True) if _DOWN in row or len(set(row)) < fragments}:
         down = stripe.count(_DOWN)
         now = max(now, down)
         for number in stripe:
-            if number != _DOWN and (gone := down + stripe.count(number)) > then[number]:
-                then[number] = gone
-    return FragmentLosses(now=now, then={name: max(now, gone) for name, gone in zip(names, then, strict=True) if gone})
+            if number != _DOWN and (lost := down + stripe.count(number)) > then[number]:
+                then[number] = lost
+    return FragmentLosses(now=now, then={name: max(now, lost) for name, lost in zip(names, then, strict=True) if lost})
 
 
 def outlives(places: Iterable[DeviceId | None], domains: Mapping[DeviceId, Hashable], parity: int) -> bool:
-    """Returns whether a block stays readable whichever one domain is lost. A place of None is a missing fragment."""
+    """Returns whether a block stays readable after any single domain fails. None marks a missing fragment."""
     held = Counter(None if device is None else domains.get(device) for device in places)
     return held.pop(None, 0) + max(held.values(), default=0) <= parity

@@ -1,4 +1,4 @@
-"""What a layout would be made of if things were otherwise: nodes added, nodes and devices gone, other weights."""
+"""Applies hypothetical changes to a layout's members: added nodes, removed nodes or devices, and new weights."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ WEIGHT_MAX = (1 << 32) - 1
 
 @frozen
 class AddedNode:
-    """A node that is not there. `weight` of each device; 0: the median of those that are there."""
+    """A hypothetical node. `weight` applies to each device, and 0 means the median of the existing devices."""
 
     name: str
     zone: str = ""
@@ -28,7 +28,7 @@ class AddedNode:
 
     @property
     def node(self) -> NodeId:
-        return NodeId(_imagined("node", self.name))
+        return NodeId(_derive_id("node", self.name))
 
 
 @frozen
@@ -42,10 +42,10 @@ class WhatIf:
         return bool(self.added or self.removed_nodes or self.removed_devices or self.weights)
 
     def of(self, members: Sequence[LayoutDevice]) -> list[LayoutDevice]:
-        """Raises NotFound for a device that is no member, InvalidArgument, AlreadyExists."""
-        known = {device.device for device in members}
+        """Returns the changed members. Raises NotFound for an unknown device, InvalidArgument or AlreadyExists."""
+        member_ids = {device.device for device in members}
         for device in (*self.removed_devices, *self.weights):
-            if device not in known:
+            if device not in member_ids:
                 raise NotFound("layout.no_such_device", f"device {hex_id(device)} is not among the layout's devices")
         if any(not 0 <= weight <= WEIGHT_MAX for weight in self.weights.values()):
             raise InvalidArgument("layout.bad_weight", f"a weight must be between 0 and {WEIGHT_MAX}")
@@ -54,24 +54,24 @@ class WhatIf:
             for device in members
             if device.node not in self.removed_nodes and device.device not in self.removed_devices
         ]
-        usual = round(median(device.weight for device in members)) if members else 1
+        median_weight = round(median(device.weight for device in members)) if members else 1
         for added in self.added:
-            staying += _devices_of(added, usual)
+            staying += _create_devices(added, median_weight)
         if len({device.device for device in staying}) != len(staying):
             raise AlreadyExists("layout.node_twice", "a node is added twice")
         return [device for device in staying if device.weight > 0]
 
 
-def _devices_of(added: AddedNode, usual: int) -> list[LayoutDevice]:
+def _create_devices(added: AddedNode, median_weight: int) -> list[LayoutDevice]:
     if not added.name or not 0 < added.devices <= DEVICES_ADDED_MAX or not 0 <= added.weight <= WEIGHT_MAX:
         raise InvalidArgument(
             "layout.bad_node", "a node to add needs a name, and a device count and weight within the limits"
         )
     return [
         LayoutDevice(
-            device=DeviceId(_imagined("device", f"{added.name}/{number}")),
+            device=DeviceId(_derive_id("device", f"{added.name}/{number}")),
             node=added.node,
-            weight=added.weight or usual,
+            weight=added.weight or median_weight,
             zone=added.zone,
             rack=added.rack,
         )
@@ -79,6 +79,6 @@ def _devices_of(added: AddedNode, usual: int) -> list[LayoutDevice]:
     ]
 
 
-def _imagined(kind: str, name: str) -> int:
-    """An id for what has none yet: the same whenever it is asked for."""
+def _derive_id(kind: str, name: str) -> int:
+    """Derives a deterministic id for a hypothetical node or device."""
     return int.from_bytes(hashlib.sha256(f"{kind} {name}".encode()).digest()) % (1 << ID_BITS) or 1
