@@ -45,7 +45,7 @@ class Consensus(Protocol):
 
 
 class LocalGroups:
-    """Everything fails with the errors of `Host`, a group that is not here with Unavailable meta.not_here."""
+    """The groups on this node. Methods raise the errors of `Host`, or meta.not_here for an absent group."""
 
     def __init__(self, host: Consensus, databases: Readable) -> None:
         self._host = host

@@ -141,7 +141,7 @@ class Proposer:
     async def _ask_children(
         self, group: GroupId, payload: bytes, owner: Callable[[], GroupId] | None, deadline: float
     ) -> Outcome:
-        """Sends the same envelope on. Raises OutcomeUnknown for every failure: the command may have taken effect."""
+        """Resends the envelope to the child. Any failure raises OutcomeUnknown: it may have been applied."""
         unknown = OutcomeUnknown("meta.outcome_unknown", "the shard closed while the command was in flight")
         try:
             while owner is not None:

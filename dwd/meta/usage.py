@@ -1,4 +1,4 @@
-"""How much buckets hold, over all shards."""
+"""Reads the storage usage of buckets across all shards."""
 
 from __future__ import annotations
 
@@ -13,52 +13,54 @@ from dwd.meta.core.shard.replication.conflict_commands import CountConflicts
 from dwd.meta.core.shard.rows import Usage
 
 LOOKED_UP_MAX = 1_000
-"""For more buckets every shard is asked: finding out which shards hold each of them would take longer."""
+"""With more buckets than this, querying every shard is faster than looking up each bucket's shards."""
 
 
 async def buckets_of(meta: MetaClient, user: str) -> list[str]:
-    """The names of a user's buckets, in order. Others have a turn of the loop for each page: there may be many."""
-    found: list[str] = []
+    """Returns the sorted names of a user's buckets. Yields to the event loop after each page."""
+    names: list[str] = []
     for page in meta.view.bucket_pages(user):
-        found += (row.name for row in page)
+        names += (row.name for row in page)
         await asyncio.sleep(0)
-    return found
+    return names
 
 
 async def usage(meta: MetaClient, buckets: Collection[str], *, deadline: float) -> AsyncIterator[Usage]:
-    """What each shard holds of the buckets. Raises Unavailable, DeadlineExceeded."""
+    """Yields the usage of each bucket in each shard. Raises Unavailable or DeadlineExceeded."""
     for group, names in by_shard(meta, buckets).items():
-        for found in await usage_in(meta, group, names, deadline=deadline):
-            yield found
+        for bucket_usage in await usage_in(meta, group, names, deadline=deadline):
+            yield bucket_usage
 
 
 def by_shard(meta: MetaClient, buckets: Collection[str]) -> Mapping[GroupId, Sequence[str]]:
-    """The shards that may hold something of the buckets, and of which, in order."""
+    """Maps each shard to the sorted names of the buckets whose keys it may hold."""
     names = sorted(buckets)
     if len(names) > LOOKED_UP_MAX:
-        return {held.group: names for held in meta.view.shard_ranges()}
-    found: dict[GroupId, list[str]] = {}
+        return {shard_range.group: names for shard_range in meta.view.shard_ranges()}
+    names_by_shard: dict[GroupId, list[str]] = {}
     for name in names:
         for group in meta.holders(name):
-            found.setdefault(group, []).append(name)
-    return found
+            names_by_shard.setdefault(group, []).append(name)
+    return names_by_shard
 
 
 async def usage_in(meta: MetaClient, group: GroupId, buckets: Sequence[str], *, deadline: float) -> list[Usage]:
-    """What one shard holds of the buckets, which are given in order. Each page begins with one that is wanted: so few
-    are found at once among many others, and many take no more questions than there are pages.
+    """Returns the usage of `buckets`, which must be sorted, in one shard.
+
+    Each page starts at the next requested bucket. This skips unrelated buckets, and needs no more queries than a full
+    listing.
     """
-    found: list[Usage] = []
-    at, more = 0, True
-    while more and at < len(buckets):
-        query = GetUsage(after=_just_before(buckets[at]), limit=len(buckets) - at)
+    usages: list[Usage] = []
+    start, more = 0, True
+    while more and start < len(buckets):
+        query = GetUsage(after=_make_cursor_before(buckets[start]), limit=len(buckets) - start)
         page = await meta.read_group(group, query, deadline=deadline)
         more = page.more
         end = bisect_right(buckets, page.buckets[-1].bucket) if more else len(buckets)
-        wanted = frozenset(buckets[at:end])
-        found += (one for one in page.buckets if one.bucket in wanted)
-        at = end
-    return found
+        wanted = frozenset(buckets[start:end])
+        usages += (row for row in page.buckets if row.bucket in wanted)
+        start = end
+    return usages
 
 
 async def conflict_bytes_in(meta: MetaClient, group: GroupId, *, deadline: float) -> dict[str, int]:
@@ -66,10 +68,10 @@ async def conflict_bytes_in(meta: MetaClient, group: GroupId, *, deadline: float
     if meta.view.federation() is None:
         return {}
     return {
-        one.bucket: one.bytes for one in (await meta.read_group(group, CountConflicts(), deadline=deadline)).buckets
+        row.bucket: row.bytes for row in (await meta.read_group(group, CountConflicts(), deadline=deadline)).buckets
     }
 
 
-def _just_before(bucket: str) -> str:
-    """Sorts after every name of a bucket that sorts before this one."""
+def _make_cursor_before(bucket: str) -> str:
+    """Returns a cursor that sorts just before this bucket, and after every smaller bucket name."""
     return f"{bucket[:-1]}{chr(ord(bucket[-1]) - 1)}\x7f"

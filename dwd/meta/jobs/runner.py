@@ -84,7 +84,7 @@ _log = structlog.get_logger("dwd.jobs")
 
 
 class JobRunner:
-    """A worker (`dwd.runtime.worker`) that starts one task a job. `tasks` is its own, closed before metadata is."""
+    """A worker that starts one task per job. It owns `tasks`, which must close before the metadata layer."""
 
     name = "jobs.runner"
     idle_seconds = 1.0
@@ -301,10 +301,7 @@ class JobRunner:
         await self._end(job, final_state, failure)
 
     async def _decline_if_unfit(self, job: LeasedJob) -> bool:
-        """Returns whether to leave the job to other nodes because this one lacks a resource.
-
-        A node declines only once, so a job that no node can run fails with its own error.
-        """
+        """Declines a job that this node cannot run, but only once, so that it fails if no node can run it."""
         if self.is_unfit is None or job.id in self._declined:
             return False
         with contextlib.suppress(DwError):  # the step meets that error too

@@ -143,7 +143,7 @@ class SqliteTx:
 
 @contextmanager
 def _translate_statement_errors() -> Iterator[None]:
-    """Uses the name of SQLite's code, as its messages differ between its releases."""
+    """Converts statement errors to StatementFailed, by code name: messages vary between SQLite versions."""
     try:
         yield
     except (apsw.ConstraintError, apsw.MismatchError, apsw.TooBigError, apsw.SQLError) as error:

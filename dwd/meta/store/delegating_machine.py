@@ -46,7 +46,7 @@ ChooseProcess = Callable[[int], MachineProcess | None]
 
 
 class DelegatingMachine(SqliteMachine):
-    """Its owner sets `choose_process`. The results of a delegated batch are encoded outcomes."""
+    """Delegates to the process from `choose_process`, which the owner sets. Delegated outcomes are encoded."""
 
     choose_process: ChooseProcess
     _process: MachineProcess | None = None
@@ -185,7 +185,7 @@ class DelegatingMachine(SqliteMachine):
             self._process = None
 
     def _call(self, operation: Operation, *arguments: bytes) -> list[bytes] | None:
-        """Returns None if no process has the database, or no longer. Raises what the machine there raises."""
+        """Runs the operation in the shard process and re-raises its errors. Returns None if there is none."""
         reply = self._process.call([HEAD.pack(operation, self._live.number), *arguments]) if self._process else None
         if reply is None:
             self._forget_process()

@@ -1,4 +1,4 @@
-r"""Which of a group's databases is live: generation directories and one fsynced file that names the live one.
+r"""Manages a group's database generations, and the fsynced file that points to the live one.
 
     <group>/CURRENT            "gen-00000003\n"
     <group>/gen-00000003/state.db (and SQLite's -wal, -shm)
@@ -20,9 +20,9 @@ from dwd.runtime.files import Files
 CURRENT = "CURRENT"
 DATABASE = "state.db"
 QUARANTINE = "QUARANTINE"
-"""Beside the database of a generation that is not to be trusted; says why. It goes when its generation does."""
+"""The file that marks a generation as untrusted and gives the reason. It is deleted with the generation."""
 MIRROR = "mirror-"
-"""Begins the names of the copies that a split or merge makes (`dwd.meta.store.mirrors`)."""
+"""The name prefix of the copies that a split or merge makes (`dwd.meta.store.mirrors`)."""
 _NAME = re.compile(r"gen-(\d{8})")
 
 
@@ -32,7 +32,7 @@ class Generations:
         self._files = files
 
     def live(self) -> Path | None:
-        """The live database's path; None when there never was one. Raises Corrupt when it is named but not there."""
+        """Returns the live database's path, or None if there is none yet. Raises Corrupt for a dangling pointer."""
         pointer = self._directory / CURRENT
         if not self._files.exists(pointer):
             return None
@@ -45,12 +45,12 @@ class Generations:
         return path
 
     def databases(self) -> list[Path]:
-        """Every database there is, live or not."""
+        """Returns the paths of all databases, live or not."""
         paths = [self._directory / name / DATABASE for name in self._names() if _NAME.fullmatch(name) is not None]
         return [path for path in paths if self._files.exists(path)]
 
     def prepare(self) -> Path:
-        """An empty directory for a new database, later than all others; the path its database must have."""
+        """Creates the directory of the next generation, and returns the path for its database."""
         self._files.make_directory(self._directory)
         numbers = [int(match.group(1)) for name in self._names() if (match := _NAME.fullmatch(name))]
         folder = self._directory / f"gen-{max(numbers, default=0) + 1:08d}"
@@ -58,12 +58,15 @@ class Generations:
         return folder / DATABASE
 
     def make_live(self, database: Path) -> None:
-        """Durably: the file and its name first, then the pointer."""
+        """Syncs the database, then durably points CURRENT to it."""
         self.sync(database)
         self.point_to(database)
 
     def sync(self, database: Path) -> None:
-        """No connection may be open: closing any descriptor of a file drops all locks that the process has on it."""
+        """Syncs the database file and its directories.
+
+        No connection may be open, because closing any descriptor of a file drops all the process's locks on it.
+        """
         opened = self._files.open(database)
         try:
             opened.sync()
@@ -73,7 +76,7 @@ class Generations:
         self._files.sync_directory(self._directory)
 
     def point_to(self, database: Path) -> None:
-        """Makes a database live that was synced. After NoSpace or Busy, the previous one is still live."""
+        """Makes a synced database live. After NoSpace or Busy, the previous one is still live."""
         staged = self._directory / f"{CURRENT}.next"
         self._files.write_durably(staged, f"{database.parent.name}\n".encode())
         self._files.rename(staged, self._directory / CURRENT)
@@ -83,7 +86,7 @@ class Generations:
             raise StorageFailed("storage.failed", error.message, hint=error.hint) from error
 
     def quarantine(self, reason: str) -> None:
-        """Durably: the live generation is not to be trusted."""
+        """Durably marks the live generation as untrusted."""
         path = self._require_live().parent / QUARANTINE
         self._files.write_durably(path, reason.encode())
 
@@ -98,7 +101,7 @@ class Generations:
         return path
 
     def sweep(self) -> None:
-        """Remove every generation but the live one."""
+        """Removes every generation but the live one."""
         live = self.live()
         for name in self._names():
             folder = self._directory / name
@@ -108,14 +111,16 @@ class Generations:
             self._files.sync_directory(self._directory)
 
     def sweep_mirrors(self) -> None:
-        """Remove the copies that a split or merge has left. None may be in use."""
+        """Removes the copies that a split or merge has left. None may be in use."""
         for name in self._names():
             if name.startswith(MIRROR):
                 self._files.remove(self._directory / name)
 
     def discard(self) -> None:
-        """Remove everything, durably; the pointer first, so that a crash leaves nothing half live. What came back after
-        a power loss would look like a database whose pointer was lost.
+        """Removes all generations, starting with the pointer, so that a crash leaves no partial database live.
+
+        Removals are synced, because a file that reappears after power loss would look like a database that lost its
+        pointer.
         """
         if not self._files.exists(self._directory):
             return

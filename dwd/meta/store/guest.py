@@ -1,4 +1,4 @@
-"""The databases of a node as another process reads them, while the daemon writes.
+"""Gives another process (a guest) read access to a node's databases while the daemon writes to them.
 
 Invariants:
 * a guest opens databases read-only, so it never makes a checkpoint or removes a write-ahead log;
@@ -37,13 +37,13 @@ class GuestDatabases:
         """The active version of each group that has a working replica here."""
 
     def follow(self, group: GroupId, number: int) -> None:
-        """Takes note of `Databases.live_number`. Numbers may arrive out of order."""
+        """Records the group's `Databases.live_number` and closes outdated readers. Numbers may arrive out of order."""
         if number > self._numbers.get(group, 0):
             self._numbers[group] = number
             self._close(group)
 
     def follow_all(self, groups: Mapping[GroupId, tuple[int, int]]) -> None:
-        """Takes note of all working replicas, each with its live number and its active version."""
+        """Replaces the set of working replicas. `groups` maps each to its live number and active version."""
         self.sound = {group: version for group, (_, version) in groups.items()}
         for group in self._numbers.keys() - groups.keys():
             del self._numbers[group]
@@ -69,17 +69,17 @@ class GuestDatabases:
         return 0
 
     def readers(self, group: GroupId) -> Readers:
-        if (known := self._readers.get(group)) is not None:
-            return known
+        if (cached := self._readers.get(group)) is not None:
+            return cached
         path = Generations(folder_of(self._root, group), self._files).live() if group in self._numbers else None
         if path is None:
             raise Unavailable("meta.not_here", f"group {group} is not on this node", group=group)
         if len(self._readers) >= READERS_MAX:
             self._close(next(iter(self._readers)))
         live = Live(path=path, number=self._numbers[group], guest=True)
-        made = self._readers[group] = Readers(group, lambda: live, self._threads, vfs="", meter=self.meter)
-        return made
+        readers = self._readers[group] = Readers(group, lambda: live, self._threads, vfs="", meter=self.meter)
+        return readers
 
     def _close(self, group: GroupId) -> None:
-        if (known := self._readers.pop(group, None)) is not None:
-            known.close()
+        if (readers := self._readers.pop(group, None)) is not None:
+            readers.close()

@@ -1,4 +1,4 @@
-"""One group's state machine on its SQLite database: what `dwd.raft.ports.StateMachine` asks for.
+"""Implements `dwd.raft.ports.StateMachine` for one group on a SQLite database.
 
 Invariants:
 * position, sessions, rows of a batch change in one transaction: after a crash the database stands at the end of some
@@ -46,14 +46,14 @@ from dwd.runtime.failed_syncs import reload_wal
 from dwd.runtime.files import Files
 
 SETTLED_ENTRIES = 32
-"""Commands whose changed rows are held in memory before they are hashed."""
+"""The most commands whose changed rows are buffered before they are hashed."""
 WALKING_MS = 1_000
-"""For so long after a batch of a migration the next one is expected, by the clock of the log."""
+"""How long after a migration batch another one is expected, in log time."""
 
 
 @dataclass(slots=True, kw_only=True)
 class _Open:
-    """What exists only while the database is open: the connection and what stands on it."""
+    """The open connection and the objects that depend on it."""
 
     connection: apsw.Connection
     control: ControlCommands | None
@@ -62,7 +62,7 @@ class _Open:
 
 
 Changed = Callable[[frozenset[Part]], None]
-"""Called on the group's thread after a commit that changed control."""
+"""Called on the group's thread after a commit that changed the control group."""
 
 
 @frozen
@@ -79,7 +79,7 @@ _numbers = count(1)
 
 
 class SqliteMachine:
-    """All methods but `position`, `live` and `copy_snapshot` on one thread at a time."""
+    """A group's state machine. Only `position`, `live` and `copy_snapshot` may be called concurrently."""
 
     def __init__(
         self,
@@ -97,7 +97,7 @@ class SqliteMachine:
         started_unix_ms: int = 0,
         wal_bytes_max: Callable[[], float] = lambda: math.inf,
     ) -> None:
-        """Opens, or creates at the oldest version. `vfs` names a registered SQLite VFS, empty for the system's.
+        """Opens the database, or creates it at the oldest version. An empty `vfs` selects SQLite's default VFS.
         The pages of a database that was `just_made` are not checked. `started_unix_ms` is 0 if this process has
         written to it. Raises Corrupt, VersionRefused, StorageFailed.
         """
@@ -119,7 +119,7 @@ class SqliteMachine:
         self._damaged: DwError | None = None
         self._quarantined: str | None = None
         self._at = EMPTY_SNAPSHOT
-        """Where the command stands that is being applied."""
+        """The log position of the command being applied."""
         self._opened: _Open | None = None
         with translated("opening the database"):
             path = self._generations.live() or create_first(self._generations, cluster, group, versions.oldest, vfs)
@@ -176,7 +176,7 @@ class SqliteMachine:
         if self._meter is not None:
             self._meter.applied(self._group, self._batch, sum(len(e.payload) for e in entries), thread_time() - began)
         self._batch.clear()
-        self._tell()
+        self._notify_changes()
         return outcomes
 
     def checkpoint(self) -> LogIndex | None:
@@ -205,7 +205,7 @@ class SqliteMachine:
                 with translated("copying the database"):
                     return copy_database(live.path, target, vfs=self._vfs)
             except (Corrupt, StorageFailed):
-                if self._live.number == live.number:  # else a snapshot took the place of what was read
+                if self._live.number == live.number:  # otherwise a snapshot replaced the source
                     raise
 
     def install_snapshot(self, source: Path, expected: SnapshotMeta) -> None:
@@ -225,17 +225,17 @@ class SqliteMachine:
         except (NoSpace, Busy):
             if connection is not None:
                 connection.close()
-            self._files.rename(path, source)  # the same can be tried again
+            self._files.rename(path, source)  # allows a retry
             raise
         with translated("opening the installed snapshot"):
             self.close()
             self._load(connection, path)
         self._damaged = None
         self._generations.sweep()
-        self._tell(everything=True)
+        self._notify_changes(everything=True)
 
     def state_hash(self, index: LogIndex | None = None) -> StateHash | None:
-        """At `index` only on the group's work queue."""
+        """Returns the newest state hash, or the one at `index`. Pass `index` only on the group's work queue."""
         newest = self._hasher.newest
         if index is None or (newest is not None and newest.index == index):
             return newest
@@ -280,7 +280,7 @@ class SqliteMachine:
 
     @property
     def _open(self) -> _Open:
-        """Opens the database if it rests."""
+        """The open database, which is reopened if it was closed while idle."""
         if self._opened is None:
             with translated("opening the database"):
                 connection = database.connect(self._live.path, vfs=self._vfs)
@@ -322,7 +322,7 @@ class SqliteMachine:
         tx = SqliteTx(connection, self._hasher)
         control = ControlCommands(tx) if self._group == CONTROL_GROUP else None
         commands = control or (AuditCommands(tx) if self._group == AUDIT_GROUP else ShardCommands(tx))
-        engine = Engine(tx, commands, self._record, self._hasher.upgraded, versions=self._versions)
+        engine = Engine(tx, commands, self._record_checkpoint, self._hasher.upgraded, versions=self._versions)
         checkpointer = self._opened.checkpointer if self._opened else Checkpointer(connection, self._wal_bytes_max)
         return _Open(connection=connection, control=control, engine=engine, checkpointer=checkpointer)
 
@@ -361,15 +361,13 @@ class SqliteMachine:
         at = At(index=entry.index, stamp=entry.stamp, configuration=self._at.configuration, origin=envelope.origin)
         return self._open.engine.apply(envelope, at)
 
-    def _record(self, definition: int) -> None:
-        """A checkpoint is applied, and every row is as it is to be compared. One by a definition that is not known
-        here is passed over: whoever compares learns nothing from this replica.
-        """
+    def _record_checkpoint(self, definition: int) -> None:
+        """Records the state hash at a checkpoint command. For an unknown hash definition, it records nothing."""
         if definition == DEFINITION:
             self._hasher.record(self._at)
 
     def _roll_back(self) -> None:
-        """Back to before the batch, memory too. SQLite may have rolled back by itself already."""
+        """Restores the database and memory to their state before the batch. SQLite may already have rolled back."""
         try:
             if self._connection.in_transaction:
                 self._connection.execute("ROLLBACK")
@@ -382,7 +380,7 @@ class SqliteMachine:
         if self._damaged is not None:
             raise self._damaged
 
-    def _tell(self, *, everything: bool = False) -> None:
+    def _notify_changes(self, *, everything: bool = False) -> None:
         control = self._open.control
         if control is None or self._on_changed is None:
             return

@@ -1,4 +1,4 @@
-"""Runs, in a shard process, the state machines that the daemon delegates to it (`delegating_machine`).
+"""Runs the state machines that the daemon delegates to this shard process (see `delegating_machine`).
 
 Requests and replies are lists of byte strings:
 
@@ -34,7 +34,7 @@ HEAD = struct.Struct(">BQ")
 ENTRY = struct.Struct(">QQQB")
 WAL_LIMIT = struct.Struct(">d")
 APPLIED = struct.Struct(">QQ")
-"""The active version, and until when a migration is expected to go on."""
+"""The active version, and the time until which more migration batches are expected."""
 
 _KINDS = {int(kind): kind for kind in EntryKind}
 
@@ -59,7 +59,7 @@ class OpenRequest:
 
 class _DelegatedMachine(SqliteMachine):
     def _recover_files(self, path: Path) -> None:
-        """The daemon has done that, and may be using the other files."""
+        """Does nothing, because the daemon has recovered the files and may be using them."""
 
     def apply_encoded(self, heads: bytes, payloads: Sequence[bytes]) -> list[bytes]:
         """Returns APPLIED, the state hash if there is a new one, and an outcome for each entry."""
@@ -77,7 +77,7 @@ class _DelegatedMachine(SqliteMachine):
 
 
 class MachineServer:
-    """Any thread may call it. The daemon has at most one request in flight for each machine."""
+    """Handles the daemon's requests on any thread. Each state machine has at most one request in flight."""
 
     def __init__(self, files: Files, vfs: str = "") -> None:
         self.meter = Meter()
@@ -86,7 +86,7 @@ class MachineServer:
         self._wal_bytes_max = math.inf
 
     def handle(self, request: Sequence[bytes]) -> list[bytes]:
-        """Returns the reply. Raises only for a bug, which must end the process: the daemon then meets it itself."""
+        """Returns the reply. Raises only for a bug, which must end the process so that the daemon hits it itself."""
         operation, number = HEAD.unpack(request[0])
         try:
             return [b"", *self._run(Operation(operation), number, request[1:])]

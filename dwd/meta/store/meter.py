@@ -1,7 +1,7 @@
-"""Counts what clients ask of the shards in this process, where it is answered and where it is applied.
+"""Measures the client load on the shards in this process: queries served and commands applied.
 
-Scans of background work are not counted. Commands without a key add bytes and processor time, but no operation.
-The time of a migration is not counted either: it passes, and would get every shard split that it goes over.
+Background scans are not counted. Commands without a key add bytes and CPU time, but no operation. Migration time is not
+counted, because it is temporary and would cause every migrated shard to split.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ _STRIDE = 0x9E3779B9
 
 
 class Meter:
-    """One a process. Any thread may call it."""
+    """Thread-safe load counters. Each process has one instance."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
@@ -33,7 +33,7 @@ class Meter:
         self._lot = 0
 
     def answered(self, group: GroupId, query: object, seconds: float) -> None:
-        """Counts a query that took so much processor time."""
+        """Counts a query that took `seconds` of CPU time."""
         kind = type(query)
         if kind in _KEYED or kind in _LISTINGS:
             with self._lock:
@@ -45,7 +45,7 @@ class Meter:
                     reads.operations += 1
 
     def applied(self, group: GroupId, commands: Sequence[object], log_bytes: int, seconds: float) -> None:
-        """Counts a batch of commands that took so much processor time."""
+        """Counts a batch of commands that took `seconds` of CPU time."""
         with self._lock:
             writes = self._traffic[group].writes
             writes.bytes += log_bytes
@@ -62,7 +62,7 @@ class Meter:
                 self._traffic[group].absorb(traffic)
 
     def take(self, characters_max: float = math.inf) -> dict[GroupId, Traffic]:
-        """Hands over what was counted. It stops after the shard whose keys take it past `characters_max`."""
+        """Returns and resets the counts. Stops once the keys of the returned shards reach `characters_max`."""
         taken: dict[GroupId, Traffic] = {}
         with self._lock:
             while self._traffic and characters_max > 0:

@@ -1,4 +1,4 @@
-"""Copies of a live database that keep up with it, so that a split stops no request for the time of a copy.
+"""Keeps copies of a live database up to date, so that a split does not block requests while copying.
 
 SQLite's backup runs on the writer's own connection here, which then writes each changed page to the copy as well. The
 last page is held back, or the backup would end. All calls are made on the group's thread, between batches.
@@ -24,7 +24,7 @@ from dwd.runtime.files import Files
 from dwd.runtime.os_files import sync_draft
 
 PAGES_A_STEP = 256
-"""The group applies nothing for the time that so many take to be written and synced."""
+"""The pages copied per step. The group applies nothing while they are written and synced."""
 
 
 class Mirrors:
@@ -40,7 +40,7 @@ class Mirrors:
     def advance(self, children: Iterable[GroupId]) -> bool:
         """Copies some more pages. Returns whether all copies have caught up. Raises NoSpace, Busy, StorageFailed."""
         for child in children:
-            backup = self._backup(child)
+            backup = self._ensure_backup(child)
             with translated("copying the database"):
                 backup.step(0)
                 behind = backup.remaining - 1
@@ -51,8 +51,8 @@ class Mirrors:
         return True
 
     def finish(self, child: GroupId) -> Path:
-        """Returns a whole copy of the database as it is now, which is the caller's. Raises as `advance` does."""
-        backup = self._backup(child)
+        """Completes an up-to-date copy and returns its path. The caller owns the file. Raises as `advance` does."""
+        backup = self._ensure_backup(child)
         with translated("copying the database"):
             backup.step()
             backup.finish()
@@ -60,21 +60,21 @@ class Mirrors:
         return self._path(child)
 
     def discard(self) -> None:
-        """Gives up the copies that are not finished."""
+        """Deletes the unfinished copies."""
         while self._running:
             child, (copy, backup) = self._running.popitem()
             backup.close(force=True)
             copy.close(force=True)
-            with suppress(DwError):  # it goes with the next sweep then
+            with suppress(DwError):  # the next sweep removes it
                 self._files.remove(self._path(child))
 
-    def _backup(self, child: GroupId) -> apsw.Backup:
+    def _ensure_backup(self, child: GroupId) -> apsw.Backup:
         if child not in self._running:
             source = self._writer()
             with translated("starting a copy of the database"):
                 for suffix in ("", "-wal", "-shm"):
-                    if self._files.exists(left := Path(f"{self._path(child)}{suffix}")):
-                        self._files.remove(left)
+                    if self._files.exists(leftover := Path(f"{self._path(child)}{suffix}")):
+                        self._files.remove(leftover)
                 self._require_space(database.size(source))
                 copy = apsw.Connection(str(self._path(child)), vfs=self._vfs or None)
                 copy.execute("PRAGMA journal_mode = OFF; PRAGMA synchronous = OFF").fetchall()
@@ -89,7 +89,7 @@ class Mirrors:
             )
 
     def _sync(self, child: GroupId) -> None:
-        """What is on the disk by now need not be waited for while the shard is closed."""
+        """Syncs the copy now, so that less remains to be synced while the shard is closed."""
         opened = self._files.open(self._path(child))
         try:
             sync_draft(opened)

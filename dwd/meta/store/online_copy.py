@@ -19,7 +19,7 @@ from dwd.raft.core.types import SnapshotMeta
 SPACE_LEFT_BYTES = 64 * MIB
 """Free space that a copy must leave."""
 PAGES_A_STEP = 4_096
-"""Other users of the disk and of the interpreter get their turn in between."""
+"""The pages copied per step. Other threads can use the disk and the interpreter between steps."""
 
 
 def copy_database(path: Path, target: Path, *, vfs: str) -> SnapshotMeta:

@@ -1,7 +1,8 @@
-"""Answers from a group's database beside the writer: on the event loop when short, on a few threads when not.
+"""Queries a group's database alongside its writer. Short queries run on the event loop, long ones on threads.
 
-A point read takes some 20 us here, less than a hop to a thread and back.
-Invariant: an answer comes from one read transaction of a database that stands at or after the index asked for.
+A point read takes about 20 us, less than a round trip to a thread.
+
+Invariant: each result comes from one read transaction, at or after the requested log index.
 """
 
 from __future__ import annotations
@@ -34,7 +35,7 @@ from dwd.raft.core.types import ZERO_INDEX
 A = TypeVar("A")
 
 THREADS = 2
-"""For pages, over all groups of a node."""
+"""The threads for long queries, shared by all groups of a node."""
 _LONG = (*shard_answer.LONG, *trail_read.LONG, CountRows)
 _OF_EVERY_GROUP = (GetLedger, CountRows)
 
@@ -49,22 +50,22 @@ class GroupReader:
         self._opened: tuple[int, apsw.Connection, SqliteTx] | None = None
 
     def answer(self, query: Query[A], *, index_min: LogIndex) -> A:
-        """Raises what the query names, Unavailable when the database is behind `index_min`, Corrupt."""
-        found: A = self.inside(lambda reader: _answer(self._group, reader, query), index_min=index_min)
-        return found
+        """Runs the query. Raises its errors, Corrupt, or Unavailable if the database is behind `index_min`."""
+        result: A = self.inside(lambda reader: _answer(self._group, reader, query), index_min=index_min)
+        return result
 
     def inside(self, work: Callable[[Reader], A], *, index_min: LogIndex) -> A:
-        """`work` in one read transaction; once more if another generation took this one's place meanwhile."""
+        """Runs `work` in one read transaction. Retries if it fails because the generation was replaced."""
         while True:
             number = self._live().number
             try:
-                return self._inside(work, index_min)
+                return self._run_transaction(work, index_min)
             except (Corrupt, StorageFailed):
                 if self._live().number == number:
                     raise
                 self.close()
 
-    def _inside(self, work: Callable[[Reader], A], index_min: LogIndex) -> A:
+    def _run_transaction(self, work: Callable[[Reader], A], index_min: LogIndex) -> A:
         with translated("reading"):
             connection, tx = self._open()
             connection.execute("BEGIN")
@@ -95,7 +96,7 @@ class GroupReader:
 
 
 class Readers:
-    """All ways to read one group: a connection for the loop, and idle ones for the threads."""
+    """A group's read connections: one for the event loop, and a pool for threads."""
 
     def __init__(
         self, group: GroupId, live: Callable[[], Live], threads: ThreadPoolExecutor, *, vfs: str, meter: Meter
@@ -105,37 +106,39 @@ class Readers:
         self._live = live
         self._vfs = vfs
         self._threads = threads
-        self._short = GroupReader(group, live, vfs=vfs)
+        self._loop_reader = GroupReader(group, live, vfs=vfs)
         self._idle: list[GroupReader] = []
         self._closed = False
 
     def inside(self, work: Callable[[Reader], A], *, index_min: LogIndex = ZERO_INDEX) -> A:
-        """Short work, on the loop."""
-        return self._short.inside(work, index_min=index_min)
+        """Runs `work`, which must be short, in a read transaction on the event loop."""
+        return self._loop_reader.inside(work, index_min=index_min)
 
     async def answer(self, query: Query[A], *, index_min: LogIndex) -> A:
         if not isinstance(query, _LONG):
-            return self._metered(self._short, query, index_min)
+            return self._answer_and_meter(self._loop_reader, query, index_min)
         reader = self._idle.pop() if self._idle else GroupReader(self._group, self._live, vfs=self._vfs)
-        work = asyncio.get_running_loop().run_in_executor(self._threads, self._metered, reader, query, index_min)
+        work = asyncio.get_running_loop().run_in_executor(
+            self._threads, self._answer_and_meter, reader, query, index_min
+        )
         work.add_done_callback(lambda done: self._put_back(reader, done))
         return await asyncio.shield(work)  # a caller that gives up must not free the reader while it reads
 
     def close(self) -> None:
         self._closed = True
-        self._short.close()
+        self._loop_reader.close()
         while self._idle:
             self._idle.pop().close()
 
-    def _metered(self, reader: GroupReader, query: Query[A], index_min: LogIndex) -> A:
+    def _answer_and_meter(self, reader: GroupReader, query: Query[A], index_min: LogIndex) -> A:
         began = thread_time()
-        found = reader.answer(query, index_min=index_min)
+        result = reader.answer(query, index_min=index_min)
         self._meter.answered(self._group, query, thread_time() - began)
-        return found
+        return result
 
     def _put_back(self, reader: GroupReader, done: asyncio.Future[Any]) -> None:
         if not done.cancelled():
-            done.exception()  # whoever asked may be gone; then nobody else looks at it
+            done.exception()  # marks it as retrieved, in case the caller was canceled
         if self._closed or len(self._idle) >= THREADS:
             reader.close()
         else:

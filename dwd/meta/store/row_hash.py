@@ -1,4 +1,4 @@
-"""Definition 1 of the state hash: what a row comes to, and a table.
+"""Defines how rows and tables are hashed in definition 1 of the state hash.
 
     row     sha256 of  '(' [columns u32], then for each column
                        'N'                              NULL
@@ -40,9 +40,9 @@ GOLDEN_BYTES = bytes.fromhex(
 
 
 def rows_hash(rows: Iterable[Row]) -> int:
-    """The sum, not reduced, over rows as SQLite hands them out: tuples of None, int, str and bytes."""
-    number, sha256, dumps = int.from_bytes, hashlib.sha256, marshal.dumps
-    return sum([number(sha256(dumps(row, 2)).digest(), "little") for row in rows])
+    """Returns the sum of the rows' hashes, without the modulus. Rows are tuples of None, int, str and bytes."""
+    from_bytes, sha256, dumps = int.from_bytes, hashlib.sha256, marshal.dumps
+    return sum([from_bytes(sha256(dumps(row, 2)).digest(), "little") for row in rows])
 
 
 if marshal.dumps(GOLDEN_ROW, 2) != GOLDEN_BYTES:

@@ -1,14 +1,13 @@
-"""Keeps the state hash of one database: a sum for each table, moved by every row that SQLite changes.
+"""Maintains a database's state hash: one sum of row hashes per table, updated on every row change.
 
-SQLite itself says what changes (its pre-update hook hands out each row before and after, replaced and cascading ones
-included), so no statement anywhere can forget to. The sums are written once a batch, in its transaction, with the index
-they belong to; a database that has none yet, or by another definition, gets them from its rows.
+SQLite's pre-update hook reports each changed row, including replaced and cascaded ones, so no statement can bypass it.
+Each batch stores the sums and their log index in its transaction. Sums that are missing or use another definition are
+recomputed from the rows.
 
-Not summed: `position`, whose fields go into the digest as they are, and the two tables of this module.
+This module's two tables are not summed. Neither is `position`, whose fields go directly into the digest.
 
-The scan goes through the rows in order of their keys, a few at a time between batches, and adds them up. A row
-changed meanwhile changes its sum too if it lies in the part that is done, so both sums are equal at a table's end
-unless a row is not what was written.
+A scan rehashes the rows in key order, a few at a time between batches. Changes to rows that it has passed also update
+its sum. The two sums therefore match at the end of a table unless a row is corrupt.
 """
 
 from __future__ import annotations
@@ -56,7 +55,7 @@ _HEAD = struct.Struct(">QQQQQ")
 
 @dataclass(slots=True)
 class _Progress:
-    """A scan under way in one table. `places` are those of the key's columns, `last` the key of the last row done."""
+    """The progress of a table scan. `places` are the key's column indexes, and `last` is the last key scanned."""
 
     table: str
     places: tuple[int, ...]
@@ -77,121 +76,128 @@ class StateHasher:
         self._schema: dict[str, str] = {}
         self._sums: dict[str, int] = {}
         self._encoded: dict[str, bytes] = {}
-        self._gone: defaultdict[str, list[Row]] = defaultdict(list)
-        self._come: defaultdict[str, list[Row]] = defaultdict(list)
+        self._removed_rows: defaultdict[str, list[Row]] = defaultdict(list)
+        self._added_rows: defaultdict[str, list[Row]] = defaultdict(list)
         self._scan: _Progress | None = None
         self._scanned: set[str] = set()
         self._found: str | None = None
         self.newest: StateHash | None = None
         connection.execute(_TABLES)
-        connection.preupdate_hook(_noting(self._gone, self._come))
+        connection.preupdate_hook(_make_preupdate_hook(self._removed_rows, self._added_rows))
 
     def attach(self, connection: apsw.Connection) -> None:
-        """The database was closed and is open again, unchanged: go on with what is known."""
+        """Continues with the current sums on a new connection to the unchanged database."""
         self._connection = connection
-        connection.preupdate_hook(_noting(self._gone, self._come))
+        connection.preupdate_hook(_make_preupdate_hook(self._removed_rows, self._added_rows))
 
     # -- kept with every batch ----------------------------------------------------------------------------------
 
     def load(self, position: SnapshotMeta, *, version: int) -> None:
-        """Take over what is stored for the rows at `position`, or recompute it. A scan under way begins again.
-        Raises Corrupt when sums and position do not belong together: one transaction wrote both.
+        """Loads the stored sums for `position`, or recomputes them. A scan in progress restarts.
+
+        Raises Corrupt if the sums do not match the position, because one transaction wrote both.
         """
         self._version = version
-        self._schema = self._tables()
+        self._schema = self._read_schema()
         self._encoded.clear()
-        self._gone.clear()
-        self._come.clear()
+        self._removed_rows.clear()
+        self._added_rows.clear()
         self._scan, self._found = None, None
         self._scanned.clear()
-        row = self._first("SELECT log_index, definition, sums, digest FROM state_hash")
+        row = self._fetch_one("SELECT log_index, definition, sums, digest FROM state_hash")
         if row is not None and row[1] == DEFINITION:
             self._sums = _decode(row[2])
-            if (row[0], row[3]) != (position.index, self._digest(position, row[2])):
+            if (row[0], row[3]) != (position.index, self._compute_digest(position, row[2])):
                 raise Corrupt(
                     "meta.position_changed",
                     f"the state hash at index {row[0]} does not match log position {position.index}",
                 )
         else:
-            self._sums = {name: self._sum_of(name) for name in self._tables()}
+            self._sums = {name: self._hash_table(name) for name in self._read_schema()}
             sums = self._encode()
             self._connection.execute(
                 "INSERT OR REPLACE INTO state_hash VALUES (1, ?, ?, ?, ?)",
-                (position.index, DEFINITION, sums, self._digest(position, sums)),
+                (position.index, DEFINITION, sums, self._compute_digest(position, sums)),
             )
-        newest = self._first("SELECT log_index, definition, digest FROM checkpoints ORDER BY log_index DESC LIMIT 1")
-        self.newest = None if newest is None else _recorded(newest)
+        newest = self._fetch_one(
+            "SELECT log_index, definition, digest FROM checkpoints ORDER BY log_index DESC LIMIT 1"
+        )
+        self.newest = None if newest is None else _parse_checkpoint(newest)
 
     def upgraded(self, version: int) -> None:
-        """The active version is another from here on. A change of a table's columns tells nothing of its rows: the
-        sums of the tables that look different are recomputed, those of the others go on.
+        """Switches to a new active version, and recomputes the sums of tables whose schema changed.
+
+        The hook does not report the rows that a schema change affects.
         """
-        schema = self._tables()
+        schema = self._read_schema()
         for table in self._schema.keys() | schema.keys():
             if self._schema.get(table) != schema.get(table):
-                for known in (self._gone, self._come, self._encoded, self._sums):
-                    known.pop(table, None)
+                for by_table in (self._removed_rows, self._added_rows, self._encoded, self._sums):
+                    by_table.pop(table, None)
                 if table in schema:
-                    self._sums[table] = self._sum_of(table)
+                    self._sums[table] = self._hash_table(table)
         self._version, self._schema = version, schema
         self._scan = None
         self._scanned.clear()
 
     def hand_to(self, group: int) -> None:
-        """The rows are another group's from the next `store` on."""
+        """Changes the group ID that the digest includes, from the next `store` on."""
         self._group = group
 
     def store(self, position: SnapshotMeta) -> None:
-        """In the transaction of the batch that ends at `position`."""
+        """Writes the sums. Call it in the transaction of the batch that ends at `position`."""
         self.settle()
         sums = self._encode()
         self._connection.execute(
             "UPDATE state_hash SET log_index = ?, sums = ?, digest = ?",
-            (position.index, sums, self._digest(position, sums)),
+            (position.index, sums, self._compute_digest(position, sums)),
         )
 
     def record(self, position: SnapshotMeta) -> None:
-        """Remember what the state comes to, for others to compare with; `position` is that of the checkpoint."""
+        """Stores the digest of the checkpoint at `position`, for comparison with other replicas."""
         self.settle()
-        found = StateHash(index=position.index, definition=DEFINITION, digest=self._digest(position, self._encode()))
+        checkpoint = StateHash(
+            index=position.index, definition=DEFINITION, digest=self._compute_digest(position, self._encode())
+        )
         self._connection.execute(
-            "INSERT OR REPLACE INTO checkpoints VALUES (?, ?, ?)", (found.index, found.definition, found.digest)
+            "INSERT OR REPLACE INTO checkpoints VALUES (?, ?, ?)",
+            (checkpoint.index, checkpoint.definition, checkpoint.digest),
         )
         self._connection.execute(
             "DELETE FROM checkpoints WHERE log_index NOT IN"
             " (SELECT log_index FROM checkpoints ORDER BY log_index DESC LIMIT ?)",
             (CHECKPOINTS_KEPT,),
         )
-        self.newest = found
+        self.newest = checkpoint
 
-    def _digest(self, position: SnapshotMeta, sums: bytes) -> bytes:
-        """One for all tables, of a group that stands at `position`."""
-        whole = hashlib.sha256(_HEAD.pack(self._group, self._version, position.index, position.term, position.stamp))
-        whole.update(encode_configuration(position.configuration))
-        whole.update(sums)
-        return whole.digest()
+    def _compute_digest(self, position: SnapshotMeta, sums: bytes) -> bytes:
+        """Returns the digest of the group, its version, its log position and all table sums."""
+        digest = hashlib.sha256(_HEAD.pack(self._group, self._version, position.index, position.term, position.stamp))
+        digest.update(encode_configuration(position.configuration))
+        digest.update(sums)
+        return digest.digest()
 
     def recorded(self, index: LogIndex) -> StateHash | None:
-        row = self._first("SELECT log_index, definition, digest FROM checkpoints WHERE log_index = ?", (index,))
-        return None if row is None else _recorded(row)
+        row = self._fetch_one("SELECT log_index, definition, digest FROM checkpoints WHERE log_index = ?", (index,))
+        return None if row is None else _parse_checkpoint(row)
 
     def settle(self) -> None:
-        """Add up the rows that changed since the last call. Called often enough that they do not pile up."""
-        for rows, sign in ((self._gone, -1), (self._come, 1)):
+        """Adds the buffered row changes to the sums. Call it often, to keep the buffers small."""
+        for rows, sign in ((self._removed_rows, -1), (self._added_rows, 1)):
             for table, changed in rows.items():
                 self._sums[table] = (self._sums.get(table, 0) + sign * rows_hash(changed)) % MODULUS
                 self._encoded.pop(table, None)
                 if self._scan is not None and self._scan.table == table:
-                    self._scan.total += sign * rows_hash([row for row in changed if _done(self._scan, row)])
+                    self._scan.total += sign * rows_hash([row for row in changed if _is_scanned(self._scan, row)])
             rows.clear()
 
     def forget(self) -> None:
-        """The changes since the last `settle` were taken back."""
-        self._gone.clear()
-        self._come.clear()
+        """Discards the row changes since the last `settle`, which were rolled back."""
+        self._removed_rows.clear()
+        self._added_rows.clear()
 
     def _encode(self) -> bytes:
-        """The sums as they are stored; what did not change since the last time is not done again."""
+        """Encodes the sums for storage, reusing the encoding of unchanged tables."""
         if len(self._encoded) < len(self._sums):
             for name in self._sums.keys() - self._encoded.keys():
                 self._encoded[name] = _encode(name, self._sums[name])
@@ -200,12 +206,12 @@ class StateHasher:
     # -- the scan -----------------------------------------------------------------------------------------------
 
     def scan(self, rows_max: int, position: SnapshotMeta) -> Scan:
-        """Up to `rows_max` rows of one table; outside a transaction, with the machine at `position`."""
+        """Verifies up to `rows_max` rows of one table. Call it outside a transaction, with the current `position`."""
         if self._scan is None:
-            left = sorted(set(self._tables()) - self._scanned)
-            if not left:
-                return self._finish(position)
-            self._scan = self._begin(left[0])
+            unscanned = sorted(set(self._read_schema()) - self._scanned)
+            if not unscanned:
+                return self._finish_scan(position)
+            self._scan = self._begin(unscanned[0])
         scan: _Progress = self._scan
         if scan.last is None:
             rows = self._connection.execute(scan.first, (rows_max,)).fetchall()
@@ -213,7 +219,7 @@ class StateHasher:
             rows = self._connection.execute(scan.next, (*scan.last, rows_max)).fetchall()
         scan.total += rows_hash(rows)
         if len(rows) == rows_max:
-            scan.last = _key(scan, rows[-1])
+            scan.last = _extract_key(scan, rows[-1])
         else:
             if (scan.total - self._sums.get(scan.table, 0)) % MODULUS:
                 self._found = self._found or f"table {scan.table} has corrupt rows"
@@ -235,79 +241,77 @@ class StateHasher:
             next=f"SELECT * FROM {identifier(table)} WHERE ({names}) > ({marks}) ORDER BY {names} LIMIT ?",
         )
 
-    def _finish(self, position: SnapshotMeta) -> Scan:
-        found, self._found = self._found, None
+    def _finish_scan(self, position: SnapshotMeta) -> Scan:
+        corruption, self._found = self._found, None
         self._scanned.clear()
         if database.read_position(self._connection) != position:
-            found = found or "the stored log position is corrupt"
+            corruption = corruption or "the stored log position is corrupt"
         sums = self._encode()
-        if self._first("SELECT sums, digest FROM state_hash") != (sums, self._digest(position, sums)):
-            found = found or "the stored state hash is corrupt"
-        return Scan(finished=True, rows=0, found=found)
+        if self._fetch_one("SELECT sums, digest FROM state_hash") != (sums, self._compute_digest(position, sums)):
+            corruption = corruption or "the stored state hash is corrupt"
+        return Scan(finished=True, rows=0, found=corruption)
 
-    def _sum_of(self, table: str) -> int:
+    def _hash_table(self, table: str) -> int:
         rows = self._connection.execute(f"SELECT * FROM {identifier(table)}")
         return rows_hash(rows) % MODULUS
 
-    def _tables(self) -> dict[str, str]:
-        """What made each table that counts, by its name."""
-        found = self._connection.execute(
+    def _read_schema(self) -> dict[str, str]:
+        """Returns the CREATE statement of each hashed table, by name."""
+        rows = self._connection.execute(
             "SELECT name, sql FROM sqlite_schema WHERE type = 'table' AND name NOT LIKE 'sqlite\\_%' ESCAPE '\\'"
         )
-        return {name: sql for name, sql in found if name not in LOCAL_TABLES}
+        return {name: sql for name, sql in rows if name not in LOCAL_TABLES}
 
-    def _first(self, sql: LiteralString, bindings: tuple[int, ...] = ()) -> Row | None:
+    def _fetch_one(self, sql: LiteralString, bindings: tuple[int, ...] = ()) -> Row | None:
         return next(self._connection.execute(sql, bindings), None)
 
 
-def _noting(gone: dict[str, list[Row]], come: dict[str, list[Row]]) -> Callable[[Any], None]:
-    """The pre-update hook. It only collects, which is what can be afforded between two steps of a statement: hashing
-    many rows at once takes half the time it takes one by one.
-    """
+def _make_preupdate_hook(removed: dict[str, list[Row]], added: dict[str, list[Row]]) -> Callable[[Any], None]:
+    """Returns the pre-update hook. It only collects rows, because hashing them in bulk takes half the time."""
 
-    def note(change: Any) -> None:
+    def collect(change: Any) -> None:
         table = change.table_name
         if table in LOCAL_TABLES:
             return
         new = change.new
         if new is not None:
-            come[table].append(new)
+            added[table].append(new)
         if change.opcode != apsw.SQLITE_INSERT:
             old = change.old
             if old is not None:
-                gone[table].append(old)
+                removed[table].append(old)
 
-    return note
+    return collect
 
 
-def _key(scan: _Progress, row: Row) -> Row:
+def _extract_key(scan: _Progress, row: Row) -> Row:
     return tuple(row[place] for place in scan.places)
 
 
-def _done(scan: _Progress, row: Row) -> bool:
-    """Whether the scan has passed the row's key: text and blobs compare here as they do in SQLite, byte by byte."""
-    return scan.last is not None and _key(scan, row) <= scan.last
+def _is_scanned(scan: _Progress, row: Row) -> bool:
+    """Returns whether the scan has passed the row's key. Text and blobs sort bytewise, as in SQLite."""
+    return scan.last is not None and _extract_key(scan, row) <= scan.last
 
 
 def _encode(name: str, total: int) -> bytes:
-    """`[length u16][name][sum 32 bytes, little-endian]`; nothing for an empty table."""
+    """Encodes a table's sum as `[length u16][name][sum 32 bytes, little-endian]`. Empty tables are omitted."""
     encoded = name.encode()
     return _NAME.pack(len(encoded)) + encoded + total.to_bytes(SUM_BYTES, "little") if total else b""
 
 
 def _decode(encoded: bytes) -> dict[str, int]:
     sums: dict[str, int] = {}
-    at = 0
-    while at < len(encoded):
-        (length,) = _NAME.unpack_from(encoded, at)
-        at += _NAME.size
-        name = encoded[at : at + length].decode(errors="replace")
-        at += length + SUM_BYTES
-        sums[name] = int.from_bytes(encoded[at - SUM_BYTES : at], "little")
+    offset = 0
+    while offset < len(encoded):
+        (length,) = _NAME.unpack_from(encoded, offset)
+        offset += _NAME.size
+        name = encoded[offset : offset + length].decode(errors="replace")
+        offset += length + SUM_BYTES
+        sums[name] = int.from_bytes(encoded[offset - SUM_BYTES : offset], "little")
     return sums
 
 
-def _recorded(row: Row) -> StateHash:
+def _parse_checkpoint(row: Row) -> StateHash:
     return StateHash(index=LogIndex(row[0]), definition=row[1], digest=row[2])
 
 

@@ -36,7 +36,7 @@ class VacuumResult:
 
 
 def vacuum(machine: SqliteMachine, *, urgent: bool, spare_bytes: int, vfs: str = "") -> VacuumResult:
-    """Takes one step, on the group's thread. A rewrite may use `spare_bytes` of the disk.
+    """Runs one vacuum step, on the group's thread. A rewrite may use `spare_bytes` of the disk.
 
     Raises NoSpace, Busy, Corrupt or StorageFailed.
     """

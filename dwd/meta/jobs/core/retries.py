@@ -75,7 +75,7 @@ class RetryTime:
         return f"{self._message}; retrying" + (f" for {minutes} min" if minutes else "")
 
     def blocker_during_attempt(self, position: Position, now: float) -> str:
-        """Returns the text that keeps the count stored while the step runs again, or nothing once it has recovered."""
+        """Returns the blocker text that preserves the retry time during an attempt, or "" after recovery."""
         has_recovered = self._has_moved(position) or now - self._failed_at > 2 * self._attempt_seconds_max
         return "" if has_recovered or self.seconds < 60 else self.blocker
 
