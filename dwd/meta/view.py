@@ -1,6 +1,6 @@
 """This node's copy of the control group, read in place for authentication, routing and placement. It may be stale.
 
-Hazard: a copy that lost contact would honour revoked keys for ever: who authenticates asks `dwd.meta.freshness` too.
+Hazard: an isolated copy would accept revoked keys forever, so authentication also checks `dwd.meta.freshness`.
 """
 
 from __future__ import annotations
@@ -52,15 +52,15 @@ from dwd.meta.store.databases import Readable
 A = TypeVar("A")
 
 WATCHED = frozenset(Part) - {Part.JOBS, Part.EVENTS, Part.OUTLOOK}
-"""What a watcher is told of unless it says otherwise: jobs change each second while one runs."""
+"""The parts that are watched by default. Jobs are excluded because a running job changes every second."""
 CACHED_MAX = 10_000
-"""Buckets, users and keys remembered, each; past it the cache starts over."""
+"""The most entries in each cache. A full cache is cleared."""
 
 
 class ControlView:
     """Point reads and cached snapshots of the local control database. All calls are on the event loop and short.
 
-    Everything raises Unavailable while this node has no copy of the control group.
+    Every method raises Unavailable while this node has no copy of the control group.
     """
 
     def __init__(self, databases: Readable) -> None:
@@ -94,21 +94,21 @@ class ControlView:
         databases.on_changed(self._changed)
 
     def topology(self) -> Topology:
-        """The same object until something in it changes."""
+        """Returns the topology, as the same object until it changes."""
         version = self._versions[Part.TOPOLOGY]
         if self._topology is None or self._topology[0] != version:
             self._topology = (version, self._read(read.topology))
         return self._topology[1]
 
     def topology_or_none(self) -> Topology | None:
-        """None while this node has no copy of the control group."""
+        """Returns the topology, or None while this node has no copy of the control group."""
         try:
             return self.topology()
         except DwError:
             return None
 
     def stored_settings(self) -> tuple[tuple[SettingRow, ...], SettingsHistory]:
-        """Reads the settings and their history again, both at one moment."""
+        """Reads the settings and their history in one transaction, without caching."""
         return self._read(lambda reader: (read.topology(reader).settings, history(reader, GetSettingsHistory())))
 
     def bucket(self, name: str) -> BucketRow | None:
@@ -117,15 +117,15 @@ class ControlView:
         )
 
     def documents(self, bucket: str) -> Mapping[str, bytes]:
-        """The bucket's documents by kind; the same object until a bucket changes."""
+        """Returns the bucket's configuration documents by kind, cached until any bucket changes."""
 
-        def look(reader: Reader) -> Mapping[str, bytes]:
-            return {one.kind: one.document for one in documents.documents(reader, bucket).documents}
+        def load(reader: Reader) -> Mapping[str, bytes]:
+            return {row.kind: row.document for row in documents.documents(reader, bucket).documents}
 
-        return self._documents.get(bucket, self._versions[Part.BUCKETS], lambda: self._read(look))
+        return self._documents.get(bucket, self._versions[Part.BUCKETS], lambda: self._read(load))
 
     def replication(self, bucket: str) -> Replication:
-        """Returns how the bucket is kept over regions. Raises VersionRefused for the settings of a later release."""
+        """Returns the bucket's replication settings. Raises VersionRefused for the settings of a later release."""
         return decode_replication(self.documents(bucket).get(REPLICATION, b""))
 
     def classification(self, bucket: str) -> Classification:
@@ -148,33 +148,33 @@ class ControlView:
         return self._outlook.get("", self._versions[Part.OUTLOOK], lambda: self._read(federation_config.outlook))
 
     def shared_bucket(self, name: str) -> int:
-        """What all regions know this region's bucket of that name by; 0 where it is not shared."""
+        """Returns the bucket's federation-wide ID, or 0 if it is not shared with other regions."""
         return self._identities.get(
             name, self._versions[Part.BUCKETS], lambda: self._read(lambda reader: accounts.identity_of(reader, name))
         )
 
     def pact(self, bucket: str) -> Pact | None:
-        """Returns the strong-bucket config of this region's bucket of that name, if it has one."""
+        """Returns the bucket's configuration for strong consistency across regions, if it has one."""
         federation = self.federation()
         if federation is None or not federation.charter.pacts:
             return None
         return federation.charter.pact_of(bucket, self.shared_bucket(bucket))
 
     def bucket_notes(self, name: str, identity: int) -> Notes:
-        """Returns the account of a bucket, without caching. It is empty for one that is not known here."""
+        """Reads the bucket's cross-region replicated state, without caching. It is empty for an unknown bucket."""
         return self._read(lambda reader: accounts.find(reader, AccountKind.BUCKET, name, identity)).notes
 
     def has_heard_of_bucket(self, name: str, identity: int) -> bool:
-        """Returns whether the bucket has an account here. One that was deleted, or whose name is taken, has one too."""
+        """Returns whether this region has replicated state for the bucket, even if deleted or its name is taken."""
         return bool(self.bucket_notes(name, identity).seen)
 
     def bucket_revived(self, name: str, identity: int) -> int:
-        """Returns the dot at which a deletion of the bucket was last taken back, or 0."""
+        """Returns the write ID (dot) at which a deletion of the bucket was last undone, or 0."""
         notes = self.bucket_notes(name, identity)
-        return max((one.dot for one in notes.kept if one.name == accounts.LIVE and one.dot != identity), default=0)
+        return max((note.dot for note in notes.kept if note.name == accounts.LIVE and note.dot != identity), default=0)
 
     def unshown_protections(self) -> Iterator[Account | None]:
-        """Yields the accounts of protections and IAM entities of which the rows lack something, and None in between."""
+        """Yields the replicated protections and IAM entities that local rows lack. It may yield None in between."""
         yield from self._read(iam_regions.unshown)
         for name in self._read(protections.names):
             yield self._read(partial(protections.unshown, name=name))
@@ -184,13 +184,13 @@ class ControlView:
         return self._read(lambda reader: events.page(reader, query))
 
     def buckets_with(self, kind: str) -> tuple[str, ...]:
-        """Buckets that have a document of that kind, by name."""
+        """Returns the names of the buckets that have a document of this kind."""
         return self._holders.get(
             kind, self._versions[Part.BUCKETS], lambda: self._read(lambda reader: documents.holders(reader, kind))
         )
 
     def quota(self, holder: Holder, name: str) -> Quota:
-        """NO_QUOTA where there is none."""
+        """Returns the quota in this region, or NO_QUOTA."""
         return self._quotas.get(
             f"{holder} {name}",
             self._versions[Part.QUOTAS],
@@ -206,20 +206,20 @@ class ControlView:
         )
 
     def document(self, bucket: str, kind: str) -> BucketDocument | None:
-        """One document with when it changed, without caching."""
-        found = self._read(lambda reader: documents.documents(reader, bucket)).documents
-        return next((one for one in found if one.kind == kind), None)
+        """Returns one bucket document and when it changed, without caching."""
+        rows = self._read(lambda reader: documents.documents(reader, bucket)).documents
+        return next((row for row in rows if row.kind == kind), None)
 
     def log_index(self) -> int:
-        """Returns what this copy has applied. Unlike `MetaClient.position`, it works in gateway workers too."""
+        """Returns the applied log index. Unlike `MetaClient.position`, it works in gateway workers too."""
         return int((self._read(lambda reader: reader.row("SELECT log_index FROM position")) or (0,))[0])
 
     def buckets(self, owner: str = "") -> tuple[BucketRow, ...]:
-        """All, or of one owner, by name."""
+        """Returns all buckets, or those of one owner, sorted by name."""
         return tuple(row for page in self.bucket_pages(owner) for row in page)
 
     def bucket_pages(self, owner: str = "") -> Iterator[tuple[BucketRow, ...]]:
-        """As `buckets`, for those who give others a turn of the loop between two pages."""
+        """Yields the buckets in pages, so that the caller can yield to the event loop between them."""
         after, more = "", True
         while more:
             page = self._read(partial(read.buckets, query=ListBuckets(owner=owner, after=after)))
@@ -227,7 +227,7 @@ class ControlView:
             yield page.buckets
 
     def deleting_buckets(self) -> tuple[BucketRow, ...]:
-        """By name."""
+        """Returns the buckets that are being deleted, sorted by name."""
         return self._read(read.deleting_buckets)
 
     def named_key(self, name: str) -> NamedKeyRow | None:
@@ -246,7 +246,7 @@ class ControlView:
         return self._read(named_keys.list_pending)
 
     def operators(self) -> OperatorsAnswer:
-        """The same object until one changes."""
+        """Returns the operators, as the same object until one changes."""
         version = self._versions[Part.OPERATORS]
         if self._operators is None or self._operators[0] != version:
             self._operators = (version, self._read(operators.operators))
@@ -259,17 +259,17 @@ class ControlView:
         return self._remotes[1].get(name)
 
     def has_records(self, kind: str) -> bool:
-        """Returns whether there are records of a kind, so that a worker without any asks nobody."""
+        """Returns whether any record of this kind exists, so that an idle worker can skip its queries."""
 
-        def look(reader: Reader) -> bool:
+        def load(reader: Reader) -> bool:
             return bool(records.page(reader, ListRecords(prefix=f"{kind}/", limit=1)).records)
 
-        return self._record_kinds.get(kind, self._versions[Part.RECORDS], lambda: self._read(look))
+        return self._record_kinds.get(kind, self._versions[Part.RECORDS], lambda: self._read(load))
 
     def records(self, prefix: str) -> tuple[RecordRow, ...]:
-        """Returns the first page of the records whose paths begin so; the same object until any record changes."""
-        look = partial(records.page, query=ListRecords(prefix=prefix))
-        return self._records.get(prefix, self._versions[Part.RECORDS], lambda: self._read(look).records)
+        """Returns the first page of records under `prefix`, as the same object until any record changes."""
+        load = partial(records.page, query=ListRecords(prefix=prefix))
+        return self._records.get(prefix, self._versions[Part.RECORDS], lambda: self._read(load).records)
 
     def user(self, name: str) -> UserRow | None:
         return self._users.get(
@@ -285,11 +285,11 @@ class ControlView:
 
     def iam(self, kind: Entity, name: str) -> Attributes:
         """Returns the attributes of an IAM entity. One that does not exist has none."""
-        look = partial(iam.attributes, kind=kind, name=name)
-        return self._iam.get(kind.reference(name), self._versions[Part.USERS], lambda: self._read(look))
+        load = partial(iam.attributes, kind=kind, name=name)
+        return self._iam.get(kind.reference(name), self._versions[Part.USERS], lambda: self._read(load))
 
     def key_with_limits(self, access_key: str) -> tuple[AccessKeyAnswer, Attributes, Attributes]:
-        """Returns a key with its own attributes and those of its user, all of one moment and without caching."""
+        """Reads a key, its attributes and its user's attributes in one transaction, without caching."""
         return self._read(partial(read.key_with_limits, name=access_key))
 
     def regions_knew_key(self, access_key: str) -> bool:
@@ -303,7 +303,7 @@ class ControlView:
         return self._read(iam.described)
 
     def oldest_access_key(self) -> AccessKeyRow | None:
-        """Returns the oldest that is enabled, without caching."""
+        """Returns the oldest enabled access key, without caching."""
         return self._read(read.oldest_access_key)
 
     def api_token(self, token: str) -> ApiTokenRow | None:
@@ -314,11 +314,11 @@ class ControlView:
         )
 
     def admins(self, limit: int) -> tuple[tuple[AccessKeyAnswer, ...], tuple[ApiTokenRow, ...]]:
-        """Returns up to so many access keys, and as many tokens, of administrators, without caching."""
+        """Returns up to `limit` access keys and `limit` tokens of administrators, without caching."""
         return self._read(lambda reader: (read.admin_keys(reader, limit), api_tokens.admin_tokens(reader, limit)))
 
     def group_of(self, bucket: str, key: str) -> GroupId:
-        """The shard that owns (bucket, key). Raises Unavailable as `shard_ranges` does."""
+        """Returns the shard that owns (bucket, key). Raises Unavailable as `shard_ranges` does."""
         ranges = self.shard_ranges()
         topology = self.topology()
         if self._starts is None or self._starts[0] is not topology:
@@ -326,8 +326,8 @@ class ControlView:
         return ranges[bisect_right(self._starts[1], shard_key(bucket, key)) - 1].group
 
     def shard_ranges(self) -> tuple[ShardRange, ...]:
-        """All keys, by shard. Raises Unavailable before the cluster is initialised, and while this copy has not heard
-        of that: right after a start it may stand at an earlier time.
+        """Returns each shard's key range. Raises Unavailable until this copy has applied the cluster's initialization,
+        which it may lack just after a restart.
         """
         ranges = self.topology().shard_map.ranges
         if not ranges:
@@ -335,7 +335,7 @@ class ControlView:
         return ranges
 
     def live_jobs(self) -> tuple[JobRow, ...]:
-        """Oldest first; the same object until one changes."""
+        """Returns the unfinished jobs, oldest first, as the same object until one changes."""
         version = self._versions[Part.JOBS]
         if self._jobs is None or self._jobs[0] != version:
             self._jobs = (version, self._read(read.live_jobs))
@@ -363,18 +363,18 @@ class ControlView:
         return self._databases.readers(CONTROL_GROUP).inside(work)
 
     def _changed(self, parts: frozenset[Part]) -> None:
-        """On the group's thread, after its commit: caches are void at once, watchers are told on the loop."""
+        """Invalidates the caches and schedules the watchers. Runs on the group's thread after a commit."""
         for part in parts:
             self._versions[part] += 1
         if not self._loop.is_closed():
-            self._loop.call_soon_threadsafe(self._tell_soon, parts)
+            self._loop.call_soon_threadsafe(self._schedule_notification, parts)
 
-    def _tell_soon(self, parts: frozenset[Part]) -> None:
+    def _schedule_notification(self, parts: frozenset[Part]) -> None:
         if not self._changed_parts:
-            self._loop.call_soon(self._tell)
+            self._loop.call_soon(self._notify_watchers)
         self._changed_parts |= parts
 
-    def _tell(self) -> None:
+    def _notify_watchers(self) -> None:
         changed = frozenset(self._changed_parts)
         self._changed_parts.clear()
         for parts, callback in list(self._watchers.values()):
@@ -383,7 +383,7 @@ class ControlView:
 
 
 class _Cache(Generic[A]):
-    """Answers of one version of their part; bounded."""
+    """A bounded cache that is cleared whenever the version of its data changes."""
 
     def __init__(self) -> None:
         self._known: dict[str, A] = {}
@@ -395,5 +395,5 @@ class _Cache(Generic[A]):
             self._version = version
         if name in self._known:
             return self._known[name]
-        found = self._known[name] = find()
-        return found
+        value = self._known[name] = find()
+        return value

@@ -1,8 +1,8 @@
-"""Has the replicas of every group led here compare their states, and those that are wrong replaced.
+"""Compares the replica states of each group that this node leads, and quarantines diverged replicas.
 
-A checkpoint is a command: it fixes the index at which every replica records its state hash. The leader proposes one
-when enough has changed, or when somebody is suspected, asks every member for what it recorded, and carries out what
-`dwd.meta.core.divergence` says. Whoever holds a suspect replica tells the leader until that has dealt with it.
+A checkpoint is a command that makes every replica record its state hash at the same index. The leader proposes one
+after enough changes, or when a replica is suspect. It collects the hashes and acts on the verdict of
+`dwd.meta.core.divergence`. A node keeps reporting its own suspect replica until the leader handles it.
 """
 
 from __future__ import annotations
@@ -30,13 +30,13 @@ from dwd.runtime.worker import Progress
 
 CHECKPOINT_ENTRIES = 10_000
 CHECKPOINT_SECONDS = 600.0
-"""A group in which anything happened is compared so often at least."""
+"""The longest interval between comparisons of a group that has changed."""
 ASK_SECONDS = 2.0
 TRANSFER_SECONDS = 3.0
 DISPUTE_SECONDS = 60.0
-"""Between two looks at what nobody can tell."""
+"""The minimum interval between rechecks of a divergence that has no majority."""
 PATIENCE_SECONDS = 120.0
-"""How long members are asked that have not come to the checkpoint, or do not answer."""
+"""How long to keep polling members that have not reached the checkpoint or do not respond."""
 
 CHECKPOINTS = counter(
     "dwd.meta.checkpoints", "Checkpoints proposed", "{checkpoint}", labels=("group",), needed_by=Audience.DEVELOPERS
@@ -54,21 +54,21 @@ _log = structlog.get_logger("dwd.meta")
 
 @dataclass(slots=True)
 class _Watch:
-    """One group in one term of this leader."""
+    """The checkpoint state of one group during one term of this leader."""
 
     term: int
     at: float
     """When the last checkpoint was proposed, or the term was first seen."""
     index: int
-    """Of the last checkpoint."""
+    """The log index of the last checkpoint."""
     open: bool = False
-    """It is not judged yet."""
+    """Whether the last checkpoint still awaits a verdict."""
     due: bool = False
-    """Proposing the next one has failed, and is to be repeated."""
+    """Whether proposing the next checkpoint failed and must be retried."""
 
 
 class CheckpointWorker:
-    """`rescan` has the local replicas scanned soon."""
+    """Proposes checkpoints and acts on their results. `rescan` schedules a scan of the local replicas."""
 
     name = "meta.checkpoint"
     idle_seconds = 1.0
@@ -106,40 +106,40 @@ class CheckpointWorker:
         return due_at - self._clock.monotonic()
 
     async def work(self) -> Progress:
-        """One group's trouble keeps no other waiting."""
-        trouble = list[DwError]()
-        for group in filter(self._needs_a_look, self._host.groups()):
+        """Checks every group. An error is raised only after the other groups have been checked."""
+        errors = list[DwError]()
+        for group in filter(self._needs_check, self._host.groups()):
             try:
                 status = self._host.status(group)
-                self._mind_quarantine(status)
-                await self._report_rot(status)
+                self._rescan_after_quarantine(status)
+                await self._report_corruption(status)
                 if status.failed is None and status.role is Role.LEADER:
-                    await self._attend(status)
+                    await self._check_as_leader(status)
                 else:
                     await self._stop_watching(status)
             except NotFound:
                 continue
             except DwError as error:
-                trouble.append(error)
-        if trouble:
-            raise trouble[0]
+                errors.append(error)
+        if errors:
+            raise errors[0]
         return Progress.IDLE
 
-    def _needs_a_look(self, group: GroupId) -> bool:
-        """A healthy follower has nothing to do, and a group's status is costly to build."""
+    def _needs_check(self, group: GroupId) -> bool:
+        """Returns False for a healthy follower, which has no work. This avoids building its costly status."""
         if self._host.leads(group) or group in self._watched or group in self._checker.to_rescan:
             return True
         return not self._host.serves(group) or self._checker.rot_of(group) is not None
 
-    def _mind_quarantine(self, status: GroupStatus) -> None:
-        """A state that has just been replaced is read at once, whole."""
+    def _rescan_after_quarantine(self, status: GroupStatus) -> None:
+        """Triggers a full scan once a quarantined replica's state has been replaced."""
         if status.quarantined is not None:
             self._checker.to_rescan.add(status.group)
         elif status.group in self._checker.to_rescan:
             self._checker.to_rescan.discard(status.group)
             self._rescan()
 
-    async def _report_rot(self, status: GroupStatus) -> None:
+    async def _report_corruption(self, status: GroupStatus) -> None:
         rot = self._checker.rot_of(status.group)
         if rot is None or status.quarantined is not None or not status.leader_node:
             return
@@ -149,7 +149,7 @@ class CheckpointWorker:
         await self._peers.suspect(status.leader_node, status.group, status.replica, rot, seconds=ASK_SECONDS)
 
     async def _stop_watching(self, status: GroupStatus) -> None:
-        """Only a leader ends an alarm. So a former leader asks its successor to compare, and drops its own."""
+        """Stops tracking a group that is not led here. Passes any alarm to the leader, which alone can resolve it."""
         if status.alarm is not None and status.failed is None:
             if status.leader_node in {0, self._node}:
                 return
@@ -158,36 +158,37 @@ class CheckpointWorker:
             self._host.set_alarm(status.group, None)
         self._watched.pop(status.group, None)
 
-    async def _attend(self, status: GroupStatus) -> None:
+    async def _check_as_leader(self, status: GroupStatus) -> None:
         group, now = status.group, self._clock.monotonic()
         watch = self._watched.get(group)
         if watch is None or watch.term != status.term:
             newest = status.state_hash.index if status.state_hash is not None else 0
             watch = self._watched[group] = _Watch(term=status.term, at=now, index=newest)
-        if not watch.open and (watch.due or self._due(watch, status, now)):
+        if not watch.open and (watch.due or self._is_checkpoint_due(watch, status, now)):
             watch.due = True
             receipt = await self._client.checkpoint(group, deadline=now + CALL_SECONDS)
             CHECKPOINTS.add(1, group=group)
             watch.index, watch.at, watch.open, watch.due = receipt.index, now, True, False
         if watch.open:
-            reports = await self._ask_all(status, LogIndex(watch.index))
+            reports = await self._collect_reports(status, LogIndex(watch.index))
             verdict = compare_states(reports, watch.index)
             watch.open = not verdict.complete and now < watch.at + PATIENCE_SECONDS
-            if not (verdict.disputed and watch.open and any(one.votes and one.is_behind for one in reports)):
-                await self._carry_out(status, verdict)
+            if not (verdict.disputed and watch.open and any(report.votes and report.is_behind for report in reports)):
+                await self._apply_verdict(status, verdict)
 
-    def _due(self, watch: _Watch, status: GroupStatus, now: float) -> bool:
+    def _is_checkpoint_due(self, watch: _Watch, status: GroupStatus, now: float) -> bool:
         if self._checker.take_suspicion(status.group) and (status.alarm is None or now >= watch.at + DISPUTE_SECONDS):
             return True
-        news = status.applied - watch.index
-        return news >= CHECKPOINT_ENTRIES or (news > 0 and now >= watch.at + CHECKPOINT_SECONDS)
+        new_entries = status.applied - watch.index
+        return new_entries >= CHECKPOINT_ENTRIES or (new_entries > 0 and now >= watch.at + CHECKPOINT_SECONDS)
 
-    async def _ask_all(self, status: GroupStatus, index: LogIndex) -> list[MemberReport]:
+    async def _collect_reports(self, status: GroupStatus, index: LogIndex) -> list[MemberReport]:
         members = [m for m in status.configuration.members if m.role is not MemberRole.WITNESS]
         voters = {m.replica for m in status.configuration.voters()}
-        said = await fan_out(members, lambda member: self._ask(status.group, member, index))
+        reports = await fan_out(members, lambda member: self._ask(status.group, member, index))
         return [
-            MemberReport(node=m.node, replica=m.replica, votes=m.replica in voters, said=said.get(m)) for m in members
+            MemberReport(node=m.node, replica=m.replica, votes=m.replica in voters, said=reports.get(m))
+            for m in members
         ]
 
     async def _ask(self, group: GroupId, member: Member, index: LogIndex) -> StateReport:
@@ -195,8 +196,8 @@ class CheckpointWorker:
             return await self._checker.report_state(group, member.replica, index)
         return await self._peers.report_state(member.node, group, member.replica, index, seconds=ASK_SECONDS)
 
-    async def _carry_out(self, status: GroupStatus, verdict: StateComparison) -> None:
-        """A wrong leader deals with nobody but itself: who replaces it finds the others."""
+    async def _apply_verdict(self, status: GroupStatus, verdict: StateComparison) -> None:
+        """Raises the alarm or quarantines diverged replicas. A diverged leader leaves the others to its successor."""
         group = status.group
         if verdict.disputed:
             if status.alarm != verdict.disputed:
@@ -219,7 +220,7 @@ class CheckpointWorker:
                 await self._peers.quarantine(wrong.node, group, wrong.replica, wrong.reason, seconds=ASK_SECONDS)
 
     async def _step_down(self, status: GroupStatus, verdict: StateComparison, wrong: DivergedReplica) -> None:
-        """To one whose state is right, if it can be done quickly; quarantine ends the leadership anyway."""
+        """Tries to transfer leadership to a correct replica, then quarantines this one, which deposes it anyway."""
         for node in verdict.right:
             deadline = self._clock.monotonic() + TRANSFER_SECONDS
             try:

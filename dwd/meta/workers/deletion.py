@@ -1,4 +1,4 @@
-"""Completes, or undoes, deletions of buckets whose caller or node went away half-way."""
+"""Completes or undoes bucket deletions that their caller or node left unfinished."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ DELETE_SECONDS = 30.0
 
 
 class DeletionWorker:
-    """Acts on a bucket it has seen DELETING under one epoch in two passes: its caller had `idle_seconds` to finish."""
+    """Resumes deletions seen with the same epoch in two passes, which gives their callers time to finish."""
 
     name = "meta.deletion"
     idle_seconds = 30.0

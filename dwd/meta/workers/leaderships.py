@@ -1,8 +1,8 @@
-"""Spreads leaderships over the nodes: who leads a group orders its writes and heals its blocks, so both spread with it.
+"""Balances leaderships across nodes. This spreads the load, because leaders order writes and repair blocks.
 
-On the control group leader, which asks every node what it leads and has a few groups at a time handed over
-(`dwd.meta.core.leaderships` decides). A node that just came, and a group that was just moved, are left in peace for a
-while: nodes that come and go do not pull leaderships to and fro.
+The control group leader asks each node what it leads, and transfers a few groups at a time, as planned by
+`dwd.meta.core.leaderships`. Newly started nodes and recently moved groups are skipped, so that flapping nodes do not
+move leaderships back and forth.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ from dwd.runtime.worker import UNTIL_CHANGE, Progress
 SETTLE_SECONDS = 10.0
 """How long a new control group leader waits before any move, and a new node before it gets a leadership."""
 REST_SECONDS = 60.0
-"""A group that was moved, or could not be, is left alone for so long."""
+"""The cooldown of a group after a transfer, whether or not it succeeded."""
 MOVES_AT_ONCE = 8
 ASKED_AT_ONCE = 16
 ASK_SECONDS = 2.0
@@ -47,8 +47,6 @@ _log = structlog.get_logger("dwd.meta")
 
 
 class LeadershipWorker:
-    """Worker "meta.leaderships"."""
-
     name = "meta.leaderships"
 
     def __init__(
@@ -59,12 +57,12 @@ class LeadershipWorker:
         clock: Clock,
         loads: Callable[[], Mapping[GroupId, float]] = dict,
     ) -> None:
-        """`loads` returns the operations a second of the busy shards."""
+        """`loads` returns the operations per second of the busy shards."""
         self._loads = loads
         self._client, self._leaderships, self._clock = client, leaderships, clock
         self._leading_since: float | None = None
-        self._resting: dict[GroupId, float] = {}
-        """Until when; bounded by the groups there are."""
+        self._cooldowns: dict[GroupId, float] = {}
+        """When each group's cooldown ends. It has at most one entry per group."""
         self._is_even = False
 
     @property
@@ -76,7 +74,7 @@ class LeadershipWorker:
     def quiet_seconds(self) -> float:
         return (
             0.0
-            if self._leading_since is not None and (self._resting or not self._is_even or self._loads())
+            if self._leading_since is not None and (self._cooldowns or not self._is_even or self._loads())
             else UNTIL_CHANGE
         )
 
@@ -91,28 +89,32 @@ class LeadershipWorker:
             return Progress.IDLE
         if any(job.kind.startswith(FAILOVER_JOBS) for job in self._client.view.live_jobs()):
             return Progress.IDLE  # that job moves leaderships itself, and measures each move
-        self._resting = {group: until for group, until in self._resting.items() if until > now}
+        self._cooldowns = {group: until for group, until in self._cooldowns.items() if until > now}
         led = await self._ask()
-        counts = [len(led[row.node].groups) if row.node in led else math.inf for row in self._settled_nodes()]
+        counts = [len(led[row.node].groups) if row.node in led else math.inf for row in self._list_stable_nodes()]
         self._is_even = bool(counts) and max(counts) - min(counts) <= 1
         moves = plan_moves(
-            led, takers=self._takers(), resting=self._resting, loads=self._loads(), moves_max=MOVES_AT_ONCE
+            led,
+            takers=self._find_eligible_nodes(),
+            resting=self._cooldowns,
+            loads=self._loads(),
+            moves_max=MOVES_AT_ONCE,
         )
         await asyncio.gather(*(self._move(move) for move in moves))
         return Progress.BUSY if moves else Progress.IDLE
 
-    def _takers(self) -> frozenset[NodeId]:
-        active = frozenset(row.node for row in self._settled_nodes() if row.standing is NodeStanding.ACTIVE)
+    def _find_eligible_nodes(self) -> frozenset[NodeId]:
+        active = frozenset(row.node for row in self._list_stable_nodes() if row.standing is NodeStanding.ACTIVE)
         return active - not_leading(self._client.view.topology(), self._clock.unix_ms())
 
-    def _settled_nodes(self) -> list[NodeRow]:
+    def _list_stable_nodes(self) -> list[NodeRow]:
         """Returns the nodes that have been up for a while. The others are given nothing, and keep what they lead."""
         since = self._clock.unix_ms() - int(SETTLE_SECONDS * 1000)
         rows = self._client.view.topology().nodes
         return [row for row in rows if row.liveness is Liveness.UP and stamp_ms(row.liveness_since) <= since]
 
     async def _ask(self) -> Mapping[NodeId, Leading]:
-        """Nodes that do not answer lead nothing as far as this goes, and are given nothing."""
+        """Asks the stable nodes which groups they lead. Nodes that do not respond are left out of balancing."""
 
         async def ask(node: NodeId) -> Leading:
             try:
@@ -121,10 +123,10 @@ class LeadershipWorker:
                 _log.debug("node did not report the groups it leads", member_node=hex_id(node), error=str(error))
                 raise
 
-        return await fan_out([row.node for row in self._settled_nodes()], ask, at_once=ASKED_AT_ONCE)
+        return await fan_out([row.node for row in self._list_stable_nodes()], ask, at_once=ASKED_AT_ONCE)
 
     async def _move(self, move: Move) -> None:
-        self._resting[move.group] = self._clock.monotonic() + REST_SECONDS
+        self._cooldowns[move.group] = self._clock.monotonic() + REST_SECONDS
         try:
             await self._leaderships.hand_over(move.source, move.group, move.target, seconds=HAND_OVER_SECONDS)
         except DwError as error:

@@ -1,4 +1,4 @@
-"""Turns what the control group leader hears of other nodes into transitions that everyone sees."""
+"""Marks nodes as up or down in the control group, based on when its leader last heard from them."""
 
 from __future__ import annotations
 
@@ -11,13 +11,13 @@ from dwd.meta.local import Consensus
 from dwd.runtime.worker import UNTIL_CHANGE, Progress
 
 DOWN_SECONDS = 5.0
-"""Silence after which a node is DOWN; a new leader waits so long before it judges anyone."""
+"""The silence after which a node is DOWN. A new leader also waits this long before marking any node down."""
 UP_SECONDS = 2.0
 PROPOSE_SECONDS = 5.0
 
 
 class LivenessWorker:
-    """Judges members of the control group only: a node that was just admitted has had no reason to speak yet."""
+    """Updates liveness. Only control group members are marked down, because a new node sends nothing yet."""
 
     name = "meta.liveness"
     idle_seconds = 0.5
@@ -44,17 +44,17 @@ class LivenessWorker:
             return Progress.IDLE
         if self._leading_since is None:
             self._leading_since = now
-        for command in self._transitions(judging=now - self._leading_since >= DOWN_SECONDS):
+        for command in self._find_transitions(judging=now - self._leading_since >= DOWN_SECONDS):
             await self._client.control(command, deadline=now + PROPOSE_SECONDS)
         return Progress.IDLE
 
-    def _transitions(self, *, judging: bool) -> list[SetNodeLiveness]:
+    def _find_transitions(self, *, judging: bool) -> list[SetNodeLiveness]:
         members = {m.node for m in self._host.status(CONTROL_GROUP).configuration.members}
-        found: list[SetNodeLiveness] = []
+        commands: list[SetNodeLiveness] = []
         for row in self._client.view.topology().nodes:
             silence = 0.0 if row.node == self._node else self._host.last_contact(row.node)
             if row.liveness is Liveness.DOWN and silence <= UP_SECONDS:
-                found.append(SetNodeLiveness(node=row.node, liveness=Liveness.UP))
+                commands.append(SetNodeLiveness(node=row.node, liveness=Liveness.UP))
             if row.liveness is Liveness.UP and judging and row.node in members and silence > DOWN_SECONDS:
-                found.append(SetNodeLiveness(node=row.node, liveness=Liveness.DOWN))
-        return found
+                commands.append(SetNodeLiveness(node=row.node, liveness=Liveness.DOWN))
+        return commands

@@ -1,6 +1,6 @@
-"""Brings the members of every group led here to where they should be, one safe step at a time.
+"""Reconciles the membership of each group that this node leads, one safe step at a time.
 
-It alone changes members: operators change where they should be (`dwd.meta.core.pins`).
+Only this worker changes members. Operators change the desired placement (`dwd.meta.core.pins`).
 """
 
 from __future__ import annotations
@@ -29,18 +29,18 @@ STEP_SECONDS = 10.0
 REACHABLE_SECONDS = 3.0
 REFUSED_SECONDS_MIN = 0.5
 REFUSED_SECONDS_MAX = 10.0
-"""A node that could not be given a replica, or told to drop one, is passed over for so long."""
+"""The backoff range for a node that failed to create or drop a replica."""
 STARTING_SECONDS = 10.0
-"""A node that was just admitted is about to start. Only after so long does each rest last twice as long as the last."""
+"""The backoff starts doubling only after this long, because a newly admitted node may still be starting."""
 GROUPS_AT_ONCE = 8
 LEAVING_MAX = 256
-"""Removed replicas whose nodes are still to be told; past it the oldest is left to be found when its node is needed."""
+"""The most pending drop requests. Beyond it, the oldest replica stays on its node until that node is needed again."""
 
 AskReplica = Callable[[NodeId, GroupId, ReplicaId], Awaitable[None]]
 
 
 class AskForReplica(Protocol):
-    """A witness is one from its first moment on: it is given no database."""
+    """Asks a node to create a replica. A witness must be created as such, because it gets no database."""
 
     async def __call__(self, node: NodeId, group: GroupId, replica: ReplicaId, *, witness: bool) -> None: ...
 
@@ -49,7 +49,7 @@ _log = structlog.get_logger("dwd.meta")
 
 
 class Membership(Protocol):
-    """What the worker asks of `dwd.raft.host.host.Host`."""
+    """The methods of `dwd.raft.host.host.Host` that the worker uses."""
 
     def groups(self) -> tuple[GroupId, ...]: ...
 
@@ -69,8 +69,10 @@ class Membership(Protocol):
 
 
 class MembershipWorker:
-    """`create_replica` asks a node to hold an empty replica, `drop_replica` to forget one that was removed
-    (dwd.raft.rpc). One group's trouble keeps no other waiting.
+    """Changes the members of groups. A failure in one group does not block the others.
+
+    `create_replica` asks a node to create an empty replica, and `drop_replica` to delete a removed one
+    (`dwd.raft.rpc`).
     """
 
     name = "meta.membership"
@@ -96,54 +98,54 @@ class MembershipWorker:
         self._rng = rng
         self._refusals = Refusals(clock)
         self._idle_groups: dict[GroupId, Topology] = {}
-        """Groups that needed nothing under that topology. While they rest nothing else about them changes."""
+        """The topology under which each group last needed no change. Nothing else changes while it hibernates."""
         self._leaving: dict[tuple[NodeId, GroupId, ReplicaId], None] = {}
         self._is_waiting = False
-        """Some group waits for what no change announces, such as a member that is catching up."""
+        """Whether a group waits for something that must be polled, such as a member catching up."""
 
     @property
     def quiet_seconds(self) -> float:
         return 0.0 if self._is_waiting or self._leaving else UNTIL_CHANGE
 
     async def work(self) -> Progress:
-        """A step for each group, some side by side: a step is mostly waiting for commits and for other nodes."""
+        """Takes one step per group, several concurrently, because steps mostly wait for commits and other nodes."""
         self._is_waiting = False
-        led = [group for group in self._host.groups() if self._needs_a_look(group)]
-        groups, steps, trouble = iter(led), list[GroupId](), list[DwError]()
+        led = [group for group in self._host.groups() if self._needs_check(group)]
+        groups, changed_groups, errors = iter(led), list[GroupId](), list[DwError]()
 
         async def reconcile() -> None:
             for group in groups:
                 try:
                     if await self._reconcile(group):
-                        steps.append(group)
+                        changed_groups.append(group)
                 except DwError as error:
-                    trouble.append(error)
+                    errors.append(error)
 
         async with asyncio.TaskGroup() as tasks:
             for _ in range(min(len(led), GROUPS_AT_ONCE)):
                 tasks.create_task(reconcile())
-        await self._dismiss()
-        if trouble:
-            raise trouble[0]
-        return Progress.BUSY if steps else Progress.IDLE
+        await self._drop_removed_replicas()
+        if errors:
+            raise errors[0]
+        return Progress.BUSY if changed_groups else Progress.IDLE
 
-    def _needs_a_look(self, group: GroupId) -> bool:
+    def _needs_check(self, group: GroupId) -> bool:
         if group == AUDIT_GROUP and not self._view.has_records(FOUNDED_KIND):
-            return False  # its founder may yet have to begin it again
-        resting = self._host.hibernates(group) and self._idle_groups.get(group) is self._view.topology()
-        return not resting and self._host.leads(group) and not self._is_handed_on(group)
+            return False  # its bootstrap may still have to be repeated
+        is_idle = self._host.hibernates(group) and self._idle_groups.get(group) is self._view.topology()
+        return not is_idle and self._host.leads(group) and not self._is_resharded(group)
 
-    def _is_handed_on(self, group: GroupId) -> bool:
-        """Replicas of a child that are yet to be born, and those of a parent that were dropped, only look lost."""
+    def _is_resharded(self, group: GroupId) -> bool:
+        """Returns whether the group is a replaced parent or an unfinished child, whose replicas only appear lost."""
         shard_map = self._view.topology().shard_map
-        return shard_map.has_replaced(group) or any(one.bears(group) for one in shard_map.reshardings)
+        return shard_map.has_replaced(group) or any(resharding.bears(group) for resharding in shard_map.reshardings)
 
     async def _reconcile(self, group: GroupId) -> bool:
         status = self._host.status(group)
         if status.failed is not None or status.leader == 0 or status.leader != status.replica:
             return False
         topology = self._view.topology()
-        step = self._decide(status) if topology.nodes else None  # a new cluster has yet to record its first node
+        step = self._plan_step(status) if topology.nodes else None  # a new cluster has yet to record its first node
         is_refused = any(self._refusals.lasts(node.node) for node in topology.nodes)
         peers = (peer for peer in status.members if peer.member.node != self._node)
         is_lagging = any(not peer.caught_up or peer.last_contact_seconds > REACHABLE_SECONDS for peer in peers)
@@ -154,10 +156,8 @@ class MembershipWorker:
             self._idle_groups[group] = topology
         return False
 
-    async def _dismiss(self) -> None:
-        """Tell nodes of their replicas that were removed; those that cannot be told now are told later, unless they
-        left the cluster.
-        """
+    async def _drop_removed_replicas(self) -> None:
+        """Asks nodes to drop their removed replicas. Failures are retried later, unless the node has left."""
         for node, group, replica in tuple(self._leaving):
             row = self._view.topology().node(node)
             if row is None:
@@ -174,10 +174,10 @@ class MembershipWorker:
                 self._refusals.forget(node)
                 del self._leaving[node, group, replica]
 
-    def _decide(self, status: GroupStatus) -> Step | None:
+    def _plan_step(self, status: GroupStatus) -> Step | None:
         topology = self._view.topology()
         members = {member.node for member in status.configuration.members}
-        seen = LeaderView(
+        leader_view = LeaderView(
             leader=self._node,
             configuration=status.configuration,
             caught_up={m.member.node for m in status.members if m.caught_up},
@@ -187,21 +187,23 @@ class MembershipWorker:
                 for m in status.members
                 if m.member.node == self._node or m.last_contact_seconds <= REACHABLE_SECONDS
             },
-            admissible={n.node for n in topology.nodes if self._admissible(n, status.group, members)},
+            admissible={n.node for n in topology.nodes if self._can_host_replica(n, status.group, members)},
         )
-        return next_step(wanted(topology, status.group, status.configuration), seen)
+        return next_step(wanted(topology, status.group, status.configuration), leader_view)
 
-    def _admissible(self, node: NodeRow, group: GroupId, members: Collection[NodeId]) -> bool:
-        """Returns whether to give it a replica now. A down node outside the control group is tried periodically,
-        because it sends nothing that would show that it is back (wiped, after a recovery without it).
+    def _can_host_replica(self, node: NodeRow, group: GroupId, members: Collection[NodeId]) -> bool:
+        """Returns whether the node can be given a replica now.
+
+        A down node outside the control group is still tried, because it sends nothing to show that it is back. This
+        happens when it is wiped after a recovery without it.
         """
         if node.node == self._node or self._refusals.lasts(node.node):
             return False
-        stranger = group == CONTROL_GROUP and node.node not in members
-        return stranger or node.liveness is Liveness.UP
+        is_outside_control = group == CONTROL_GROUP and node.node not in members
+        return is_outside_control or node.liveness is Liveness.UP
 
     async def _take(self, status: GroupStatus, step: Step) -> bool:
-        """False: not now, look again after a rest."""
+        """Performs a membership step. Returns False if it must be retried later."""
         group, deadline = status.group, self._clock.monotonic() + STEP_SECONDS
         try:
             if step.hand_over is not None:
@@ -210,30 +212,31 @@ class MembershipWorker:
                 return True
             changes: list[ConfigurationChange] = []
             for change in step.changes:
-                member = await self._member(status, change)
+                member = await self._prepare_member(status, change)
                 if member is None:
                     return True  # its node is passed over now, so the next one can be asked at once
                 changes.append(ConfigurationChange(kind=change.kind, member=member))
-            wish = changes[0] if len(changes) == 1 else JointChange(changes=tuple(changes))
-            await self._host.change(group, wish, deadline=deadline)
+            request = changes[0] if len(changes) == 1 else JointChange(changes=tuple(changes))
+            await self._host.change(group, request, deadline=deadline)
         except (Busy, Conflict, DeadlineExceeded, NotLeader, SafetyRefused):
             return False
-        for made in changes:
-            if made.kind is ChangeKind.REMOVE:
-                self._remember(made.member, group)
-            member_node = hex_id(made.member.node)
-            _log.info("membership changed", group=group, step=made.kind.name.lower(), member_node=member_node)
+        for applied in changes:
+            if applied.kind is ChangeKind.REMOVE:
+                self._queue_drop(applied.member, group)
+            member_node = hex_id(applied.member.node)
+            _log.info("membership changed", group=group, step=applied.kind.name.lower(), member_node=member_node)
         return True
 
-    def _remember(self, member: Member, group: GroupId) -> None:
-        """Its node is to be told that it was removed."""
+    def _queue_drop(self, member: Member, group: GroupId) -> None:
+        """Queues a request for the member's node to drop its removed replica."""
         self._leaving[member.node, group, member.replica] = None
         if len(self._leaving) > LEAVING_MAX:
             del self._leaving[next(iter(self._leaving))]
 
-    async def _member(self, status: GroupStatus, change: StepChange) -> Member | None:
-        """The member a change names; a new replica is created first, so that it can answer at once. None: its node
-        could not be given one now.
+    async def _prepare_member(self, status: GroupStatus, change: StepChange) -> Member | None:
+        """Returns the member that a change refers to, or None if its node cannot create a replica now.
+
+        A new replica is created before it is added, so that it can respond immediately.
         """
         if change.kind in {ChangeKind.PROMOTE, ChangeKind.DEMOTE, ChangeKind.REMOVE}:
             present = status.configuration.find(change.replica)
@@ -255,25 +258,26 @@ class MembershipWorker:
 
 
 class Refusals:
-    """How long each node that refused, or did not answer, is passed over. Bounded by the nodes there are."""
+    """Tracks the backoff of nodes that refused or did not respond. It has at most one entry per node."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
         self._until: dict[NodeId, tuple[float, float, float]] = {}
-        """The end of its rest, how long the rest is, and when the node first refused."""
+        """For each node: when its backoff ends, its length, and the time of the first failure."""
 
     def lasts(self, node: NodeId) -> bool:
+        """Returns whether the node's backoff is still running."""
         return node in self._until and self._clock.monotonic() < self._until[node][0]
 
     def note(self, node: NodeId) -> None:
-        """Begins a rest. Groups that ask side by side are refused together, which counts once."""
+        """Starts a backoff. Concurrent failures from several groups count once."""
         if self.lasts(node):
             return
         now = self._clock.monotonic()
-        _, rest, first = self._until.get(node, (now, REFUSED_SECONDS_MIN, now))
-        if now - first >= STARTING_SECONDS:
-            rest = backoff.doubled(rest, REFUSED_SECONDS_MIN, REFUSED_SECONDS_MAX)
-        self._until[node] = (now + rest, rest, first)
+        _, delay, first_failed_at = self._until.get(node, (now, REFUSED_SECONDS_MIN, now))
+        if now - first_failed_at >= STARTING_SECONDS:
+            delay = backoff.doubled(delay, REFUSED_SECONDS_MIN, REFUSED_SECONDS_MAX)
+        self._until[node] = (now + delay, delay, first_failed_at)
 
     def forget(self, node: NodeId) -> None:
         self._until.pop(node, None)

@@ -1,8 +1,7 @@
-"""Reads every row of every replica here, a few at a time, and compares with what was written: rot is found while the
-other copies are still good.
+"""Scrubs the rows of all local replicas against their state hash, to find corruption while other copies are intact.
 
-Source: Bairavasundaram et al. 2008, "An analysis of data corruption in the storage stack": much of
-it is found only when somebody looks.
+Source: Bairavasundaram et al. 2008, "An analysis of data corruption in the storage stack": much corruption is found
+only by scrubbing.
 """
 
 from __future__ import annotations
@@ -23,21 +22,21 @@ from dwd.runtime.passes import Passes
 from dwd.runtime.worker import Progress
 
 ROWS_A_STEP = 128
-"""A millisecond or so of the group's work queue, which applies nothing meanwhile."""
+"""The rows scanned per step. The group applies nothing during a step, which takes about a millisecond."""
 REST_SECONDS = 3600.0
-"""Between two looks for replicas that are due."""
+"""The interval between checks for replicas that are due."""
 SMALL_ROWS = 10_000
-"""A replica that had fewer rows takes a second, so it is also read at every start. So is the control group."""
+"""Replicas with fewer rows take a second to scan, so they are scanned at every start, as is the control group."""
 SCAN_PACE = 8.0
-"""A ninth of the time: some 10,000 rows a second, of 864 million a day."""
+"""Scanning uses a ninth of the time: about 10,000 rows per second, or 864 million per day."""
 
 SCANNED = counter("dwd.meta.rows_scanned", "Rows scanned for corruption", "{row}", needed_by=Audience.DEVELOPERS)
 
 
 class ScanWorker:
-    """Reads each replica once a day. A restart repeats only the replica that was being read.
+    """Scans each replica once a day. A restart repeats only the replica that was being scanned.
 
-    A call before the rest is over reads all of them, so an operator who pauses and resumes it has everything read now.
+    Waking the worker early scans all replicas, so an operator can force a full scan by pausing and resuming it.
     """
 
     name = "meta.scan"
@@ -67,7 +66,7 @@ class ScanWorker:
         self._rests_until = self._clock.monotonic() + REST_SECONDS - 1
         while self._left:
             group = self._left[0]
-            step = await self._step(group)
+            step = await self._scan_next_rows(group)
             if step is not None and not step.finished:
                 SCANNED.add(step.rows)
                 self._rows[group] += step.rows
@@ -88,16 +87,16 @@ class ScanWorker:
             return True
         return await self._passes.resume(f"scan-{group}", DAY_SECONDS) is not None
 
-    async def _step(self, group: GroupId) -> Scan | None:
-        """None: there is nothing here to be scanned."""
+    async def _scan_next_rows(self, group: GroupId) -> Scan | None:
+        """Scans the group's next rows. Returns None if the replica is absent, failed or quarantined."""
         try:
             status = self._host.status(group)
             if status.failed is not None or status.quarantined is not None:
                 return None
-            return await self._host.examine(group, _step)
+            return await self._host.examine(group, _scan_next_rows)
         except (NotFound, Unavailable, Corrupt):
             return None  # gone, or broken: then its replica is replaced
 
 
-def _step(machine: StateMachine) -> Scan:
+def _scan_next_rows(machine: StateMachine) -> Scan:
     return machine.scan(ROWS_A_STEP)

@@ -1,5 +1,6 @@
-"""Housekeeping of the shards led here: rows that a split has left, abandoned uploads, deleted things too large for one
-command, old tombstones.
+"""Cleans up the shards that this node leads.
+
+It removes rows left by a split, abandoned uploads, old tombstones, and deleted data too large for one command.
 """
 
 from __future__ import annotations
@@ -20,19 +21,19 @@ from dwd.meta.idle_groups import IdleGroups
 from dwd.runtime.worker import Progress
 
 DRAIN_ROWS = 500
-"""One command's worth: a few milliseconds of the group's thread."""
+"""The rows per command, which take a few milliseconds on the group's thread."""
 TRIM_ROWS = 200
 SWEEP_SECONDS = 30.0
 QUIET_SWEEP_SECONDS = 3_600.0
-"""Of a shard that has not changed since: what it holds may have grown old enough."""
+"""The sweep interval of an unchanged shard, whose rows can still expire."""
 
 
 @frozen
 class UpkeepOptions:
     list_hours: float = 6.0
-    """A put under way that staged nothing for so long is abandoned."""
+    """A PUT that stages no blocks for this long counts as abandoned."""
     upload_days: float = 7.0
-    """A multipart upload nobody touched for so long is aborted."""
+    """A multipart upload that is inactive for this long is aborted."""
     tombstone_hours: float = 24.0
     """How far back followers of the change feed may lag."""
 
@@ -80,7 +81,7 @@ class UpkeepWorker:
         return Progress.BUSY if more else Progress.IDLE
 
     async def _trim(self, group: GroupId) -> bool:
-        """A shard trims only at its beginning, and only where it is the child of a split."""
+        """Deletes a batch of rows that a split left in a new child shard. Returns whether it did."""
         if group in self._trimmed or not self._client.view.topology().shard_map.last_group:
             return False
         deadline = self._clock.monotonic() + CALL_SECONDS
@@ -105,8 +106,8 @@ class UpkeepWorker:
         if await self._must_wait(group):
             return False
         deadline = self._clock.monotonic() + CALL_SECONDS
-        done = await self._client.shard(group, Drain(limit=DRAIN_ROWS), deadline=deadline)
-        return done.more
+        receipt = await self._client.shard(group, Drain(limit=DRAIN_ROWS), deadline=deadline)
+        return receipt.more
 
     async def _must_wait(self, group: GroupId) -> bool:
         return self._may_drain is not None and not await self._may_drain(group)

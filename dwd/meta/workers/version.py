@@ -1,10 +1,10 @@
-"""Raises the active version of the groups led here, one step at a time, once every node of the cluster knows the next.
+"""Raises the active version of the groups led here, one step at a time, once every node supports the next version.
 
-Nodes say in their row of the control group what they know (`node.announce`), down ones too: a node that is to come back
-no more has to be removed first. Past the versions of release 1.0 control rises only when an upgrade is finalised, and
-here the other groups follow it. That reaches a group which was founded after the finalising job had looked.
+Nodes publish their supported versions in the control group (`node.announce`). Down nodes count too, so a node that will
+not return must be removed first. Beyond the versions of release 1.0, the control group advances only when an upgrade is
+finalized. This worker makes the other groups follow, including any created too late for the finalizing job.
 
-While no group is behind, everything it looks at is here in memory, so a look wakes no group that rests.
+While no group is behind, the check reads only memory and wakes no hibernating group.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ _log = structlog.get_logger("dwd.meta")
 
 
 class VersionWorker:
-    """`newest`: what this node's binary knows. While a job is `finalizing`, the later versions are left to that."""
+    """Raises groups up to `newest`, this binary's version. A `finalizing` job handles those above AUTOMATIC."""
 
     name = "meta.version"
     idle_seconds = 5.0
@@ -52,24 +52,24 @@ class VersionWorker:
         self._newest = newest
 
     async def work(self) -> Progress:
-        """One group's trouble keeps no other waiting. Raises InvalidArgument when the setting is no number."""
+        """Advances each group that is behind, even if another fails. Raises InvalidArgument for a bad version limit."""
         finalized = max(AUTOMATIC, self._client.version(CONTROL_GROUP))
         allowed = min(self._newest, allowed_version(self._client.view.topology()), finalized)
         behind = [g for g in self._host.groups() if self._client.leads(g) and self._client.version(g) < allowed]
         shard_map = self._client.view.topology().shard_map
         behind = [g for g in behind if shard_map.resharding_of(g) is None]  # halves should not differ
-        trouble = list[DwError]()
+        errors = list[DwError]()
         raised = False
         for group in behind:
             try:
-                raised = await self._raise(group) or raised
+                raised = await self._raise_version(group) or raised
             except DwError as error:
-                trouble.append(error)
-        if trouble:
-            raise trouble[0]
+                errors.append(error)
+        if errors:
+            raise errors[0]
         return Progress.BUSY if raised else Progress.IDLE
 
-    async def _raise(self, group: GroupId) -> bool:
+    async def _raise_version(self, group: GroupId) -> bool:
         version, by = self._client.version(group) + 1, ""
         deadline = self._clock.monotonic() + CALL_SECONDS
         if version > AUTOMATIC:  # a rollback lowers control first, and the copy here may not know that yet
@@ -78,23 +78,23 @@ class VersionWorker:
             control = await self._client.read_group(CONTROL_GROUP, GetLedger(), deadline=deadline)
             if control.version < version:
                 return False
-            numbers = {one.number for one in KNOWN.migrations_of(version)}
+            numbers = {migration.number for migration in KNOWN.migrations_of(version)}
             by = next((row.by for row in control.rows if row.number in numbers), self.name)
         try:
             await self._client.set_version(group, version, deadline=deadline, by=by)
         except Conflict as error:
             if error.code != VERSION_ACTIVE:
                 raise
-            return False  # somebody else led in between, and did it
+            return False  # another leader has already raised it
         _log.info("active version raised", group=group, version=version)
         return True
 
 
 def allowed_version(topology: Topology) -> int:
-    """The highest version that groups may have: 0 while no node is known."""
-    known = min((row.version_newest for row in topology.nodes), default=0)
+    """Returns the highest version that all nodes and the settings allow, or 0 if no node is known."""
+    supported = min((row.version_newest for row in topology.nodes), default=0)
     limit = VERSION_MAX.of(topology)
-    return known if limit is None else min(known, limit)
+    return supported if limit is None else min(supported, limit)
 
 
 offer_moved_names(__name__)

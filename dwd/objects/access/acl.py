@@ -26,7 +26,7 @@ class Permission(Enum):
 
 
 class Group(Enum):
-    """By the addresses that S3 gives them."""
+    """The predefined S3 groups, identified by their URIs."""
 
     ALL_USERS = "http://acs.amazonaws.com/groups/global/AllUsers"
     AUTHENTICATED_USERS = "http://acs.amazonaws.com/groups/global/AuthenticatedUsers"
@@ -38,18 +38,18 @@ PUBLIC = frozenset({Group.ALL_USERS, Group.AUTHENTICATED_USERS})
 
 @frozen(kw_only=False)
 class Grant:
-    """`grantee`: a user by name, or a group."""
+    """A permission given to a user name or a group."""
 
     grantee: str | Group
     permission: Permission
 
 
 Acl = tuple[Grant, ...]
-"""Groups first: so clients that know one order see it."""
+"""A list of grants. Group grants come first, because some clients expect that order."""
 
 
 class Canned(Enum):
-    """Lists that go by a name."""
+    """The canned ACLs of S3."""
 
     PRIVATE = "private"
     PUBLIC_READ = "public-read"
@@ -91,7 +91,7 @@ _NEEDED_OF_OBJECT = {action: permission for permission, actions in _OF_OBJECT.it
 
 
 def canned_acl(canned: Canned, owner: str, bucket_owner: str) -> Acl:
-    """The list of a bucket or object of `owner`."""
+    """Expands a canned ACL into grants for a bucket or object of `owner`."""
     grants = [*_TO_GROUPS.get(canned, ()), Grant(owner, Permission.FULL_CONTROL)]
     permission = _TO_BUCKET_OWNER.get(canned)
     if permission is not None and bucket_owner != owner:
@@ -100,7 +100,7 @@ def canned_acl(canned: Canned, owner: str, bucket_owner: str) -> Acl:
 
 
 def explicit_acl(grants: Iterable[Grant]) -> Acl:
-    """Raises InvalidArgument access.malformed_acl for too many."""
+    """Builds an ACL without duplicates. Raises InvalidArgument access.malformed_acl for too many grants."""
     acl = tuple(sorted(dict.fromkeys(grants), key=lambda grant: not isinstance(grant.grantee, Group)))
     if len(acl) > GRANTS_MAX:
         raise InvalidArgument("access.malformed_acl", f"The ACL has more than {GRANTS_MAX} grants")
@@ -108,13 +108,14 @@ def explicit_acl(grants: Iterable[Grant]) -> Acl:
 
 
 def is_public(acl: Acl) -> bool:
-    """Whether it lets in people who are not named."""
+    """Returns whether the ACL grants access to all users or all authenticated users."""
     return any(grant.grantee in PUBLIC for grant in acl)
 
 
 def granted(action: Action, principal: Principal, acl: Acl, *, on_bucket: bool, without_public: bool) -> Grant | None:
-    """The grant that allows the action. Lists of buckets speak of the bucket and of writing into it, those of objects
-    of the object; `without_public` leaves out grants to everyone.
+    """Returns the grant that allows the action, if any. `without_public` ignores public grants.
+
+    A bucket ACL covers the bucket and writes into it. An object ACL covers the object.
     """
     needed = (_NEEDED_OF_BUCKET if on_bucket else _NEEDED_OF_OBJECT).get(action)
     if needed is None:

@@ -1,5 +1,5 @@
-"""The actions that policies allow and deny: all that S3 has for buckets and objects. Some have no operation here; they
-are known so that policies written for S3 can be stored.
+"""Lists the S3 policy actions for buckets and objects. Unimplemented ones are included so that S3 policies are
+accepted.
 
 Source: AWS Service Authorization Reference, "Actions, resources, and condition keys for Amazon S3".
 """
@@ -20,7 +20,7 @@ _S3_CONTROL = re.compile(
 
 
 class Action(Enum):
-    """What it acts on, and its name in policies."""
+    """A policy action. Its value is the resource type and the action's name."""
 
     CREATE_BUCKET = "cluster:CreateBucket"
     LIST_ALL_MY_BUCKETS = "cluster:ListAllMyBuckets"
@@ -131,7 +131,7 @@ class Action(Enum):
 
     @property
     def label(self) -> str:
-        """As policies and people write it: s3:GetObject."""
+        """The name used in policies, such as s3:GetObject."""
         return _PREFIX + self.value.partition(":")[2]
 
     @property
@@ -141,7 +141,7 @@ class Action(Enum):
 
     @property
     def on_cluster(self) -> bool:
-        """Whether it concerns no bucket that exists, so that no bucket policy can speak of it."""
+        """Whether the action targets no existing bucket, so that no bucket policy applies."""
         return self.value.startswith("cluster:")
 
 
@@ -155,17 +155,20 @@ def is_of_other_service(text: str) -> bool:
 
 
 def actions_like(text: str, *, on_cluster: bool = False) -> frozenset[Action]:
-    """Those that a policy names with `text`: in any case, with wildcards. Raises InvalidArgument
-    access.malformed_policy for none. Actions on the cluster count only with `on_cluster`.
+    """Returns the actions that match a case-insensitive wildcard pattern.
+
+    Cluster actions match only with `on_cluster`. Raises InvalidArgument access.malformed_policy if nothing matches.
     """
     lower = text.lower()
     exact = _BY_LABEL.get(lower)
     if exact is not None and (on_cluster or not exact.on_cluster):
         return frozenset({exact})
     pattern = Pattern(parts_of(lower))
-    found = frozenset(
-        one for label, one in _BY_LABEL.items() if (on_cluster or not one.on_cluster) and pattern.matches(label)
+    matching = frozenset(
+        action
+        for label, action in _BY_LABEL.items()
+        if (on_cluster or not action.on_cluster) and pattern.matches(label)
     )
-    if not found:
+    if not matching:
         raise malformed(PolicyRule.ACTION, "Policy has invalid action", action=text[:128])
-    return found
+    return matching

@@ -67,7 +67,7 @@ def _compile_arns(given: tuple[str, ...], compile_values: Compile) -> Match:
 
 
 def _drop_account(arn: str, *, restricts: bool) -> str:
-    """Drops the account and path, as Principal does. Access for all of another account goes to nobody here."""
+    """Drops the ARN's account and path, as Principal does. A grant to a whole foreign account matches nobody."""
     if (parts := _ARN.fullmatch(arn)) is None:
         return arn
     start, account, resource = parts.groups()
