@@ -1,8 +1,7 @@
-"""Conditions of a statement: an operator, a key of the request, the values that the policy gives.
+"""Compiles and evaluates policy conditions. Each has an operator, a request key and a list of values.
 
-Of several values one has to match; for an operator with "Not" none may. A key that the request does not have matches
-nothing, so that "Not" operators hold; "...IfExists" holds then in any case. "ForAllValues:" holds when the key has no
-values, "ForAnyValue:" does not.
+One of the listed values must match, or none for a "Not" operator. A key that is absent from the request matches
+nothing. "Not", "...IfExists" and "ForAllValues:" conditions are then true, and "ForAnyValue:" is false.
 
 Source: AWS IAM "Condition operators", "Multivalued context keys".
 """
@@ -25,10 +24,10 @@ from dwd.objects.access.texts import Match, match_of
 from dwd.objects.access.values import read_address, read_date, read_network, read_number
 
 GROUPS, GROUPS_KEPT_FOR = "jwt:groups", "groups-kept-for"
-"""A session that lacks some of its groups has the second as a claim: the digests of the conditions it can answer."""
+"""A session with a truncated group list has the GROUPS_KEPT_FOR claim: digests of the conditions it can evaluate."""
 _ARN_PARTS = 6
 _ARN = re.compile(r"((?>\$\{[^{}]*+\}|[^:])*+):" * (_ARN_PARTS - 1) + "(.*)", re.DOTALL)
-"""Its parts; a colon inside of a variable does not end one."""
+"""Splits an ARN into its parts, ignoring colons inside variables."""
 
 
 class Values(Enum):
@@ -41,7 +40,10 @@ class Values(Enum):
 
 @frozen
 class Condition:
-    """`operator` without what stands before and after it; `key` in lower case; `given` as written."""
+    """A compiled condition.
+
+    `operator` has no set prefix or IfExists suffix, `key` is lowercase, and `given` holds the values as written.
+    """
 
     operator: str
     key: str
@@ -55,26 +57,26 @@ class Condition:
         return hashlib.sha256(ascii((self.operator, self.given)).encode()).hexdigest()[:16]
 
     def holds(self, context: Context) -> bool:
-        """Raises PermissionDenied if the answer may depend on groups that the session has not kept."""
+        """Evaluates the condition. Raises PermissionDenied if it may depend on groups omitted from the session."""
         kept_for = self.key == GROUPS and context.values(f"jwt:{GROUPS_KEPT_FOR}")
         if kept_for and self.compute_digest() not in kept_for:
             message = "A policy needs groups that did not fit into this session. Request a new one."
             raise PermissionDenied("s3.expired_token", message)
-        found = context.values(self.key)
+        request_values = context.values(self.key)
         if self.operator == "Null":
-            return self.match("false" if found else "true", context)
-        if not found:
+            return self.match("false" if request_values else "true", context)
+        if not request_values:
             return self.values is Values.ALL or (self.values is Values.ONE and (self.if_exists or self.negated))
         match, negated = self.match, self.negated
-        if len(found) == 1:
-            return match(found[0], context) is not negated
+        if len(request_values) == 1:
+            return match(request_values[0], context) is not negated
         if self.values is Values.ALL or (negated and self.values is Values.ONE):
-            return all(match(value, context) != negated for value in found)
-        return any(match(value, context) != negated for value in found)
+            return all(match(value, context) != negated for value in request_values)
+        return any(match(value, context) != negated for value in request_values)
 
 
 def read_condition(name: str, key: str, given: tuple[str, ...], *, variables: bool, allows: bool = True) -> Condition:
-    """The condition that a policy writes as {name: {key: given}}. Raises InvalidArgument access.malformed_policy."""
+    """Compiles the condition written as {name: {key: given}}. Raises InvalidArgument access.malformed_policy."""
     quantifier, colon, rest = name.rpartition(":")
     if_exists = rest.endswith("IfExists") and rest != "NullIfExists"
     bare = rest.removesuffix("IfExists") if if_exists else rest
@@ -100,49 +102,50 @@ def read_condition(name: str, key: str, given: tuple[str, ...], *, variables: bo
 
 
 Maker = Callable[[tuple[str, ...], bool], Match]
-"""Makes the match of the policy's values; whether they may hold variables."""
+"""Compiles a condition's values into a matcher. The second argument enables policy variables."""
 
 
-def _text(given: tuple[str, ...], variables: bool) -> Match:
+def _compile_equals(given: tuple[str, ...], variables: bool) -> Match:
     return match_of(given, variables=variables, wildcards=False)
 
 
-def _folded(given: tuple[str, ...], variables: bool) -> Match:
+def _compile_ignore_case(given: tuple[str, ...], variables: bool) -> Match:
     match = match_of(given, variables=variables, wildcards=False, folded=True)
     return lambda value, context: match(value.casefold(), context)
 
 
-def _like(given: tuple[str, ...], variables: bool) -> Match:
+def _compile_like(given: tuple[str, ...], variables: bool) -> Match:
     return match_of(given, variables=variables)
 
 
-def _arn(given: tuple[str, ...], variables: bool) -> Match:
-    """Each of the six parts between colons by itself, so that a star does not reach into the next one."""
-    wanted = []
+def _compile_arn(given: tuple[str, ...], variables: bool) -> Match:
+    """Matches the six parts of an ARN separately, so that a wildcard cannot span a colon."""
+    arn_matchers = []
     for text in given:
         parts = _ARN.fullmatch("*:*:*:*:*:*" if text == "*" else text)
         if parts is None:
             raise malformed(PolicyRule.CONDITION, "Invalid ARN in Conditions", value=text[:128])
-        wanted.append([match_of((part,), variables=variables) for part in parts.groups()])
+        arn_matchers.append([match_of((part,), variables=variables) for part in parts.groups()])
 
     def match(value: str, context: Context) -> bool:
-        found = value.split(":", _ARN_PARTS - 1)
-        return len(found) == _ARN_PARTS and any(
-            all(fits(part, context) for fits, part in zip(one, found, strict=True)) for one in wanted
+        value_parts = value.split(":", _ARN_PARTS - 1)
+        return len(value_parts) == _ARN_PARTS and any(
+            all(matches(part, context) for matches, part in zip(matchers, value_parts, strict=True))
+            for matchers in arn_matchers
         )
 
     return match
 
 
-def _bool(given: tuple[str, ...], variables: bool) -> Match:
+def _compile_bool(given: tuple[str, ...], variables: bool) -> Match:
     del variables
-    wanted = {value.lower() for value in given}
-    if not wanted <= {"true", "false"}:
+    accepted = {value.lower() for value in given}
+    if not accepted <= {"true", "false"}:
         raise malformed(PolicyRule.CONDITION, "Invalid boolean value in Conditions", value=",".join(given)[:128])
-    return lambda value, _context: value.lower() in wanted
+    return lambda value, _context: value.lower() in accepted
 
 
-def _address(given: tuple[str, ...], variables: bool) -> Match:
+def _compile_address(given: tuple[str, ...], variables: bool) -> Match:
     del variables
     networks = []
     for text in given:
@@ -152,27 +155,29 @@ def _address(given: tuple[str, ...], variables: bool) -> Match:
         networks.append(network)
 
     def match(value: str, _context: Context) -> bool:
-        found = read_address(value)
-        return found is not None and any(
-            found[0] == version and found[1] & mask == address for version, address, mask in networks
+        parsed = read_address(value)
+        return parsed is not None and any(
+            parsed[0] == version and parsed[1] & mask == address for version, address, mask in networks
         )
 
     return match
 
 
-def _compared(read: Callable[[str], float | None], what: str, compare: Callable[[float, float], bool]) -> Maker:
+def _make_comparison(
+    read: Callable[[str], float | None], type_name: str, compare: Callable[[float, float], bool]
+) -> Maker:
     def make(given: tuple[str, ...], variables: bool) -> Match:
         del variables
-        wanted = []
+        operands = []
         for text in given:
             number = read(text)
             if number is None:
-                raise malformed(PolicyRule.CONDITION, f"Invalid {what} in Conditions", value=text[:128])
-            wanted.append(number)
+                raise malformed(PolicyRule.CONDITION, f"Invalid {type_name} in Conditions", value=text[:128])
+            operands.append(number)
 
         def match(value: str, _context: Context) -> bool:
-            found = read(value)
-            return found is not None and any(compare(found, one) for one in wanted)
+            actual = read(value)
+            return actual is not None and any(compare(actual, operand) for operand in operands)
 
         return match
 
@@ -188,20 +193,20 @@ _ORDERS: dict[str, Callable[[float, float], bool]] = {
     "GreaterThanEquals": operator.ge,
 }
 _MAKERS: dict[str, Maker] = {
-    "StringEquals": _text,
-    "StringNotEquals": _text,
-    "StringEqualsIgnoreCase": _folded,
-    "StringNotEqualsIgnoreCase": _folded,
-    "StringLike": _like,
-    "StringNotLike": _like,
-    "ArnEquals": _arn,
-    "ArnLike": _arn,
-    "ArnNotEquals": _arn,
-    "ArnNotLike": _arn,
-    "Bool": _bool,
-    "Null": _bool,
-    "IpAddress": _address,
-    "NotIpAddress": _address,
-    **{f"Numeric{name}": _compared(read_number, "number", order) for name, order in _ORDERS.items()},
-    **{f"Date{name}": _compared(read_date, "date", order) for name, order in _ORDERS.items()},
+    "StringEquals": _compile_equals,
+    "StringNotEquals": _compile_equals,
+    "StringEqualsIgnoreCase": _compile_ignore_case,
+    "StringNotEqualsIgnoreCase": _compile_ignore_case,
+    "StringLike": _compile_like,
+    "StringNotLike": _compile_like,
+    "ArnEquals": _compile_arn,
+    "ArnLike": _compile_arn,
+    "ArnNotEquals": _compile_arn,
+    "ArnNotLike": _compile_arn,
+    "Bool": _compile_bool,
+    "Null": _compile_bool,
+    "IpAddress": _compile_address,
+    "NotIpAddress": _compile_address,
+    **{f"Numeric{name}": _make_comparison(read_number, "number", order) for name, order in _ORDERS.items()},
+    **{f"Date{name}": _make_comparison(read_date, "date", order) for name, order in _ORDERS.items()},
 }

@@ -1,4 +1,4 @@
-"""What conditions and variables of a policy may ask about one request, each looked up once."""
+"""Looks up and caches a request's condition keys for policy evaluation."""
 
 from __future__ import annotations
 
@@ -7,17 +7,17 @@ from collections.abc import Callable
 from dwd.base.errors import InvalidArgument
 
 VALUE_CHARS_MAX = 2_048
-"""A value that policies compare. It bounds the time that a hostile pattern can take (`dwd.objects.access.patterns`)."""
+"""The longest value that policies compare. It bounds the cost of a hostile pattern (`dwd.objects.access.patterns`)."""
 
 UNVERIFIED_EMAIL = "unverified-email"
-"""The claim under which a session has an address that its provider has not verified. Policies cannot name it."""
+"""The session claim for an email address that the provider has not verified. Policies cannot refer to it."""
 
 Find = Callable[[str], tuple[str, ...]]
-"""The values of a condition key, its name in lower case; none where the request does not have it."""
+"""Returns the values of a lowercase condition key, or an empty tuple if the request lacks it."""
 
 
 class Context:
-    """The request as its policy sees it."""
+    """The condition keys of one request, each looked up at most once."""
 
     __slots__ = ("_find", "_found")
 
@@ -26,18 +26,18 @@ class Context:
         self._found: dict[str, tuple[str, ...]] = {}
 
     def values(self, key: str) -> tuple[str, ...]:
-        """Raises InvalidArgument access.value_too_long: a policy that cannot be judged must not be guessed at."""
-        found = self._found.get(key)
-        if found is None:
-            found = self._found[key] = self._find(key)
-            if any(len(value) > VALUE_CHARS_MAX for value in found):
+        """Returns the key's values. Raises InvalidArgument access.value_too_long rather than guess a decision."""
+        key_values = self._found.get(key)
+        if key_values is None:
+            key_values = self._found[key] = self._find(key)
+            if any(len(value) > VALUE_CHARS_MAX for value in key_values):
                 raise InvalidArgument(
                     "access.value_too_long",
                     f"The bucket policy uses {key}, whose value is too long to evaluate.",
                     hint=f"send at most {VALUE_CHARS_MAX} characters",
                     key=key[:128],
                 )
-        return found
+        return key_values
 
     def trust_email(self) -> Context | None:
         """Returns the context with the unverified address as `jwt:email`, or None if there is no such address."""

@@ -1,4 +1,4 @@
-"""The one decision on a request: policy, ownership, access control lists and the block on public access together.
+"""Allows or denies a request, based on policies, ownership, ACLs and the public access block.
 
 In this order: what the caller's own policies deny is denied, and so is what the policy of its key or session does not
 allow; the owner may always handle the bucket's policy, so that no policy locks everybody out; what the policy
@@ -35,7 +35,7 @@ from dwd.objects.access.rights import Rights
 
 
 class Reason(Enum):
-    """What settled it, for people."""
+    """The human-readable reason for a decision."""
 
     IDENTITY_DENIES = "a policy of the caller denies it"
     OUTSIDE_LIMIT = "the policy of the key or session does not allow it"
@@ -59,9 +59,9 @@ class Decision:
     allowed: bool
     reason: Reason
     statement: str = ""
-    """Of the policy, where that settled it."""
+    """The label of the deciding policy statement, if any."""
     absent_keys: tuple[str, ...] = ()
-    """In an explanation, the keys that statements on the action use although no request has them."""
+    """For explanations: the condition keys that the action's statements use but that no request ever has."""
 
     def __str__(self) -> str:
         named = f" ({self.statement})" if self.statement else ""
@@ -82,7 +82,7 @@ class BucketRules:
 
 @frozen
 class ObjectRules:
-    """What an object or upload says on access."""
+    """The owner and ACL of an object or upload."""
 
     owner: str
     acl: Acl = ()
@@ -90,7 +90,7 @@ class ObjectRules:
 
 @frozen
 class Request:
-    """`found`: the object or upload that `key` names, for actions that look at one."""
+    """A request to authorize. `found` describes the object or upload at `key`, if the action depends on it."""
 
     action: Action
     principal: Principal
@@ -102,7 +102,7 @@ class Request:
 
     @property
     def resource(self) -> str:
-        """As policies name it behind `arn:aws:s3:::`."""
+        """The resource's ARN without the `arn:aws:s3:::` prefix."""
         return self.bucket if self.key is None else f"{self.bucket}/{self.key}"
 
     def trust_email(self) -> Request | None:
@@ -111,28 +111,28 @@ class Request:
         return None if context is None else replace(self, context=context)
 
 
-_KEEPING_POLICY = frozenset({Action.GET_BUCKET_POLICY, Action.PUT_BUCKET_POLICY, Action.DELETE_BUCKET_POLICY})
+_POLICY_ACTIONS = frozenset({Action.GET_BUCKET_POLICY, Action.PUT_BUCKET_POLICY, Action.DELETE_BUCKET_POLICY})
 _ON_UPLOADS = frozenset({Action.ABORT_MULTIPART_UPLOAD, Action.LIST_MULTIPART_UPLOAD_PARTS})
-_IN_THE_BUCKET = _ON_UPLOADS | {
+_BUCKET_OWNER_ACTIONS = _ON_UPLOADS | {
     Action.BYPASS_GOVERNANCE_RETENTION,
     Action.DELETE_OBJECT,
     Action.DELETE_OBJECT_VERSION,
     Action.PUT_OBJECT,
 }
-"""Actions on objects that are the affair of the bucket's owner, whoever owns what is there."""
+"""The object actions that the bucket's owner controls, regardless of who owns the object."""
 
 
 def decide(request: Request, rules: BucketRules) -> Decision:
-    """Raises InvalidArgument access.value_too_long."""
+    """Decides a request on an existing bucket. Raises InvalidArgument access.value_too_long."""
     principal = request.principal
     owns = principal.admin or (bool(principal.user) and principal.user == rules.owner)
-    if request.rights is not None and (refusal := _own_refusal(request, request.rights)):
+    if request.rights is not None and (refusal := _find_identity_denial(request, request.rights)):
         return refusal
-    if owns and request.action in _KEEPING_POLICY:
+    if owns and request.action in _POLICY_ACTIONS:
         return Decision(allowed=True, reason=Reason.KEEPS_POLICY)
-    decision = _refusal(request, rules, owns=owns) or _permission(request, rules, owns=owns)
+    decision = _find_bucket_denial(request, rules, owns=owns) or _decide_by_bucket(request, rules, owns=owns)
     if not decision.allowed and decision.reason is not Reason.POLICY_DENIES:
-        decision = _own_permission(request) or decision
+        decision = _find_identity_permission(request) or decision
     if decision.allowed and (with_email := request.trust_email()):
         decision = decide(with_email, rules)
     has_policies = rules.policy is not None or request.rights is not None
@@ -147,7 +147,7 @@ def decide_on_cluster(request: Request) -> Decision:
     if (with_email := request.trust_email()) and not (decision := decide_on_cluster(with_email)).allowed:
         return decision
     rights = request.rights
-    if rights is not None and (refusal := _own_refusal(request, rights)):
+    if rights is not None and (refusal := _find_identity_denial(request, rights)):
         return refusal
     if request.principal.admin:
         return Decision(allowed=True, reason=Reason.ADMINISTRATOR)
@@ -155,29 +155,29 @@ def decide_on_cluster(request: Request) -> Decision:
         rights is None or rights.creates_buckets or request.action is not Action.CREATE_BUCKET
     ):
         return Decision(allowed=True, reason=Reason.EVERY_USER)
-    return _own_permission(request) or Decision(allowed=False, reason=Reason.NOT_ALLOWED)
+    return _find_identity_permission(request) or Decision(allowed=False, reason=Reason.NOT_ALLOWED)
 
 
-def _own_refusal(request: Request, rights: Rights) -> Decision | None:
+def _find_identity_denial(request: Request, rights: Rights) -> Decision | None:
     """Returns the refusal by the caller's own policies, if there is one. No bucket can overrule it."""
-    asked = request.action, request.principal, request.resource, request.context
+    arguments = request.action, request.principal, request.resource, request.context
     for policy in (rights.attached, *rights.limits):
-        if denied := policy.denial(*asked):
+        if denied := policy.denial(*arguments):
             return Decision(allowed=False, reason=Reason.IDENTITY_DENIES, statement=denied.label)
-    if any(limit.permission(*asked) is None for limit in rights.limits):
+    if any(limit.permission(*arguments) is None for limit in rights.limits):
         return Decision(allowed=False, reason=Reason.OUTSIDE_LIMIT)
     return None
 
 
-def _own_permission(request: Request) -> Decision | None:
+def _find_identity_permission(request: Request) -> Decision | None:
     if request.rights is None:
         return None
     allowed = request.rights.attached.permission(request.action, request.principal, request.resource, request.context)
     return Decision(allowed=True, reason=Reason.IDENTITY_ALLOWS, statement=allowed.label) if allowed else None
 
 
-def _refusal(request: Request, rules: BucketRules, *, owns: bool) -> Decision | None:
-    """What stands whatever else allows the request."""
+def _find_bucket_denial(request: Request, rules: BucketRules, *, owns: bool) -> Decision | None:
+    """Returns the denial by the bucket policy or the public access block, if any."""
     if rules.policy is None:
         return None
     denied = rules.policy.denial(request.action, request.principal, request.resource, request.context)
@@ -188,43 +188,43 @@ def _refusal(request: Request, rules: BucketRules, *, owns: bool) -> Decision | 
     return None
 
 
-def _permission(request: Request, rules: BucketRules, *, owns: bool) -> Decision:
-    action, principal, found = request.action, request.principal, request.found
+def _decide_by_bucket(request: Request, rules: BucketRules, *, owns: bool) -> Decision:
+    action, principal, object_rules = request.action, request.principal, request.found
     if principal.admin:
         return Decision(allowed=True, reason=Reason.ADMINISTRATOR)
     can_own = bool(principal.user) and not principal.user.startswith(ROLE)  # a role's sessions differ in their rights
-    theirs = found is not None and can_own and found.owner == principal.user
+    owns_object = object_rules is not None and can_own and object_rules.owner == principal.user
     if _is_foreign(request, rules):
-        if theirs:
+        if owns_object:
             return Decision(allowed=True, reason=Reason.OWNS_OBJECT)
     elif owns:
         return Decision(allowed=True, reason=Reason.OWNS_BUCKET)
-    elif theirs and action in _ON_UPLOADS:
+    elif owns_object and action in _ON_UPLOADS:
         return Decision(allowed=True, reason=Reason.OWNS_UPLOAD)
     elif rules.policy is not None:
         allowed = rules.policy.permission(action, principal, request.resource, request.context)
         if allowed is not None:
             return Decision(allowed=True, reason=Reason.POLICY_ALLOWS, statement=allowed.label)
-    return _granted(request, rules)
+    return _decide_by_acl(request, rules)
 
 
 def _is_foreign(request: Request, rules: BucketRules) -> bool:
-    """Whether somebody else than the bucket's owner has the say on the object."""
-    found = request.found
+    """Returns whether someone other than the bucket's owner controls this action on the object."""
+    object_rules = request.found
     return (
-        found is not None
-        and found.owner != rules.owner
+        object_rules is not None
+        and object_rules.owner != rules.owner
         and rules.ownership is not Ownership.ENFORCED
-        and request.action not in _IN_THE_BUCKET
+        and request.action not in _BUCKET_OWNER_ACTIONS
     )
 
 
-def _granted(request: Request, rules: BucketRules) -> Decision:
+def _decide_by_acl(request: Request, rules: BucketRules) -> Decision:
     if rules.ownership is not Ownership.ENFORCED:
-        action, principal, found = request.action, request.principal, request.found
-        ignored = rules.block.ignore_public_acls
-        if granted(action, principal, rules.acl, on_bucket=True, without_public=ignored):
+        action, principal, object_rules = request.action, request.principal, request.found
+        ignore_public = rules.block.ignore_public_acls
+        if granted(action, principal, rules.acl, on_bucket=True, without_public=ignore_public):
             return Decision(allowed=True, reason=Reason.BUCKET_ACL)
-        if found and granted(action, principal, found.acl, on_bucket=False, without_public=ignored):
+        if object_rules and granted(action, principal, object_rules.acl, on_bucket=False, without_public=ignore_public):
             return Decision(allowed=True, reason=Reason.OBJECT_ACL)
     return Decision(allowed=False, reason=Reason.NOT_ALLOWED)

@@ -1,4 +1,4 @@
-"""Reading a policy document: JSON in, statements out, and the error that AWS gives for what is wrong with it.
+"""Parses a JSON policy document into statements, and reports mistakes with the same errors as AWS.
 
 What could not take effect is refused: an action that none of the resources has, a condition that no request can meet.
 An identity policy may also allow actions of other services, which grants nothing.
@@ -35,7 +35,7 @@ _ARN = "arn:aws:s3:::"
 _OTHER_ARN = re.compile(r"arn:[a-z-]+:(?:(?!s3:)[a-z0-9-]+:[^:]*:[^:]*:|s3:[^:]*:[^:]+:(?:access|job|storage-lens))")
 _LOCATION = "s3:locationconstraint"
 _OPEN = re.compile(r"[*$]")
-"""Where a pattern stops being the beginning of what it matches."""
+"""Matches the first star or variable, which ends a pattern's fixed prefix."""
 _FIELDS = ("Version", "Id", "Statement")
 _STATEMENT_FIELDS = (
     "Sid",
@@ -51,7 +51,7 @@ _STATEMENT_FIELDS = (
 
 
 class PolicyField:
-    """Explains and tries policies for `dwctl validate`."""
+    """Describes and validates policies for `dwctl validate`."""
 
     name = FIELD
     about = (
@@ -61,8 +61,8 @@ class PolicyField:
     accepts = tuple((rule.name.lower(), rule.value) for rule in PolicyRule)
 
     def check(self, text: str) -> None:
-        named = re.search(rf"{_ARN}([a-z0-9.-]+)", text)
-        finish(read_policy(text.encode(errors="surrogatepass"), named[1] if named else "bucket"))
+        bucket_match = re.search(rf"{_ARN}([a-z0-9.-]+)", text)
+        finish(read_policy(text.encode(errors="surrogatepass"), bucket_match[1] if bucket_match else "bucket"))
 
 
 declare(PolicyField())
@@ -90,26 +90,26 @@ def _read_policy(data: bytes, bucket: str | None) -> Work[Policy]:
         raise malformed(PolicyRule.VERSION, "The policy must contain a valid version string")
     if "Statement" not in fields:
         raise malformed(PolicyRule.GRAMMAR, "Missing required field Statement")
-    given = fields["Statement"] if isinstance(fields["Statement"], list) else [fields["Statement"]]
-    if not given:
+    entries = fields["Statement"] if isinstance(fields["Statement"], list) else [fields["Statement"]]
+    if not entries:
         raise malformed(PolicyRule.GRAMMAR, "Could not parse the policy: Statement is empty!")
     statements = []
-    for number, one in enumerate(given, start=1):
+    for number, entry in enumerate(entries, start=1):
         yield
-        if not isinstance(one, dict):
+        if not isinstance(entry, dict):
             raise malformed(
                 PolicyRule.GRAMMAR, "Could not parse the policy: a statement is not an object", statement=number
             )
         try:
-            statements.append(_read_statement(one, number, bucket, variables=version == "2012-10-17"))
+            statements.append(_read_statement(entry, number, bucket, variables=version == "2012-10-17"))
         except InvalidArgument as error:
-            error.fields.setdefault("statement", str(one.get("Sid") or number)[:128])
+            error.fields.setdefault("statement", str(entry.get("Sid") or number)[:128])
             raise locate_error(error, data.decode(), number) from None
     return Policy(tuple(statements))
 
 
 def require_size(length: int) -> None:
-    """Raises InvalidArgument access.malformed_policy for a document that is too long, also before it is there."""
+    """Raises InvalidArgument access.malformed_policy for an oversized document. It needs only the length."""
     if length > POLICY_BYTES_MAX:
         raise malformed(
             PolicyRule.SIZE, "Policy exceeds the maximum allowed document size.", max_size_allowed=POLICY_BYTES_MAX
@@ -120,23 +120,21 @@ def _parse(data: bytes) -> dict[str, object]:
     if not data.startswith(b"{"):
         raise malformed(PolicyRule.JSON, "Policies must be valid JSON and the first byte must be '{'")
     try:
-        found: dict[str, object] = json.loads(data.decode(), object_pairs_hook=_object)
-        text = json.dumps(found, ensure_ascii=False)
+        document: dict[str, object] = json.loads(data.decode(), object_pairs_hook=_build_unique_dict)
+        text = json.dumps(document, ensure_ascii=False)
         text.encode()  # half of a surrogate pair could never be shown again
     except json.JSONDecodeError as error:
         message = f"This policy contains invalid Json (line {error.lineno})"
         raise malformed(PolicyRule.JSON, message, line=error.lineno) from None
     except (ValueError, RecursionError):
         raise malformed(PolicyRule.JSON, "This policy contains invalid Json") from None
-    if _scans(text) > SCANS_MAX:
+    if _count_scans(text) > SCANS_MAX:
         raise malformed(PolicyRule.PATTERN, f"More than {SCANS_MAX} patterns in the policy have a ? between two *")
-    return found
+    return document
 
 
-def _scans(document: str) -> int:
-    """Count the pieces of patterns that are looked for character by character (`dwd.objects.access.patterns`): those
-    with a ? between two stars.
-    """
+def _count_scans(document: str) -> int:
+    """Counts the pattern pieces with a ? between two stars, which need a slow search (see `patterns`)."""
     unescaped = document.replace("\\\\", "").replace('\\"', "")
     return sum("?" in piece for text in unescaped.split('"') for piece in text.split("*")[1:-1])
 
@@ -146,12 +144,12 @@ def names_sessions(data: bytes) -> bool:
     return _OF_SESSIONS.search(json.dumps(_parse(data))) is not None
 
 
-def _object(pairs: list[tuple[str, object]]) -> dict[str, object]:
-    found = dict(pairs)
-    if len(found) != len(pairs):
+def _build_unique_dict(pairs: list[tuple[str, object]]) -> dict[str, object]:
+    fields = dict(pairs)
+    if len(fields) != len(pairs):
         ((name, _),) = Counter(name for name, _ in pairs).most_common(1)
         raise malformed(PolicyRule.JSON, f"This policy contains invalid Json: {name[:128]!a} is repeated")
-    return found
+    return fields
 
 
 def _read_statement(given: dict[str, object], number: int, bucket: str | None, *, variables: bool) -> Statement:
@@ -165,28 +163,30 @@ def _read_statement(given: dict[str, object], number: int, bucket: str | None, *
     if bucket is None and given.keys() & {"Principal", "NotPrincipal"}:
         hint = "remove Principal: the policy applies to whoever it is attached to"
         raise malformed(PolicyRule.PRINCIPAL, "Policy document should not specify a principal", hint=hint)
-    principals, others = (EVERYONE, False) if bucket is None else _either(given, "Principal")
+    principals, others = (EVERYONE, False) if bucket is None else _read_negatable(given, "Principal")
     if allows and others:
         raise malformed(
             PolicyRule.PRINCIPAL,
             "Allow with NotPrincipal is not supported: it would grant access to everyone else",
             hint="use Principal with Allow, or NotPrincipal with Deny",
         )
-    listed, other_actions = _either(given, "Action")
-    names = dict.fromkeys(_texts(listed, "action"))
+    listed, other_actions = _read_negatable(given, "Action")
+    names = dict.fromkeys(_read_strings(listed, "action"))
     named = {text: _read_action(text, bucket, denied=not (allows or other_actions)) for text in names}
     actions = frozenset[Action]().union(*named.values())
     is_idle = not (actions or other_actions)  # its resources and conditions are those of other services
-    wanted, other_resources = _either(given, "Resource")
-    arns, may_skip = _texts(wanted, "resource"), bucket is None and allows != other_resources
-    resources = tuple(_resource(arn, bucket) for arn in arns if not (is_idle or (may_skip and _OTHER_ARN.match(arn))))
+    resource_element, other_resources = _read_negatable(given, "Resource")
+    arns, may_skip = _read_strings(resource_element, "resource"), bucket is None and allows != other_resources
+    resources = tuple(
+        _read_resource(arn, bucket) for arn in arns if not (is_idle or (may_skip and _OTHER_ARN.match(arn)))
+    )
     conditions = () if is_idle else tuple(_read_conditions(given.get("Condition"), variables=variables, allows=allows))
     keys = _list_keys(resources, conditions, variables=variables)
     if bucket is not None and _LOCATION in keys:
         raise malformed(PolicyRule.CONDITION, "Policy has an invalid condition key", key=_LOCATION)
     patterns = add_role_ids(resources) if variables and allows == other_resources else resources
     if not other_actions and (bucket is not None or not allows):  # MinIO and AWS accept an idle permission
-        _refuse_idle(named, () if other_resources else resources, conditions)
+        _refuse_ineffective(named, () if other_resources else resources, conditions)
     sid = given.get("Sid", "")
     if not isinstance(sid, str):
         raise malformed(PolicyRule.GRAMMAR, "Invalid Sid in policy")
@@ -221,8 +221,8 @@ def _list_keys(resources: tuple[str, ...], conditions: tuple[Condition, ...], *,
     return frozenset(condition.key for condition in conditions) | list_variables(texts)
 
 
-def _resource(text: str, bucket: str | None) -> str:
-    """What stands behind `arn:aws:s3:::`. Raises where that is neither the bucket nor something in it."""
+def _read_resource(text: str, bucket: str | None) -> str:
+    """Strips `arn:aws:s3:::` from a resource. Raises unless it can match the bucket or an object in it."""
     name = text.removeprefix(_ARN)
     if bucket is None and (text == "*" or text != name != ""):
         return name
@@ -230,7 +230,7 @@ def _resource(text: str, bucket: str | None) -> str:
     possible = (
         bucket is not None
         and (start != name or len(name) >= len(bucket))
-        and all(wanted in {found, "?"} for wanted, found in zip(start, f"{bucket}/", strict=False))
+        and all(char in {expected, "?"} for char, expected in zip(start, f"{bucket}/", strict=False))
     )
     if name == text or not possible:
         raise malformed(PolicyRule.RESOURCE, "Policy has invalid resource", resource=text[:128])
@@ -246,14 +246,17 @@ def _read_conditions(given: object, *, variables: bool, allows: bool) -> Iterato
         if not isinstance(keys, dict) or not keys:
             raise malformed(PolicyRule.CONDITION, f"Invalid Condition in policy : {name[:128]}")
         for key, values in keys.items():
-            yield read_condition(name, key, _texts(values, "condition value"), variables=variables, allows=allows)
+            yield read_condition(
+                name, key, _read_strings(values, "condition value"), variables=variables, allows=allows
+            )
 
 
-def _refuse_idle(
+def _refuse_ineffective(
     named: dict[str, frozenset[Action]], resources: tuple[str, ...], conditions: tuple[Condition, ...]
 ) -> None:
-    """Each action that is named must have one of the resources, and be able to meet each condition: a denial that never
-    takes effect would be a hole.
+    """Refuses an action that fits none of the resources, or cannot have a condition's key.
+
+    A Deny that never takes effect would be a security hole.
     """
     buckets = not resources or any("/" not in text for text in resources)
     objects = not resources or any("/" in text or "*" in text for text in resources)
@@ -274,8 +277,8 @@ def _refuse_idle(
                 )
 
 
-def _either(given: dict[str, object], name: str) -> tuple[object, bool]:
-    """The element `name`, or that of all but those: just one of them must be there."""
+def _read_negatable(given: dict[str, object], name: str) -> tuple[object, bool]:
+    """Returns the value of `name` or `Not<name>`, and whether it is negated. Exactly one must be present."""
     negated = f"Not{name}"
     if name in given and negated in given:
         raise malformed(PolicyRule.GRAMMAR, f"Statement has both {name} and {negated}")
@@ -286,17 +289,17 @@ def _either(given: dict[str, object], name: str) -> tuple[object, bool]:
     return given[name], False
 
 
-def _texts(given: object, what: str) -> tuple[str, ...]:
-    """One value or several; JSON's numbers and booleans as text."""
+def _read_strings(given: object, what: str) -> tuple[str, ...]:
+    """Returns a JSON value or list as strings, converting numbers and booleans."""
     values = given if isinstance(given, list) else [given]
-    found = tuple(_text(one) for one in values)
-    texts = tuple(one for one in found if one is not None)
-    if not texts or len(texts) != len(found):
+    converted = tuple(_to_string(value) for value in values)
+    texts = tuple(value for value in converted if value is not None)
+    if not texts or len(texts) != len(converted):
         raise malformed(PolicyRule.GRAMMAR, f"Policy has invalid {what}")
     return texts
 
 
-def _text(value: object) -> str | None:
+def _to_string(value: object) -> str | None:
     match value:
         case str():
             return value

@@ -13,7 +13,7 @@ _STATEMENT_DEPTH = 2
 
 
 def locate_error(error: InvalidArgument, document: str, number: int) -> InvalidArgument:
-    """Takes valid JSON, and the number of the refused statement. Without a value, it names the statement's line."""
+    """Returns the error with the line of the refused value, or else of statement `number`. The JSON must be valid."""
     value = next((str(error.fields[name]) for name in _VALUE_FIELDS if name in error.fields), "")
     tokens = _find_statement(document, number)
     strings = [(json.loads(token[0]).lower(), token.start()) for token in tokens if token[0].startswith('"')]

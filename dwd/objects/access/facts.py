@@ -1,4 +1,4 @@
-"""What a request says of itself, as the condition keys of policies ask for it.
+"""Computes the values of policy condition keys from a request.
 
 Source: AWS IAM "Global condition context keys"; Amazon S3 "Condition keys".
 """
@@ -22,24 +22,24 @@ from dwd.objects.access.values import read_date
 
 @fast_dataclass
 class RequestFacts:
-    """`headers` is keyed by lower-case name. Other APIs translate their headers to the S3 names."""
+    """The request attributes that policies can test. `headers` uses lowercase S3 names, whichever API was called."""
 
     address: str = ""
-    """Of the client, without its port."""
+    """The client's IP address, without the port."""
     tls_version: str = ""
-    """1.3; empty for plain HTTP."""
+    """The TLS version, such as 1.3. It is empty for plain HTTP."""
     proxy_tls: bool = False
     """A trusted proxy says that the client has used TLS."""
     headers: Mapping[str, str] = field(default_factory=dict, repr=False)
     query: Mapping[str, str] = field(default_factory=dict, repr=False)
     unix_ms: int = 0
-    """When it came."""
+    """When the request arrived."""
     auth_type: str = ""
-    """REST-HEADER, REST-QUERY-STRING or POST; empty for an anonymous one."""
+    """REST-HEADER, REST-QUERY-STRING or POST; empty for an anonymous request."""
     signature_version: str = ""
     """AWS4-HMAC-SHA256 or AWS."""
     signed_at: str = ""
-    """ISO 8601, where the signature says."""
+    """The signing time in ISO 8601 format, if the signature includes one."""
     region: str = ""
     """The S3 region of this node. That of the signature does not count, because the client chooses it."""
     location: str = ""
@@ -49,10 +49,10 @@ class RequestFacts:
 
 
 NO_FACTS = RequestFacts()
-"""Of requests that come from the cluster itself."""
+"""The attributes of the cluster's internal requests."""
 
 Said = Mapping[str, tuple[str, ...]]
-"""Condition keys in lower case and their values: what is known of a request beside its head."""
+"""Extra values, by lowercase condition key, that do not come from the request line or headers."""
 NOTHING_SAID: Said = MappingProxyType({})
 NOT_CREATING: Said = MappingProxyType({"s3:objectcreationoperation": ("false",)})
 """Marks the requests that begin an upload or add a part."""
@@ -60,7 +60,7 @@ NOT_CREATING: Said = MappingProxyType({"s3:objectcreationoperation": ("false",)}
 
 @fast_dataclass
 class KeyInputs:
-    """All that the values of condition keys are computed from."""
+    """The inputs from which condition keys are computed."""
 
     facts: RequestFacts
     principal: Principal
@@ -84,9 +84,9 @@ def context_of(
     tags: Mapping[str, str] | None = None,
     action: Action | None = None,
 ) -> Context:
-    """Computes a key only when a policy asks for it. What is `said` overrides its source.
+    """Returns a context that computes condition keys on demand. Values in `said` take precedence.
 
-    `owner` is that of the bucket, and `tags` are those of the existing object.
+    `owner` is the bucket's owner, and `tags` are the existing object's tags.
     """
 
     def find(key: str) -> tuple[str, ...]:
@@ -113,17 +113,17 @@ def _find_source(key: str) -> Source | None:
 
 
 def request_tag_keys(tags: Mapping[str, str]) -> dict[str, tuple[str, ...]]:
-    """Tags that a request gives an object, for `context_of`."""
-    return {"s3:requestobjecttagkeys": tuple(tags), **_by_tag("s3:requestobjecttag/", tags)}
+    """Returns the condition keys for the tags that a request sets."""
+    return {"s3:requestobjecttagkeys": tuple(tags), **_build_tag_keys("s3:requestobjecttag/", tags)}
 
 
 def existing_tag_keys(tags: Mapping[str, str]) -> dict[str, tuple[str, ...]]:
-    """Tags that an object has, for `context_of`."""
-    return _by_tag("s3:existingobjecttag/", tags)
+    """Returns the condition keys for an object's existing tags."""
+    return _build_tag_keys("s3:existingobjecttag/", tags)
 
 
 def retention_keys(mode: str, until_unix_ms: int, unix_ms: int) -> Said:
-    """What a request for retention says in its body, for `context_of`."""
+    """Returns the condition keys for the retention in a request's body."""
     until = datetime.fromtimestamp(until_unix_ms / 1_000, UTC).isoformat()
     return {
         "s3:object-lock-mode": (mode,),
@@ -133,17 +133,17 @@ def retention_keys(mode: str, until_unix_ms: int, unix_ms: int) -> Said:
 
 
 def legal_hold_keys(*, hold: bool) -> Said:
-    """The same of a legal hold."""
+    """Returns the condition key for the legal hold in a request's body."""
     return {"s3:object-lock-legal-hold": ("ON" if hold else "OFF",)}
 
 
-def _by_tag(prefix: str, tags: Mapping[str, str]) -> dict[str, tuple[str, ...]]:
-    """Names of keys have no case: two tags that differ in nothing else are two values of one key."""
-    found: dict[str, tuple[str, ...]] = {}
+def _build_tag_keys(prefix: str, tags: Mapping[str, str]) -> dict[str, tuple[str, ...]]:
+    """Converts tags to condition keys. Tags whose names differ only in case become values of the same key."""
+    values_by_key: dict[str, tuple[str, ...]] = {}
     for name, value in tags.items():
         key = prefix + name.lower()
-        found[key] = (*found.get(key, ()), value)
-    return found
+        values_by_key[key] = (*values_by_key.get(key, ()), value)
+    return values_by_key
 
 
 def _read_header(inputs: KeyInputs, key: str) -> tuple[str, ...]:
@@ -167,23 +167,23 @@ def _read_session(inputs: KeyInputs, key: str) -> tuple[str, ...]:
 
 
 def remaining_days(until: str, unix_ms: int) -> str:
-    """The value of s3:object-lock-remaining-retention-days for a date that a request names; empty for none."""
+    """Returns s3:object-lock-remaining-retention-days for a date, or an empty string without a valid date."""
     seconds = read_date(until) if until else None
     return "" if seconds is None else str((int(seconds * 1_000) - unix_ms) // DAY_MS)
 
 
-def _age(signed_at: str, unix_ms: int) -> str:
+def _compute_age(signed_at: str, unix_ms: int) -> str:
     seconds = read_date(signed_at) if signed_at else None
     return "" if seconds is None else str(unix_ms - int(seconds * 1_000))
 
 
-def _copy_source(header: str) -> str:
-    """Leaves out what follows the version. The copy ignores that, so it must not help to match a pattern."""
+def _parse_copy_source(header: str) -> str:
+    """Decodes the copy source and drops what follows the version. Copies ignore that, so policies must too."""
     path, mark, version = header.partition("?versionId=")
     return unquote_plus(path + mark + version.partition("&")[0]).removeprefix("/")
 
 
-def _type_of(principal: Principal) -> str:
+def _classify_principal(principal: Principal) -> str:
     if principal.user:
         return "AssumedRole" if principal.user.startswith(ROLE) else "User"
     return "Service" if principal.service else "Anonymous"
@@ -194,7 +194,7 @@ SOURCES: Mapping[str, Source] = {
     "aws:principalaccount": lambda inputs, _: inputs.principal.user,
     "aws:principalarn": lambda inputs, _: inputs.principal.user and user_arn(inputs.principal.user),
     "aws:principalisawsservice": lambda inputs, _: "true" if inputs.principal.service else "false",
-    "aws:principaltype": lambda inputs, _: _type_of(inputs.principal),
+    "aws:principaltype": lambda inputs, _: _classify_principal(inputs.principal),
     "aws:userid": lambda inputs, key: inputs.session.get(key) or inputs.principal.user,
     "aws:username": lambda inputs, _: "" if inputs.principal.user.startswith(ROLE) else inputs.principal.user,
     "aws:viaawsservice": lambda _inputs, _: "false",
@@ -210,11 +210,13 @@ SOURCES: Mapping[str, Source] = {
     "aws:securetransport": lambda inputs, _: "true" if inputs.facts.tls_version or inputs.facts.proxy_tls else "false",
     "aws:sourceip": lambda inputs, _: inputs.facts.address,
     "s3:authtype": lambda inputs, _: inputs.facts.auth_type,
-    "s3:signatureage": lambda inputs, _: _age(inputs.facts.signed_at, inputs.facts.unix_ms),
+    "s3:signatureage": lambda inputs, _: _compute_age(inputs.facts.signed_at, inputs.facts.unix_ms),
     "s3:signatureversion": lambda inputs, _: inputs.facts.signature_version,
     "s3:tlsversion": lambda inputs, _: inputs.facts.tls_version,
     # The bucket, the object and the operation.
-    "aws:requesttag/": lambda inputs, key: _by_tag("aws:requesttag/", inputs.facts.bucket_tags or {}).get(key, ()),
+    "aws:requesttag/": lambda inputs, key: _build_tag_keys("aws:requesttag/", inputs.facts.bucket_tags or {}).get(
+        key, ()
+    ),
     "aws:resourceaccount": lambda inputs, _: inputs.owner,
     "aws:tagkeys": lambda inputs, _: tuple(inputs.facts.bucket_tags or ()),
     "s3:existingobjecttag/": lambda inputs, key: existing_tag_keys(inputs.tags or {}).get(key, ()),
@@ -233,7 +235,7 @@ SOURCES: Mapping[str, Source] = {
     ),
     "s3:requestobjecttag/": _read_request_tags,
     "s3:requestobjecttagkeys": _read_request_tags,
-    "s3:x-amz-copy-source": lambda inputs, _: _copy_source(inputs.facts.headers.get("x-amz-copy-source", "")),
+    "s3:x-amz-copy-source": lambda inputs, _: _parse_copy_source(inputs.facts.headers.get("x-amz-copy-source", "")),
     "s3:if-match": _read_header,
     "s3:if-none-match": _read_header,
     "s3:object-lock-legal-hold": _read_header,

@@ -1,4 +1,4 @@
-"""The condition keys that policies may ask for, and the actions that they go with. `facts.SOURCES` supplies them.
+"""Lists the valid condition keys and the actions that they apply to. `facts.SOURCES` supplies their values.
 
 A key that no request here ever has (of VPCs, organisations, access points) is valid and absent, as it is at AWS for a
 request from elsewhere. A key that does not go with an action is refused: a `Deny` on it would never take effect.
@@ -139,7 +139,7 @@ _TAGS_OF_ACTIONS = {"existingobjecttag": _TAGGED_OBJECTS, "requestobjecttag": _N
 
 
 def is_known_key(key: str) -> bool:
-    """`key` in lower case."""
+    """Returns whether policies may use this lowercase condition key."""
     service, _, name = key.partition(":")
     if service == "aws":
         return name in _GLOBAL or name.startswith(_TAGGED)
@@ -151,9 +151,9 @@ def is_known_key(key: str) -> bool:
 
 
 def goes_with(key: str, actions: frozenset[Action]) -> bool:
-    """Whether a request for one of the actions can have the key, which is known."""
+    """Returns whether a known condition key applies to any of the actions."""
     service, _, name = key.partition(":")
     if service in {"aws", "jwt"} or name in _EVERY_REQUEST:
         return True
-    able = _OF_ACTIONS.get(name) or _TAGS_OF_ACTIONS[name.partition("/")[0]]
-    return not able.isdisjoint(actions)
+    supported_actions = _OF_ACTIONS.get(name) or _TAGS_OF_ACTIONS[name.partition("/")[0]]
+    return not supported_actions.isdisjoint(actions)

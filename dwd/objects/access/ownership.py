@@ -1,4 +1,4 @@
-"""Who owns the objects of a bucket, and whether access control lists mean anything in it.
+"""Defines object ownership, which decides who owns a bucket's objects and whether ACLs apply.
 
 Source: AWS "Controlling ownership of objects and disabling ACLs for your bucket".
 """
@@ -7,11 +7,11 @@ from enum import Enum
 
 
 class Ownership(Enum):
-    """As S3 names it."""
+    """The values of S3's ObjectOwnership setting."""
 
     ENFORCED = "BucketOwnerEnforced"
-    """Everything belongs to the bucket's owner; there are no lists."""
+    """The bucket's owner owns every object, and ACLs are disabled."""
     PREFERRED = "BucketOwnerPreferred"
-    """Who writes an object owns it, unless it is written with the list bucket-owner-full-control."""
+    """The writer owns an object, unless it is written with the bucket-owner-full-control ACL."""
     WRITER = "ObjectWriter"
-    """Who writes an object owns it."""
+    """The writer owns an object."""

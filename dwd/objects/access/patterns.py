@@ -1,10 +1,10 @@
-"""Texts with wildcards, as policies write them: `*` is any run of characters, `?` any one.
+"""Matches policy wildcard patterns, in which `*` is any run of characters and `?` is any single character.
 
-A pattern is cut at its stars. The pieces between them are looked for from left to right, each at the first place after
-the one before, which needs no going back: the time is that of searching the text for each piece once.
+A pattern is split at its stars. Each piece is matched at its first occurrence after the previous piece. This needs no
+backtracking, so the text is searched once per piece.
 
-Hazard: searches are quick only in texts of bounded length, and a piece with a `?` between two stars is looked for
-character by character. Callers bound the first by `dwd.objects.access.context` and the second by SCANS_MAX.
+Hazard: long texts are slow to search, so `dwd.objects.access.context` limits their length. A piece with a `?` between
+two stars needs a character-by-character scan, so callers limit those to SCANS_MAX.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from dwd.base.errors import InvariantViolation
 from dwd.base.frozen import frozen
 
 SCANS_MAX = 16
-"""Pieces of one policy that may need a search character by character."""
+"""The most pieces in one policy that may need a character-by-character scan."""
 
 
 _CUTS = re.compile(r"([*?])")
@@ -29,22 +29,22 @@ class Wildcard(Enum):
 
 
 Part = str | Wildcard
-"""Of a pattern: a text as it is, or a wildcard."""
-_WILDCARDS: dict[str, Part] = {one.value: one for one in Wildcard}
+"""An element of a pattern: literal text or a wildcard."""
+_WILDCARDS: dict[str, Part] = {wildcard.value: wildcard for wildcard in Wildcard}
 
 
 def parts_of(text: str) -> list[Part]:
-    """`text` with its wildcards told apart."""
+    """Splits `text` into literals and wildcards."""
     return [_WILDCARDS.get(part, part) for part in _CUTS.split(text) if part]
 
 
 class Pattern:
-    """One text with wildcards."""
+    """A compiled wildcard pattern."""
 
     __slots__ = ("_first", "_inner", "_last", "_length")
 
     def __init__(self, parts: Iterable[Part]) -> None:
-        pieces = _pieces(parts)
+        pieces = _split_at_stars(parts)
         self._length = sum(piece.length for piece in pieces)
         self._first = pieces[0]
         self._last = pieces[-1] if len(pieces) > 1 else None
@@ -52,12 +52,12 @@ class Pattern:
 
     @property
     def exact(self) -> str | None:
-        """The only text that matches, if there is but one."""
+        """The pattern's text if it has no wildcards, otherwise None."""
         return self._first.text if self._last is None else None
 
     @property
     def prefix(self) -> str | None:
-        """What all texts that match begin with, if that is all there is to it."""
+        """The literal prefix if the pattern has the form `prefix*`, otherwise None."""
         return self._first.text if self._last is not None and not self._last.length and not self._inner else None
 
     def matches(self, text: str) -> bool:
@@ -68,18 +68,18 @@ class Pattern:
         end = len(text) - self._last.length
         if not self._last.stands_at(text, end):
             return False
-        at = self._first.length
+        offset = self._first.length
         for piece in self._inner:
-            at = piece.find(text, at, end)
-            if at < 0:
+            offset = piece.find(text, offset, end)
+            if offset < 0:
                 return False
-            at += piece.length
+            offset += piece.length
         return True
 
 
 @frozen(kw_only=False)
 class _Piece:
-    """What stands between two stars: texts and their offsets; `text` where it is a single one."""
+    """The part of a pattern between two stars, as literals with offsets. `text` is set if it contains no `?`."""
 
     length: int
     texts: tuple[tuple[int, str], ...]
@@ -91,30 +91,33 @@ class _Piece:
         return all(text.startswith(part, at + offset) for offset, part in self.texts)
 
     def find(self, text: str, start: int, end: int) -> int:
-        """The first place in text[start:end]; -1 for none."""
+        """Returns the index of the first match within text[start:end], or -1."""
         if self.text is not None:
             return text.find(self.text, start, end)
         return self._scan(text, start, end)
 
     def _scan(self, text: str, start: int, end: int) -> int:
-        """Bit n of `state` says that the first n + 1 characters of the piece end here (Baeza-Yates and Gonnet 1992)."""
-        anywhere = (1 << self.length) - 1
+        """Searches with the shift-and algorithm (Baeza-Yates and Gonnet 1992).
+
+        Bit n of `state` means that the piece's first n + 1 characters end at the current index.
+        """
+        wildcard_mask = (1 << self.length) - 1
         masks: dict[str, int] = {}
         for offset, part in self.texts:
-            for at, character in enumerate(part, start=offset):
-                anywhere &= ~(1 << at)
-                masks[character] = masks.get(character, 0) | 1 << at
-        found = 1 << self.length - 1
+            for index, character in enumerate(part, start=offset):
+                wildcard_mask &= ~(1 << index)
+                masks[character] = masks.get(character, 0) | 1 << index
+        match_bit = 1 << self.length - 1
         state = 0
-        for at in range(start, end):
-            state = (state << 1 | 1) & (masks.get(text[at], 0) | anywhere)
-            if state & found:
-                return at + 1 - self.length
+        for index in range(start, end):
+            state = (state << 1 | 1) & (masks.get(text[index], 0) | wildcard_mask)
+            if state & match_bit:
+                return index + 1 - self.length
         return -1
 
 
-def _pieces(parts: Iterable[Part]) -> list[_Piece]:
-    """At least one; stars stand between them."""
+def _split_at_stars(parts: Iterable[Part]) -> list[_Piece]:
+    """Splits the parts at each star, into at least one piece."""
     pieces: list[_Piece] = []
     texts: list[tuple[int, str]] = []
     length = 0
@@ -125,13 +128,13 @@ def _pieces(parts: Iterable[Part]) -> list[_Piece]:
         elif part is Wildcard.ONE:
             length += 1
         else:
-            pieces.append(_piece(length, texts))
+            pieces.append(_build_piece(length, texts))
             texts, length = [], 0
     if not pieces:
         raise InvariantViolation("a pattern has at least one piece")
     return pieces
 
 
-def _piece(length: int, texts: list[tuple[int, str]]) -> _Piece:
+def _build_piece(length: int, texts: list[tuple[int, str]]) -> _Piece:
     whole = "".join(text for _, text in texts)
     return _Piece(length=length, texts=tuple(texts), text=whole if len(whole) == length else None)

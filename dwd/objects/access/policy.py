@@ -1,4 +1,4 @@
-"""A bucket's policy, ready to be asked: which of its statements allow or deny a request."""
+"""Finds the statements of a compiled policy that allow or deny a request."""
 
 from __future__ import annotations
 
@@ -17,18 +17,18 @@ EXTENDED_VERSION = 20
 @frozen
 class Statement:
     label: str
-    """Its Sid, or which one it is."""
+    """The statement's Sid, or else its number."""
     allows: bool
     principals: Named
     actions: frozenset[Action]
     resources: Match
-    """What they name behind `arn:aws:s3:::`: BUCKET, or BUCKET/KEY."""
+    """Matches resources in the form BUCKET or BUCKET/KEY, without `arn:aws:s3:::`."""
     resource_patterns: tuple[str, ...]
-    """The same, as written."""
+    """The resource patterns as written."""
     open_resources: Match
-    """Those that end in a star. What they match, they match however it goes on."""
+    """Matches only the patterns that end in a star. If a prefix matches, so does every key under it."""
     other_resources: bool
-    """All but those."""
+    """Whether the statement uses NotResource."""
     conditions: tuple[Condition, ...]
     keys: frozenset[str] = frozenset()
     """The condition keys of its conditions and variables, in lower case."""
@@ -36,7 +36,7 @@ class Statement:
     """It names another service or s3:LocationConstraint, which nodes can read from EXTENDED_VERSION on."""
 
     def covers(self, principal: Principal, resource: str, context: Context) -> bool:
-        """Whether it says something on the request, whose action it names."""
+        """Returns whether the principal, resource and conditions match. The caller has already matched the action."""
         if not self.principals.include(principal) or self.resources(resource, context) is self.other_resources:
             return False
         for condition in self.conditions:  # noqa: SIM110  (a generator each would take as long as all the rest)
@@ -46,7 +46,7 @@ class Statement:
 
 
 class Policy:
-    """Statements, found by action. The first time an action is asked for costs more."""
+    """A policy's statements, indexed by action on first use."""
 
     def __init__(self, statements: tuple[Statement, ...]) -> None:
         self.statements = statements
@@ -62,26 +62,26 @@ class Policy:
         return any(statement.is_extended for statement in self.statements)
 
     def denial(self, action: Action, principal: Principal, resource: str, context: Context) -> Statement | None:
-        """The first statement that denies the request."""
-        return _first(self._of(action)[0], principal, resource, context)
+        """Returns the first statement that denies the request."""
+        return _find_first_match(self._select_statements(action)[0], principal, resource, context)
 
     def permission(self, action: Action, principal: Principal, resource: str, context: Context) -> Statement | None:
-        """The first statement that allows the request, whatever another one denies."""
-        return _first(self._of(action)[1], principal, resource, context)
+        """Returns the first statement that allows the request, ignoring any that deny it."""
+        return _find_first_match(self._select_statements(action)[1], principal, resource, context)
 
-    def _of(self, action: Action) -> tuple[tuple[Statement, ...], tuple[Statement, ...]]:
-        """Those that deny, and those that allow."""
-        found = self._by_action.get(action)
-        if found is None:
-            about = [one for one in self.statements if action in one.actions]
-            found = self._by_action[action] = (
-                tuple(one for one in about if not one.allows),
-                tuple(one for one in about if one.allows),
+    def _select_statements(self, action: Action) -> tuple[tuple[Statement, ...], tuple[Statement, ...]]:
+        """Returns the action's Deny statements and its Allow statements."""
+        by_effect = self._by_action.get(action)
+        if by_effect is None:
+            relevant = [statement for statement in self.statements if action in statement.actions]
+            by_effect = self._by_action[action] = (
+                tuple(statement for statement in relevant if not statement.allows),
+                tuple(statement for statement in relevant if statement.allows),
             )
-        return found
+        return by_effect
 
 
-def _first(
+def _find_first_match(
     statements: tuple[Statement, ...], principal: Principal, resource: str, context: Context
 ) -> Statement | None:
     for statement in statements:

@@ -1,6 +1,6 @@
-"""The rules that policies keep, and the one error of those that do not.
+"""Defines the validation rules of policies, and the error for a violation.
 
-Messages are those of AWS where it has one: people search for them.
+Messages match those of AWS where possible, because users search for them.
 """
 
 from __future__ import annotations
@@ -40,8 +40,8 @@ def malformed(rule: PolicyRule, message: str, *, hint: str = "", **facts: str | 
 def reword_for_identity(error: InvalidArgument) -> None:
     """Changes an error of `malformed` to speak of an identity policy, which has no bucket and no principal."""
 
-    def reworded(text: object) -> str:
+    def reword(text: object) -> str:
         return str(text).replace(FIELD, "a policy").replace("Principal, Action", "Action")
 
-    error.hint = reworded(error.hint)
-    error.fields |= {"field": "policy", "allowed": reworded(error.fields.get("allowed", ""))}
+    error.hint = reword(error.hint)
+    error.fields |= {"field": "policy", "allowed": reword(error.fields.get("allowed", ""))}

@@ -1,4 +1,4 @@
-"""Whether a request is allowed on every object below a prefix. It looks at no object, and says no where in doubt."""
+"""Decides whether a request is allowed on every object under a prefix. It reads no objects, and denies if unsure."""
 
 from __future__ import annotations
 
@@ -14,12 +14,12 @@ _OF_OBJECT = "s3:existingobjecttag/"
 
 
 def allows_all(request: Request, rules: BucketRules, *, exact: bool) -> bool:
-    """Takes the key as a prefix unless it is `exact`. The answer holds whatever tags the objects have."""
+    """Returns whether the request is allowed for any object tags. Its key is a prefix unless `exact` is set."""
     if (with_email := request.trust_email()) and not allows_all(with_email, rules, exact=exact):
         return False
     rights, empty = request.rights, Policy(())
     policies = [rules.policy or empty, *((rights.attached, *rights.limits) if rights else ())]
-    certain = [found for one in policies if (found := _certain(one, request, exact=exact)) is not None]
+    certain = [reduced for policy in policies if (reduced := _reduce_policy(policy, request, exact=exact)) is not None]
     if len(certain) < len(policies):
         return False
     if rights is not None:
@@ -30,22 +30,24 @@ def allows_all(request: Request, rules: BucketRules, *, exact: bool) -> bool:
     return decide(request, replace(rules, policy=certain[0])).allowed
 
 
-def _certain(policy: Policy, request: Request, *, exact: bool) -> Policy | None:
+def _reduce_policy(policy: Policy, request: Request, *, exact: bool) -> Policy | None:
     """Returns the statements that can allow the request on all keys, or None if one may deny it on some."""
     certain = []
-    for one in policy.statements:
-        if request.action not in one.actions or not one.principals.include(request.principal):
+    for statement in policy.statements:
+        if request.action not in statement.actions or not statement.principals.include(request.principal):
             continue
-        general = [condition for condition in one.conditions if not condition.key.startswith(_OF_OBJECT)]
-        some, every = _reach(one, request, exact=exact)
-        if not one.allows and some and all(condition.holds(request.context) for condition in general):
+        non_tag_conditions = [
+            condition for condition in statement.conditions if not condition.key.startswith(_OF_OBJECT)
+        ]
+        some, every = _match_prefix(statement, request, exact=exact)
+        if not statement.allows and some and all(condition.holds(request.context) for condition in non_tag_conditions):
             return None
-        if one.allows and every and len(general) == len(one.conditions):
-            certain.append(one)
+        if statement.allows and every and len(non_tag_conditions) == len(statement.conditions):
+            certain.append(statement)
     return Policy(tuple(certain))
 
 
-def _reach(statement: Statement, request: Request, *, exact: bool) -> tuple[bool, bool]:
+def _match_prefix(statement: Statement, request: Request, *, exact: bool) -> tuple[bool, bool]:
     """Returns whether the statement may name some of the keys, and whether it names all of them."""
     prefix = request.resource
     some = every = statement.resources(prefix, request.context)

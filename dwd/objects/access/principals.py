@@ -1,4 +1,4 @@
-"""Who asks, and whom a statement of a policy names.
+"""Defines principals, and parses the Principal element of policy statements.
 
 Each user is an account of its own, whose id is the user's name. Policies name users as `arn:aws:iam:::user/NAME` (with
 any account), `arn:aws:iam::NAME:root`, or just NAME. A session of the role `arn:aws:iam:::role/NAME` acts as the user
@@ -25,13 +25,13 @@ _SERVICE = re.compile(r"[a-z0-9.-]+")
 
 @frozen
 class Principal:
-    """Who asks: a user, a service of the cluster (`service`), or nobody known."""
+    """The requester: a user, a cluster service, or an anonymous client."""
 
     user: str = ""
     admin: bool = False
-    """May act on every bucket, as its owner does."""
+    """Whether the principal has the owner's rights on every bucket."""
     service: str = ""
-    """As policies name it: logging.s3.amazonaws.com."""
+    """The service's name in policies, such as logging.s3.amazonaws.com."""
 
 
 ANONYMOUS = Principal()
@@ -39,7 +39,7 @@ ANONYMOUS = Principal()
 
 @frozen
 class Named:
-    """Whom a statement names: everyone, or these; `others`: everyone but these."""
+    """The principals that a statement lists. `others` inverts the match, for NotPrincipal."""
 
     everyone: bool = False
     users: frozenset[str] = frozenset()
@@ -59,17 +59,15 @@ def user_arn(name: str) -> str:
 
 def role_named(arn: str) -> str:
     """Returns the name of the role, or nothing if the text is not the ARN of one."""
-    return found[1] if (found := _ROLE.fullmatch(arn)) else ""
+    return match[1] if (match := _ROLE.fullmatch(arn)) else ""
 
 
 def read_principals(given: object, *, others: bool) -> Named:
-    """What a statement says of whom it is about; NotPrincipal with `others`. Raises InvalidArgument
-    access.malformed_policy.
-    """
+    """Parses Principal, or NotPrincipal if `others` is set. Raises InvalidArgument access.malformed_policy."""
     if given == EVERYONE:
         return Named(everyone=True, others=others)
     if not isinstance(given, dict) or not given:
-        raise _invalid(given)
+        raise _build_principal_error(given)
     everyone = False
     users: set[str] = set()
     accounts: set[str] = set()
@@ -77,17 +75,17 @@ def read_principals(given: object, *, others: bool) -> Named:
     for kind, listed in given.items():
         for name in listed if isinstance(listed, list) else [listed]:
             if not isinstance(name, str):
-                raise _invalid(name)
+                raise _build_principal_error(name)
             if kind == "Service" and _SERVICE.fullmatch(name):
                 services.add(name)
             elif kind not in {"AWS", "CanonicalUser"}:
-                raise _invalid(name)
+                raise _build_principal_error(name)
             elif name == EVERYONE:
                 everyone = True
             elif account := _ACCOUNT.fullmatch(name):
                 accounts.add(account[1])
             else:
-                users.add(_user(name))
+                users.add(_parse_user(name))
     return Named(
         everyone=everyone,
         users=frozenset(users | accounts),
@@ -97,16 +95,16 @@ def read_principals(given: object, *, others: bool) -> Named:
     )
 
 
-def _user(name: str) -> str:
+def _parse_user(name: str) -> str:
     if role := role_named(name):
         return ROLE + role
-    found = _USER.fullmatch(name)
-    if found is None:
-        raise _invalid(name)
-    return found[1]
+    match = _USER.fullmatch(name)
+    if match is None:
+        raise _build_principal_error(name)
+    return match[1]
 
 
-def _invalid(given: object) -> Exception:
+def _build_principal_error(given: object) -> Exception:
     return malformed(
         PolicyRule.PRINCIPAL,
         "Invalid principal in policy",

@@ -1,7 +1,7 @@
-"""What counts as public, and the settings by which a bucket keeps it out.
+"""Decides whether a policy is public, and defines the public access block settings.
 
-A policy is public unless each statement that allows something names users, or demands a fixed value that stands for
-somebody in particular. Patterns, and ranges of addresses wider than a /8, do not.
+A policy is public unless every Allow statement lists its principals or has a condition that identifies specific
+callers. Wildcards and address ranges wider than a /8 do not identify anyone.
 
 Source: AWS "Blocking public access to your Amazon S3 storage", 'The meaning of "public"'.
 """
@@ -13,7 +13,7 @@ from dwd.objects.access.conditions import Condition, Values
 from dwd.objects.access.policy import Policy, Statement
 from dwd.objects.access.values import read_network
 
-_OF_SOMEBODY = frozenset(
+_IDENTIFYING_KEYS = frozenset(
     {
         "aws:principalaccount",
         "aws:principalarn",
@@ -30,21 +30,21 @@ _OF_SOMEBODY = frozenset(
         "s3:x-amz-server-side-encryption-aws-kms-key-id",
     }
 )
-_FIXING = frozenset({"StringEquals", "StringEqualsIgnoreCase", "StringLike", "ArnEquals", "ArnLike"})
-_WIDEST = {4: 8, 6: 32}
-"""Bits that the mask of a range must have, by version of the protocol."""
+_MATCH_OPERATORS = frozenset({"StringEquals", "StringEqualsIgnoreCase", "StringLike", "ArnEquals", "ArnLike"})
+_PREFIX_BITS_MIN = {4: 8, 6: 32}
+"""The minimum prefix length of a non-public address range, by IP version."""
 
 
 @frozen
 class PublicAccessBlock:
     block_public_acls: bool = False
-    """No list that lets in everyone is stored."""
+    """Refuses new public ACLs."""
     ignore_public_acls: bool = False
-    """Grants to everyone do not count."""
+    """Ignores public grants in ACLs."""
     block_public_policy: bool = False
-    """No public policy is stored."""
+    """Refuses new public policies."""
     restrict_public_buckets: bool = False
-    """While the policy is public, only the bucket's owner and services get in."""
+    """Limits access to the bucket's owner and services while the policy is public."""
 
 
 BLOCK_NAMES = {
@@ -53,7 +53,7 @@ BLOCK_NAMES = {
     "BlockPublicPolicy": "block_public_policy",
     "RestrictPublicBuckets": "restrict_public_buckets",
 }
-"""As S3 names the settings, and as they are called here."""
+"""Maps S3's setting names to field names."""
 NOTHING_BLOCKED = PublicAccessBlock()
 ALL_BLOCKED = PublicAccessBlock(
     block_public_acls=True, ignore_public_acls=True, block_public_policy=True, restrict_public_buckets=True
@@ -65,18 +65,20 @@ def is_public_policy(policy: Policy) -> bool:
 
 
 def _is_public(statement: Statement) -> bool:
-    return statement.principals.everyone and not any(_means_somebody(one) for one in statement.conditions)
+    return statement.principals.everyone and not any(
+        _identifies_caller(condition) for condition in statement.conditions
+    )
 
 
-def _means_somebody(condition: Condition) -> bool:
+def _identifies_caller(condition: Condition) -> bool:
     if condition.negated or condition.if_exists or condition.values is Values.ALL:
         return False
     if condition.operator == "IpAddress" and condition.key == "aws:sourceip":
         return all(_is_narrow(text) for text in condition.given)
-    fixed = condition.operator in _FIXING and condition.key in _OF_SOMEBODY
+    fixed = condition.operator in _MATCH_OPERATORS and condition.key in _IDENTIFYING_KEYS
     return fixed and not any("*" in text or "?" in text or "${" in text for text in condition.given)
 
 
 def _is_narrow(text: str) -> bool:
     network = read_network(text)
-    return network is not None and network[2].bit_count() >= _WIDEST[network[0]]
+    return network is not None and network[2].bit_count() >= _PREFIX_BITS_MIN[network[0]]

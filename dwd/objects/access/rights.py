@@ -1,4 +1,4 @@
-"""The policies that a caller brings along, as opposed to those of a bucket."""
+"""Holds a caller's identity policies, as opposed to bucket policies."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from dwd.objects.access.policy import Policy
 
 @frozen
 class Rights:
-    """Two are equal if they were read from the same documents."""
+    """A caller's policies and session claims. Instances parsed from the same documents are equal."""
 
     attached: Policy = field(compare=False)
     """All statements of the policies of the user and its groups, or of the role."""

@@ -19,7 +19,7 @@ from dwd.objects.access.ownership import Ownership
 from dwd.objects.access.public import ALL_BLOCKED, BLOCK_NAMES, NOTHING_BLOCKED, PublicAccessBlock, is_public_policy
 
 POLICY, ACL, OWNERSHIP, BLOCK = "policy", "acl", "ownership", "public-access-block"
-"""Kinds of documents of a bucket. POLICY is kept as it was written."""
+"""The kinds of bucket documents that control access. POLICY is stored verbatim."""
 KINDS = frozenset({POLICY, ACL, OWNERSHIP, BLOCK})
 REMOVED = b"removed"
 """Marks OWNERSHIP or BLOCK as explicitly deleted, since an absent document means the safe default."""
@@ -46,19 +46,19 @@ def bucket_rules(bucket: str, owner: str, documents: Mapping[str, bytes]) -> Wor
         ownership=stored_ownership(documents) or Ownership.WRITER,
         policy=policy,
         policy_is_public=policy is not None and is_public_policy(policy),
-        acl=_acl_of(_read(documents[ACL])) if ACL in documents else canned_acl(Canned.PRIVATE, owner, owner),
+        acl=_decode_grants(_read(documents[ACL])) if ACL in documents else canned_acl(Canned.PRIVATE, owner, owner),
         block=stored_block(documents) or NOTHING_BLOCKED,
     )
 
 
 def stored_ownership(documents: Mapping[str, bytes]) -> Ownership | None:
-    """Returns None if the setting was removed. The writer of an object then owns it."""
+    """Returns the ownership setting, or None if it was removed, in which case writers own their objects."""
     text = documents.get(OWNERSHIP, Ownership.ENFORCED.value.encode())
     return None if text == REMOVED else Ownership(text.decode())
 
 
 def stored_block(documents: Mapping[str, bytes]) -> PublicAccessBlock | None:
-    """Returns None if the setting was removed. Nothing is blocked then."""
+    """Returns the public access block, or None if it was removed, in which case nothing is blocked."""
     text = documents.get(BLOCK)
     if text is None:
         return ALL_BLOCKED
@@ -74,22 +74,22 @@ def encode_block(block: PublicAccessBlock) -> bytes:
 
 
 def encode_acl(acl: Acl) -> bytes:
-    return _json(_acl_rows(acl)).encode()
+    return _dump_json(_encode_grants(acl)).encode()
 
 
 def encode_object(rules: ObjectRules) -> str:
-    return _json([rules.owner, _acl_rows(rules.acl)])
+    return _dump_json([rules.owner, _encode_grants(rules.acl)])
 
 
 def decode_object(text: str, bucket_owner: str) -> ObjectRules:
-    """Raises Corrupt."""
+    """Decodes an object's owner and ACL. Empty text means private to the bucket's owner. Raises Corrupt."""
     if not text:
         return ObjectRules(owner=bucket_owner, acl=canned_acl(Canned.PRIVATE, bucket_owner, bucket_owner))
     owner, rows = _read(text)
-    return ObjectRules(owner=owner, acl=_acl_of(rows))
+    return ObjectRules(owner=owner, acl=_decode_grants(rows))
 
 
-def _acl_rows(acl: Acl) -> list[list[str]]:
+def _encode_grants(acl: Acl) -> list[list[str]]:
     return [
         [
             _GROUP_NAMES[grant.grantee] if isinstance(grant.grantee, Group) else grant.grantee,
@@ -99,14 +99,14 @@ def _acl_rows(acl: Acl) -> list[list[str]]:
     ]
 
 
-def _acl_of(rows: Any) -> Acl:
+def _decode_grants(rows: Any) -> Acl:
     try:
         return tuple(Grant(_GROUPS.get(grantee, grantee), _PERMISSIONS[name]) for grantee, name in rows)
     except (KeyError, TypeError, ValueError) as error:
-        raise _damaged() from error
+        raise _build_corruption_error() from error
 
 
-def _json(value: object) -> str:
+def _dump_json(value: object) -> str:
     return json.dumps(value, separators=(",", ":"), ensure_ascii=False)
 
 
@@ -114,8 +114,8 @@ def _read(text: str | bytes) -> Any:
     try:
         return json.loads(text)
     except ValueError as error:
-        raise _damaged() from error
+        raise _build_corruption_error() from error
 
 
-def _damaged() -> Corrupt:
+def _build_corruption_error() -> Corrupt:
     return Corrupt("access.acl_damaged", "a stored access control list is corrupt")
