@@ -1,4 +1,4 @@
-"""Keys in the places where AWS tools look for them: the environment, and a profile in two files.
+"""Reads AWS credentials from environment variables or from a named profile.
 
 The text of the files is handed in: an operator's machine and a node each have their own.
 Source: AWS SDKs and Tools Reference, "Shared config and credentials files", "Environment variables".
@@ -16,14 +16,14 @@ from dwd.base.frozen import frozen
 
 DEFAULT_PROFILE = "default"
 CREDENTIALS_FILE, CONFIG_FILE = ("AWS_SHARED_CREDENTIALS_FILE", ".aws/credentials"), ("AWS_CONFIG_FILE", ".aws/config")
-"""The variable that names each file, and where it is below the home directory otherwise."""
+"""Each file's environment variable, and its default path under the home directory."""
 _INDIRECT = ("role_arn", "credential_process", "sso_session", "sso_start_url", "login_session")
-"""What a profile has instead of keys when a program or a service makes them."""
+"""Profile settings that obtain keys from a program or a service."""
 
 
 @frozen
 class AwsKeys:
-    """`region` and `endpoint` are empty where nothing is said of them."""
+    """AWS credentials. `region` and `endpoint` are empty if not configured."""
 
     access_key: str
     secret_key: str = field(repr=False)
@@ -33,7 +33,7 @@ class AwsKeys:
 
 
 def keys_in_environment(environment: Mapping[str, str]) -> AwsKeys | None:
-    """None: it has none."""
+    """Returns the credentials in the environment, or None if there are none."""
     access_key, secret_key = environment.get("AWS_ACCESS_KEY_ID", ""), environment.get("AWS_SECRET_ACCESS_KEY", "")
     if not access_key or not secret_key:
         return None
@@ -47,30 +47,30 @@ def keys_in_environment(environment: Mapping[str, str]) -> AwsKeys | None:
 
 
 def keys_in_profile(credentials: str, config: str, profile: str) -> AwsKeys:
-    """`credentials` and `config` are the texts of the two files, empty where there is none.
+    """Returns a profile's keys from the texts of the two files. Pass "" for a missing file.
 
     Raises NotFound aws.no_such_profile; InvalidArgument aws.profile (unreadable, or its keys are made by a program).
     """
-    found = {**_section(config, _config_name(profile)), **_section(credentials, profile)}
-    if not found:
+    settings = {**_parse_section(config, _config_name(profile)), **_parse_section(credentials, profile)}
+    if not settings:
         raise NotFound(
             "aws.no_such_profile",
             f"profile {profile[:64]!r} not found",
             hint="run `aws configure list-profiles`, or set AWS_SHARED_CREDENTIALS_FILE to use another file",
         )
-    if not found.get("aws_access_key_id") or not found.get("aws_secret_access_key"):
-        made = next((name for name in _INDIRECT if name in found), "")
+    if not settings.get("aws_access_key_id") or not settings.get("aws_secret_access_key"):
+        source = next((name for name in _INDIRECT if name in settings), "")
         raise InvalidArgument(
             "aws.profile",
-            f"profile {profile[:64]!r} has no keys" + (f": it gets them through {made}" if made else ""),
+            f"profile {profile[:64]!r} has no keys" + (f": it gets them through {source}" if source else ""),
             hint="run `aws configure export-credentials --format env` to get temporary keys",
         )
     return AwsKeys(
-        access_key=found["aws_access_key_id"],
-        secret_key=found["aws_secret_access_key"],
-        session_token=found.get("aws_session_token", ""),
-        region=found.get("region", ""),
-        endpoint=found.get("endpoint_url", ""),
+        access_key=settings["aws_access_key_id"],
+        secret_key=settings["aws_secret_access_key"],
+        session_token=settings.get("aws_session_token", ""),
+        region=settings.get("region", ""),
+        endpoint=settings.get("endpoint_url", ""),
     )
 
 
@@ -78,15 +78,15 @@ def _config_name(profile: str) -> str:
     return profile if profile == DEFAULT_PROFILE else f"profile {profile}"
 
 
-def _section(text: str, name: str) -> dict[str, str]:
+def _parse_section(text: str, name: str) -> dict[str, str]:
     parser = configparser.RawConfigParser(default_section="", strict=False)
     try:
         parser.read_string(text)
     except configparser.Error:
         # Its message would show the line, and with it a secret.
         raise InvalidArgument("aws.profile", "cannot parse an AWS profile file: it has no [sections]") from None
-    said = parser[name].items() if parser.has_section(name) else ()
-    values = {key: _without_comment(key, value) for key, value in said}
+    entries = parser[name].items() if parser.has_section(name) else ()
+    values = {key: _strip_comment(key, value) for key, value in entries}
     if values.get("aws_access_key_id", "").startswith(("'", '"')):
         raise InvalidArgument(
             "aws.profile", f"the keys of [{name}] are in quotation marks", hint="remove the quotation marks"
@@ -94,7 +94,7 @@ def _section(text: str, name: str) -> dict[str, str]:
     return values
 
 
-def _without_comment(key: str, value: str) -> str:
-    """Keeps a secret whole unless it has the form that AWS gives it. Other servers take any password."""
+def _strip_comment(key: str, value: str) -> str:
+    """Strips a trailing comment. A secret not in AWS's format is kept whole, since other servers allow any text."""
     bare: str = re.split(r"[ \t][#;] ", value)[0].strip()
     return value if key == "aws_secret_access_key" and not re.fullmatch(r"[A-Za-z0-9/+]{40}", bare) else bare

@@ -16,7 +16,7 @@ N = TypeVar("N", int, float)
 
 
 def exponential(doublings: int, first: float, longest: float) -> float:
-    """Returns `first` doubled so many times, and at most `longest`."""
+    """Returns `first` * 2 ** `doublings`, capped at `longest`."""
     return min(first * (1 << min(doublings, DOUBLINGS_MAX)), longest)
 
 
@@ -26,5 +26,5 @@ def doubled(last: N, first: N, longest: N) -> N:
 
 
 def jittered(pause: float, rng: Rng) -> float:
-    """Shortens the pause by up to a half, with one draw, so that callers do not all return at once."""
+    """Randomly shortens the pause by up to half, so that callers do not retry together. Uses one random number."""
     return pause * rng.uniform(0.5, 1.0)

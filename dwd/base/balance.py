@@ -1,4 +1,4 @@
-"""Which of several that could all answer is asked first: replicas, devices, nodes. Pure; whoever asks keeps the counts.
+"""Orders replicas, devices or nodes by a load-balancing strategy. The caller tracks their load.
 
 Source: Karger & Ruhl 2004 and Mitzenmacher 2001 on least-loaded choice; Efraimidis & Spirakis 2006 for weighted
 samples without replacement; Twitter Finagle's "peak EWMA" for what ADAPTIVE weighs (latency times what is under way).
@@ -23,18 +23,18 @@ class Strategy(Enum):
     ROUND_ROBIN = "round-robin"
     """Each in its turn."""
     LEAST_CONNECTIONS = "least-connections"
-    """The fewest requests under way for its weight."""
+    """Prefers the fewest requests in flight relative to weight."""
     WEIGHTED_RANDOM = "weighted-random"
-    """By chance, in proportion to weight: keeps no counts, fits short-lived processes."""
+    """Chooses randomly in proportion to weight. It needs no statistics, which suits short-lived processes."""
     LATENCY_BASED = "latency-based"
-    """The fastest of late; who has not answered yet first, so that everybody is known."""
+    """Prefers the lowest recent latency. Unmeasured candidates come first, so that all get measured."""
     ADAPTIVE = "adaptive"
-    """Fast and free: the smallest product of latency and requests under way, for its weight."""
+    """Prefers the smallest product of latency and requests in flight, relative to weight."""
 
 
 @frozen(kw_only=False)
 class Load:
-    """One candidate as the chooser sees it: `seconds` is its smoothed time to answer, 0 unknown; `weight` above 0."""
+    """A candidate's load. `seconds` is its smoothed latency, or 0 if unknown. `weight` must be positive."""
 
     weight: float = 1.0
     inflight: int = 0
@@ -42,7 +42,7 @@ class Load:
 
 
 class Balancer:
-    """Orders candidates, best first. One for each set of callers that should take turns."""
+    """Orders candidates, best first. Callers that share an instance share its round-robin position."""
 
     def __init__(self, strategy: Strategy, rng: Rng) -> None:
         self.strategy = strategy
@@ -50,7 +50,7 @@ class Balancer:
         self._turn = 0
 
     def order(self, loads: Sequence[Load]) -> list[int]:
-        """Indexes of `loads`, each once. Ties fall by chance, so that equals share."""
+        """Returns the indexes of `loads`, best first. Ties are broken randomly."""
         count = len(loads)
         if count < 2:
             return list(range(count))
@@ -59,20 +59,20 @@ class Balancer:
                 first, self._turn = self._turn % count, self._turn + 1
                 return [(first + step) % count for step in range(count)]
             case Strategy.LEAST_CONNECTIONS:
-                return self._ranked([load.inflight / load.weight for load in loads])
+                return self._rank([load.inflight / load.weight for load in loads])
             case Strategy.WEIGHTED_RANDOM:
-                return self._ranked([-math.log(1.0 - self._rng.uniform(0.0, 1.0)) / load.weight for load in loads])
+                return self._rank([-math.log(1.0 - self._rng.uniform(0.0, 1.0)) / load.weight for load in loads])
             case Strategy.LATENCY_BASED:
-                return self._ranked([_known(load.seconds) for load in loads])
+                return self._rank([_clamp_latency(load.seconds) for load in loads])
             case Strategy.ADAPTIVE:
-                return self._ranked([_known(load.seconds) * (load.inflight + 1) / load.weight for load in loads])
+                return self._rank([_clamp_latency(load.seconds) * (load.inflight + 1) / load.weight for load in loads])
         assert_never(self.strategy)
 
-    def _ranked(self, costs: Sequence[float]) -> list[int]:
+    def _rank(self, costs: Sequence[float]) -> list[int]:
         ties = self._rng.bits(_TIE_BITS * len(costs))
         mask = (1 << _TIE_BITS) - 1
         return sorted(range(len(costs)), key=lambda i: (costs[i], ties >> (_TIE_BITS * i) & mask))
 
 
-def _known(seconds: float) -> float:
+def _clamp_latency(seconds: float) -> float:
     return 0.0 if seconds <= 0 else max(SECONDS_MIN, seconds)

@@ -1,6 +1,4 @@
-"""The row that makes a block exist: shared by metadata, which stores it, and the block store, which reads and writes
-the fragments it speaks of.
-"""
+"""Defines a block's metadata row. The metadata layer stores it, and the block store uses it to find fragments."""
 
 from __future__ import annotations
 
@@ -11,7 +9,7 @@ PLACEMENT_FIRST = 8
 """Bytes [8, 10) of a block id are its 16 placement bits, big-endian."""
 UNNAMED = BlockId(b"")
 DEPOT_MARK = "depot-"
-"""How the schemes of blocks begin that lie on other S3 servers (dwd.blocks.placement.core.remote_tiers)."""
+"""The profile prefix of blocks in a remote tier (dwd.blocks.placement.core.remote_tiers)."""
 
 
 @frozen
@@ -24,10 +22,11 @@ class Handoff:
 
 @frozen
 class StoredBlock:
-    """The row that makes a block exist. `profile` is the scheme really used ("rs-4-2", "replica-3"); `length` and
-    `crc32c` are of the bytes that were coded into fragments; `missing` lists fragment indexes that are nowhere yet;
-    `wanted` is the scheme it should have been stored as, where too few devices were up for that (empty: it is what it
-    should be).
+    """The metadata row of a block. A block exists only if it has one.
+
+    `profile` is the scheme actually used, such as "rs-4-2". `length` and `crc32c` describe the bytes encoded into
+    fragments. `missing` lists the indexes of fragments not yet stored. `wanted` is the intended scheme if too few
+    devices were up for it, and otherwise empty.
     """
 
     block: BlockId
@@ -38,9 +37,9 @@ class StoredBlock:
     handoffs: tuple[Handoff, ...] = ()
     missing: tuple[int, ...] = ()
     plain: int = 0
-    """Bytes of the object that these are, where `packing` made them another number; else 0."""
+    """The length before compression and encryption, or 0 if `packing` is 0."""
     packing: int = 0
-    """How the object's bytes became the block's: opaque here (dwd.objects.core.packing), 0 for as they are."""
+    """How the object's bytes were transformed (dwd.objects.core.packing). 0 means unchanged."""
     wanted: str = ""
 
     @property
@@ -50,12 +49,12 @@ class StoredBlock:
 
     @property
     def needs_repair(self) -> bool:
-        """Fragments are away or on loan."""
+        """Whether any fragment is missing or on a handoff device."""
         return bool(self.handoffs or self.missing)
 
     @property
     def not_as_wanted(self) -> bool:
-        """Something is to be done before it survives what was promised."""
+        """Whether the block needs repair or re-encoding to reach its intended redundancy."""
         return bool(self.handoffs or self.missing or self.wanted)
 
 
@@ -80,7 +79,7 @@ class BundleMember:
 
 
 def lies_in_depot(profile: str) -> bool:
-    """Whether a block of that profile lies on another S3 server: no device has anything of it, whatever its layout."""
+    """Returns whether blocks of this profile are in a remote tier, and so have no fragments on any device."""
     return profile.startswith(DEPOT_MARK)
 
 
@@ -91,7 +90,7 @@ def placement_of(block: BlockId) -> int:
 
 @frozen
 class Owner:
-    """Whose data a block is; written beside every fragment so that the volumes alone can tell."""
+    """The object that a block belongs to. It is stored with each fragment, so that volumes are self-describing."""
 
     bucket: str
     key: str

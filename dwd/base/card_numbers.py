@@ -15,7 +15,7 @@ from collections.abc import Iterator
 CHARACTERS_MAX = 23
 """The longest written form: 19 digits in five groups."""
 CONTEXT = 2
-"""So many characters on either side decide whether digits stand alone."""
+"""The number of characters on each side that decide whether digits stand alone."""
 
 _RANGES = (
     # From and to these first four digits, and the lengths that are in use.
@@ -60,10 +60,12 @@ def is_card_number(digits: str) -> bool:
 def card_numbers(data: bytes) -> Iterator[tuple[int, int, str]]:
     """Yields start, end and digits of each card number that stands alone in ASCII or UTF-8 text."""
     shape = data.translate(_SHAPES)
-    if any(one in shape for one in _SHAPES_OF_CARDS):  # many times faster than the pattern, and mostly false
-        for found in _ALONE.finditer(data):
-            if digits := _digits(found[0].decode(), (found["gap"] or b"").decode()):
-                yield found.start(), found.end(), digits
+    if any(
+        card_shape in shape for card_shape in _SHAPES_OF_CARDS
+    ):  # many times faster than the pattern, and mostly false
+        for match in _ALONE.finditer(data):
+            if digits := _extract_card_number(match[0].decode(), (match["gap"] or b"").decode()):
+                yield match.start(), match.end(), digits
 
 
 def masked(digits: str) -> str:
@@ -76,12 +78,12 @@ def mask_card_numbers(text: str) -> str:
     return _ANYWHERE.sub(_mask, text) if _LIKELY.search(text) else text
 
 
-def _mask(found: re.Match[str]) -> str:
-    digits = _digits(found[0], found["gap"] or "") if found["gap"] or found[0].isdigit() else ""
-    return masked(digits) if digits else found[0]
+def _mask(match: re.Match[str]) -> str:
+    digits = _extract_card_number(match[0], match["gap"] or "") if match["gap"] or match[0].isdigit() else ""
+    return masked(digits) if digits else match[0]
 
 
-def _digits(written: str, gap: str) -> str:
-    """Returns the card number that is written so, or nothing. A fifth group may be the security code behind one."""
+def _extract_card_number(written: str, gap: str) -> str:
+    """Returns the card number's digits, or "" if invalid. A fifth group may be a trailing security code."""
     digits = written.replace(gap, "")
-    return next((one for one in (digits, digits[:16] if gap else "") if is_card_number(one)), "")
+    return next((number for number in (digits, digits[:16] if gap else "") if is_card_number(number)), "")

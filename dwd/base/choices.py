@@ -1,4 +1,4 @@
-"""Reads a word that must be one of a few, in any letter case. Booleans are such words."""
+"""Parses enum values and booleans, ignoring case."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ _BOOLEANS |= dict.fromkeys(("false", "no", "off", "disabled", "f", "n", "0"), Fa
 
 
 def parse_choice(choices: type[Choice], text: str, what: str, code: str, *, unsaid: Collection[str] = ()) -> Choice:
-    """Raises InvalidArgument with that code. Its hint names the choices, but for those that are `unsaid`."""
+    """Returns the matching member, or raises InvalidArgument with `code`. The hint omits the choices in `unsaid`."""
     try:
         return choices(spelled_as(text, choices))
     except ValueError:
-        hint = f"use one of: {', '.join(one for one in choices if one not in unsaid)}"
+        hint = f"use one of: {', '.join(choice for choice in choices if choice not in unsaid)}"
         raise InvalidArgument(code, f"unknown {what} {text[:40]!r}", hint=hint) from None
 
 
@@ -28,12 +28,12 @@ def parse_boolean(text: str) -> bool | None:
 
 
 def spelled_as(text: str, words: Iterable[str]) -> str:
-    """Returns the one of `words` that the text means, or else the text. "True" means "on", and "KEY_USE" "key-use"."""
-    meaning = _meaning(text)
-    meant = [word for word in words if _meaning(word) == meaning]
+    """Returns the matching word, or the text unchanged. "True" matches "on", and "KEY_USE" matches "key-use"."""
+    meaning = _normalize(text)
+    meant = [word for word in words if _normalize(word) == meaning]
     return str(meant[0]) if len(meant) == 1 else text
 
 
-def _meaning(text: str) -> str | bool:
+def _normalize(text: str) -> str | bool:
     word = text.strip().lower().replace("_", "-")
     return _BOOLEANS.get(word, word)

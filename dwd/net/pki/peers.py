@@ -172,16 +172,16 @@ def check_validity(
     if now >= certificate.not_valid_after_utc:
         raise Unauthenticated(
             "security.certificate_expired",
-            f"{what} expired at {_format_time(certificate.not_valid_after_utc)}; it is now {_format_time(now)}",
+            f"{what} expired at {_format_utc(certificate.not_valid_after_utc)}; it is now {_format_utc(now)}",
             hint=expired,
         )
     if now < certificate.not_valid_before_utc:
         raise Unauthenticated(
             "security.certificate_not_yet_valid",
-            f"{what} is not valid before {_format_time(certificate.not_valid_before_utc)}; it is now {_format_time(now)}",
+            f"{what} is not valid before {_format_utc(certificate.not_valid_before_utc)}; it is now {_format_utc(now)}",
             hint="check this machine's clock, which is probably behind",
         )
 
 
-def _format_time(moment: datetime) -> str:
+def _format_utc(moment: datetime) -> str:
     return moment.strftime("%Y-%m-%d %H:%M:%S UTC")

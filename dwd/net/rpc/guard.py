@@ -1,7 +1,7 @@
-"""What stands before every handler: who calls, whether they may, how many there are, and how errors leave.
+"""Intercepts every gRPC call to authenticate, authorize and count it, and to convert its errors.
 
-Invariants: no handler runs for a peer that admission has not passed; no traceback and no foreign exception's text
-reaches the wire (it is logged under a request id that does); a stream the server ends says why.
+Invariants: no handler runs for an unauthorized peer. Tracebacks and the text of unexpected exceptions are only logged;
+the caller gets a request ID. A stream that the server ends always carries the reason.
 """
 
 from __future__ import annotations
@@ -83,27 +83,27 @@ class Guard(grpc.aio.ServerInterceptor):
         peer: Peer | None = None
         try:
             if self._bearers is None:
-                return await self._handler(continuation, handler_call_details)
-            peer = self._bearers.identify(_authorization(handler_call_details.invocation_metadata))
-            handler = await self._handler(continuation, handler_call_details)
+                return await self._get_handler(continuation, handler_call_details)
+            peer = self._bearers.identify(_get_authorization(handler_call_details.invocation_metadata))
+            handler = await self._get_handler(continuation, handler_call_details)
             if handler is not None:
                 self._admission.check(peer, handler_call_details.method)
         except DwError as error:
             self._refusals.note(error, caller="")
-            return self._refusing(handler_call_details.method, peer, error)
+            return self._make_rejecting_handler(handler_call_details.method, peer, error)
         return handler
 
-    def _refusing(self, method: str, peer: Peer | None, error: DwError) -> Handler:
-        """Returns a handler that reads nothing: gRPC would buffer a stranger's whole message before a unary one."""
+    def _make_rejecting_handler(self, method: str, peer: Peer | None, error: DwError) -> Handler:
+        """Returns a handler that rejects the call unread. For a unary handler, gRPC would first buffer the message."""
 
         async def refuse(_requests: Any, context: Context) -> None:
-            told = error if self.door is None else await self.door.refuse(method, context, peer, error)
-            _calls.add(1, method="unknown", status=status_of(told).name)
-            await abort(context, told)
+            refusal = error if self.door is None else await self.door.refuse(method, context, peer, error)
+            _calls.add(1, method="unknown", status=status_of(refusal).name)
+            await abort(context, refusal)
 
         return grpc.stream_stream_rpc_method_handler(refuse)
 
-    async def _handler(
+    async def _get_handler(
         self,
         continuation: Callable[[grpc.HandlerCallDetails], Awaitable[Handler | None]],
         handler_call_details: grpc.HandlerCallDetails,
@@ -112,34 +112,38 @@ class Guard(grpc.aio.ServerInterceptor):
         known = self._handlers.get(method)
         if known is not None:
             return known
-        found = await continuation(handler_call_details)
-        if found is None:
+        handler = await continuation(handler_call_details)
+        if handler is None:
             return None
         if len(self._handlers) >= METHODS_CACHED_MAX:
             raise InvariantViolation("too many methods for one server")
-        return self._handlers.setdefault(method, self._wrap(method, found))
+        return self._handlers.setdefault(method, self._wrap(method, handler))
 
     def _wrap(self, method: str, handler: Handler) -> Handler:
         codec = {
             "request_deserializer": handler.request_deserializer,
             "response_serializer": handler.response_serializer,
         }
-        behaviour = _present(
+        behaviour = _require_handler(
             handler.unary_unary or handler.stream_unary or handler.unary_stream or handler.stream_stream
         )
         if self.door is not None:
             behaviour = self.door.wrap(method, behaviour, takes_stream=handler.request_streaming)
         match handler.request_streaming, handler.response_streaming:
             case False, False:
-                return grpc.unary_unary_rpc_method_handler(self._unary(method, behaviour), **codec)
+                return grpc.unary_unary_rpc_method_handler(self._wrap_unary(method, behaviour), **codec)
             case True, False:
-                return grpc.stream_unary_rpc_method_handler(self._stream(method, behaviour), **codec)
+                return grpc.stream_unary_rpc_method_handler(self._wrap_stream(method, behaviour), **codec)
             case False, True:
-                return grpc.unary_stream_rpc_method_handler(self._stream(method, _writing(behaviour)), **codec)
+                return grpc.unary_stream_rpc_method_handler(
+                    self._wrap_stream(method, _adapt_generator(behaviour)), **codec
+                )
             case _:
-                return grpc.stream_stream_rpc_method_handler(self._stream(method, _writing(behaviour)), **codec)
+                return grpc.stream_stream_rpc_method_handler(
+                    self._wrap_stream(method, _adapt_generator(behaviour)), **codec
+                )
 
-    def _unary(self, method: str, behaviour: Behaviour) -> Behaviour:
+    def _wrap_unary(self, method: str, behaviour: Behaviour) -> Behaviour:
         async def answer(request: Any, context: Context) -> Any:
             started = self._clock.monotonic()
             status = "OK"
@@ -153,23 +157,23 @@ class Guard(grpc.aio.ServerInterceptor):
                 status = "BROKEN_OFF"
                 raise
             except Exception as error:  # noqa: BLE001 - the edge: whatever a handler raises must leave as a status
-                answerable = self._answerable(method, error)
-                status = status_of(answerable).name
-                await abort(context, answerable)
+                public_error = self._sanitize_error(method, error)
+                status = status_of(public_error).name
+                await abort(context, public_error)
             finally:
                 _calls.add(1, method=method, status=status)
                 _seconds.record(self._clock.monotonic() - started, method=method)
 
         return answer
 
-    def _stream(self, method: str, behaviour: Behaviour) -> Behaviour:
+    def _wrap_stream(self, method: str, behaviour: Behaviour) -> Behaviour:
         async def answer(request: Any, context: Context) -> Any:
             status = "OK"
             stream: LiveCall | None = None
             try:
                 peer = await self._admit(method, context, request)
                 try:
-                    stream = LiveCall(peer, _own_task(), method)
+                    stream = LiveCall(peer, _get_current_task(), method)
                     self._live.add_stream(stream)
                     return await behaviour(request, context)
                 finally:
@@ -187,22 +191,22 @@ class Guard(grpc.aio.ServerInterceptor):
                 status = "BROKEN_OFF"
                 raise
             except Exception as error:  # noqa: BLE001 - the edge: whatever a handler raises must leave as a status
-                answerable = self._answerable(method, error)
-                status = status_of(answerable).name
-                await abort(context, answerable)
+                public_error = self._sanitize_error(method, error)
+                status = status_of(public_error).name
+                await abort(context, public_error)
             finally:
                 _calls.add(1, method=method, status=status)
 
         return answer
 
     async def _admit(self, method: str, context: Context, request: Any) -> Peer:
-        """Raises DwError; when it returns, the call is counted and must be left."""
+        """Authenticates, authorizes and counts a call, or raises DwError. On success, call `LiveCalls.leave` later."""
         peer: Peer | None = None
         try:
             if self._bearers is None:
                 peer = self._identify(certificate_of(context))
             else:
-                peer = self._bearers.identify(_authorization(context.invocation_metadata()))
+                peer = self._bearers.identify(_get_authorization(context.invocation_metadata()))
                 self._bearers.keep_rate(peer)
             self._enter(peer, method)
         except DwError as error:
@@ -223,8 +227,8 @@ class Guard(grpc.aio.ServerInterceptor):
         self._live.enter(peer)
         _caller.set(peer)
 
-    def _answerable(self, method: str, error: Exception) -> DwError:
-        """The error as it may leave: a DwError as it is, a bug under a request id that the log knows too."""
+    def _sanitize_error(self, method: str, error: Exception) -> DwError:
+        """Returns an error that is safe to send. A bug is logged and replaced by an error with a request ID."""
         if isinstance(error, InvariantViolation) or not isinstance(error, DwError):
             request_id = secrets.token_hex(8)
             _log.error("rpc.handler_failed", method=method, request_id=request_id, exc_info=error)
@@ -241,7 +245,7 @@ class Guard(grpc.aio.ServerInterceptor):
 
 
 def own_expired() -> Unauthenticated:
-    """A caller looks at this node's certificate only while it connects: afterwards the node itself has to say it."""
+    """Returns the error for this node's expired certificate, which callers verify only when they connect."""
     return Unauthenticated(
         "security.own_certificate_expired",
         "the certificate of the called node has expired",
@@ -250,7 +254,7 @@ def own_expired() -> Unauthenticated:
 
 
 def peer_of(context: Context) -> Peer:  # noqa: ARG001 - says where the answer holds: inside that call's handler
-    """Who calls, admitted already. Only inside a handler and the tasks it starts."""
+    """Returns the authenticated caller. Valid only inside a handler and the tasks that it starts."""
     try:
         return _caller.get()
     except LookupError as error:
@@ -259,7 +263,7 @@ def peer_of(context: Context) -> Peer:  # noqa: ARG001 - says where the answer h
 
 @contextmanager
 def calling(peer: Peer) -> Iterator[None]:
-    """Has `peer_of` name this caller inside: for a call that came another way than by gRPC, and was admitted there."""
+    """Sets the caller that `peer_of` returns, for a call that another API has admitted."""
     before = _caller.set(peer)
     try:
         yield
@@ -275,7 +279,7 @@ class PeerCache:
         self._known: dict[bytes, Peer] = {}
 
     def of(self, certificate: bytes) -> Peer:
-        """Raises Unauthenticated, VersionRefused."""
+        """Returns the peer that the certificate identifies. Raises Unauthenticated or VersionRefused."""
         peer = self._known.get(certificate)
         if peer is None:
             peer = parse_identity(certificate, self._cluster_id)
@@ -286,18 +290,18 @@ class PeerCache:
 
 
 def certificate_of(context: Context) -> bytes:
-    found = context.auth_context().get("x509_pem_cert")
-    if not found:
+    certificates = context.auth_context().get("x509_pem_cert")
+    if not certificates:
         raise Unauthenticated("security.no_certificate", "the caller presented no certificate")
-    return bytes(next(iter(found)))
+    return bytes(next(iter(certificates)))
 
 
-def _authorization(metadata: Iterable[Any] | None) -> str:
+def _get_authorization(metadata: Iterable[Any] | None) -> str:
     return next((str(value) for key, value in metadata or () if key == "authorization"), "")
 
 
-def _writing(behaviour: Behaviour) -> Behaviour:
-    """A handler that yields its answers, as one that writes them: both kinds then run as a plain coroutine."""
+def _adapt_generator(behaviour: Behaviour) -> Behaviour:
+    """Converts an async generator handler to a coroutine that writes its responses. Other handlers are unchanged."""
     if not inspect.isasyncgenfunction(behaviour):
         return behaviour
 
@@ -309,13 +313,13 @@ def _writing(behaviour: Behaviour) -> Behaviour:
     return write_all
 
 
-def _present(behaviour: Callable[..., Any] | None) -> Behaviour:
+def _require_handler(behaviour: Callable[..., Any] | None) -> Behaviour:
     if behaviour is None:
         raise InvariantViolation("a handler has no implementation")
     return behaviour
 
 
-def _own_task() -> asyncio.Task[object]:
+def _get_current_task() -> asyncio.Task[object]:
     task = asyncio.current_task()
     if task is None:
         raise InvariantViolation("a handler runs outside of a task")

@@ -1,4 +1,4 @@
-"""The calls a server is serving right now, by peer: so that they can be counted, bounded and ended."""
+"""Tracks a server's calls in progress by peer, in order to limit and terminate them."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ class LiveCall:
 
 
 class LiveCalls:
-    """Owned by one event loop. Unary calls only count; streams can be ended, they live long."""
+    """The active calls on one event loop. Unary calls are only counted, while streams can also be terminated."""
 
     def __init__(self, limits: Limits) -> None:
         self._limits = limits
@@ -44,14 +44,14 @@ class LiveCalls:
             raise Busy(
                 "rpc.too_many_calls", f"this node has reached its limit of {self._limits.calls_max} concurrent calls"
             )
-        own = self._by_peer.get(peer.name, 0)
-        if own >= self._limits.calls_per_peer_max:
+        peer_calls = self._by_peer.get(peer.name, 0)
+        if peer_calls >= self._limits.calls_per_peer_max:
             raise Busy(
                 "rpc.too_many_calls",
                 f"{peer} has reached its limit of {self._limits.calls_per_peer_max} concurrent calls on this node",
             )
         self._total += 1
-        self._by_peer[peer.name] = own + 1
+        self._by_peer[peer.name] = peer_calls + 1
 
     def leave(self, peer: Peer) -> None:
         self._total -= 1
@@ -68,11 +68,11 @@ class LiveCalls:
         self._streams.discard(stream)
 
     def end_streams(self, error: DwError, chosen: Callable[[Peer], bool]) -> int:
-        """End the streams of all chosen peers with `error`; how many."""
+        """Ends the streams of the chosen peers with `error`, and returns their number."""
         return self.end_each(lambda stream: error if chosen(stream.peer) else None)
 
     def end_each(self, judge: Callable[[LiveCall], DwError | None]) -> int:
-        """End each stream for which `judge` has an error, with that; how many."""
+        """Ends each stream for which `judge` returns an error, and returns their number."""
         ending = [(s, error) for s in self._streams if s.ended_by is None and (error := judge(s)) is not None]
         for stream, error in ending:
             stream.ended_by = error

@@ -26,11 +26,9 @@ PING_TIMEOUT_MS = 2_000
 PING_INTERVAL_ALLOWED_MS = 500
 BACKOFF_FIRST_MS = 100
 BACKOFF_MAX_MS = 200
-"""Between two attempts to reach a node that is down: so soon others speak to one that starts, and it serves."""
+"""The longest pause between reconnect attempts. It is short, so that peers quickly reach a restarted node."""
 RESOLVE_MS = 1_000
-"""A host name may mean another machine a moment later: a connection that fails has it looked up again so soon. gRPC's
-own pause is half a minute.
-"""
+"""The minimum interval between DNS lookups after failures. gRPC's default of 30 s is too slow if a host moves."""
 CONNECT_MS = 2_000
 """How long one attempt to connect (TCP and TLS) may take; gRPC derives it from its minimal back-off."""
 METADATA_BYTES_MAX = 16 * KIB
@@ -71,7 +69,7 @@ def server_options(*, streams_per_connection: int, connections_max: int, wide_ar
         ("grpc.http2.min_recv_ping_interval_without_data_ms", PING_INTERVAL_ALLOWED_MS),
         ("grpc.http2.max_ping_strikes", 0),
     )
-    return _widened(options) if wide_area else options
+    return _add_wide_area_options(options) if wide_area else options
 
 
 def channel_options(server_name: str, *, wide_area: bool = False) -> Options:
@@ -89,8 +87,8 @@ def channel_options(server_name: str, *, wide_area: bool = False) -> Options:
         ("grpc.enable_retries", 0),
         ("grpc.service_config_disable_resolution", 1),
     )
-    return _widened(options) if wide_area else options
+    return _add_wide_area_options(options) if wide_area else options
 
 
-def _widened(options: Options) -> Options:
+def _add_wide_area_options(options: Options) -> Options:
     return tuple(dict((*options, *_WIDE_AREA)).items())

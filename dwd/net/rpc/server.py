@@ -1,8 +1,8 @@
-"""The node's gRPC server: TLS always, certificates replaced without a restart, every call admitted by identity.
+"""Runs the node's gRPC server, which requires TLS, reloads certificates and authorizes every call.
 
-Hazard: gRPC closes no connection when a certificate expires or a member is removed. So every call is checked on its
-own, and streams, which live long, are ended: at once by `close_peer`, by a sweep when a certificate runs out, the
-peer's or, for what a peer sends to it, this node's own.
+Hazard: gRPC keeps connections open when a certificate expires or a member is removed. Every call is therefore checked
+separately. `close_peer` ends a removed member's streams at once. A periodic sweep ends streams when the peer's or this
+node's certificate expires.
 """
 
 from __future__ import annotations
@@ -28,14 +28,14 @@ from dwd.net.rpc.options import server_options
 from dwd.runtime.observability.metrics import Audience, gauge
 
 SWEEP_SECONDS = 1.0
-"""How long a stream may outlive what it was admitted by, where nobody says that it ended."""
+"""The interval for rechecking streams, and thus the longest that one can outlive its authorization."""
 STOP_GRACE_SECONDS = 5.0
 
 _open = gauge("dwd.rpc.server.open_calls", "Calls in progress", "{call}", needed_by=Audience.DEVELOPERS)
 
 
 class _ByName:
-    """What generated code adds its services to. It has methods looked up by name, and registers none with gRPC's core.
+    """A server proxy that makes generated code add only generic handlers, which are looked up by name.
 
     gRPC keeps a task for each registered method, and waits for all of them again whenever a call comes.
     """
@@ -61,8 +61,10 @@ class RpcServer:
         identify: Callable[[bytes], Peer] | None = None,
         bearers: Bearers | None = None,
     ) -> None:
-        """`address` is `host:port`; port 0 lets the system choose. `identify` tells whom a certificate names, where
-        callers are not of this cluster. With `bearers` they show tokens instead of certificates.
+        """`address` is `host:port`, and port 0 lets the system choose.
+
+        `identify` maps certificates to peers, for callers outside this cluster. With `bearers`, callers present tokens
+        instead of certificates.
         """
         bounds = limits or Limits()
         self._address = address
@@ -93,7 +95,7 @@ class RpcServer:
         )
 
     def add(self, register: Callable[[grpc.aio.Server], None]) -> None:
-        """Before `start`: `add(lambda server: x_pb2_grpc.add_XServicer_to_server(servicer, server))`."""
+        """Adds a service before `start`: `add(lambda server: x_pb2_grpc.add_XServicer_to_server(servicer, server))`."""
         register(cast("grpc.aio.Server", _ByName(self._server)))
 
     def guard_with(self, door: CallInterceptor) -> None:
@@ -101,11 +103,11 @@ class RpcServer:
         self._guard.door = door
 
     def add_generic(self, service: str, methods: dict[str, grpc.RpcMethodHandler[Any, Any]]) -> None:
-        """Before `start`: methods with serializers of their own, such as none at all for bulk bytes."""
+        """Adds methods with custom serializers, or with none for raw bytes. Call it before `start`."""
         self._server.add_generic_rpc_handlers((grpc.method_handlers_generic_handler(service, methods),))
 
     async def start(self) -> int:
-        """Listen and serve; the port bound. Raises InvalidArgument (cannot listen there), Unavailable (port taken)."""
+        """Starts serving and returns the bound port. Raises Unavailable if it is in use, or else InvalidArgument."""
         try:
             port = self._server.add_secure_port(self._address, self._credentials())
         except RuntimeError as error:
@@ -125,13 +127,13 @@ class RpcServer:
         await self._server.stop(grace_seconds)
 
     def renew(self, credential: Credential) -> None:
-        """Show a new certificate to every connection from now on; present ones go on."""
+        """Uses a new certificate for future connections. Existing ones continue."""
         self._credential = credential
         self._expires_unix_ms = _expiry(credential)
-        self._pending = _configuration(credential)
+        self._pending = _build_tls_config(credential)
 
     def close_peer(self, node_id: NodeId) -> int:
-        """End all streams of a node that is no longer a member; how many. Its next calls are up to admission."""
+        """Ends a removed node's streams and returns their number. The admission check handles its later calls."""
         error = PermissionDenied("rpc.removed", "this node is no longer a member of the cluster")
         return self._live.end_streams(error, lambda peer: peer.kind is PeerKind.NODE and peer.node_id == node_id)
 
@@ -141,8 +143,9 @@ class RpcServer:
         return self._live.end_streams(error, lambda peer: peer.kind is PeerKind.NODE and peer.node_id == node_id)
 
     def close_denied(self) -> int:
-        """End the streams that would not be admitted now: membership changed, or somebody's role, or what their
-        callers were admitted by is too old to go by. How many. Runs by itself every SWEEP_SECONDS.
+        """Ends the streams that are no longer authorized, and returns their number. It runs every SWEEP_SECONDS.
+
+        The cause may be a change of membership or role, or authorization data that is too stale.
         """
 
         def judge(stream: LiveCall) -> DwError | None:
@@ -155,7 +158,7 @@ class RpcServer:
         return self._live.end_each(judge)
 
     def close_all(self, error: DwError) -> int:
-        """End all streams, for example because this node must stop serving; how many."""
+        """Ends all streams with `error`, and returns their number."""
         return self._live.end_streams(error, lambda _: True)
 
     @property
@@ -165,7 +168,7 @@ class RpcServer:
 
     def _credentials(self) -> grpc.ServerCredentials:
         return grpc.dynamic_ssl_server_credentials(
-            _configuration(self._credential),
+            _build_tls_config(self._credential),
             self._take_pending,  # type: ignore[arg-type]  # None is allowed, the stubs forget it
             require_client_authentication=self._mutual,
         )
@@ -184,9 +187,7 @@ class RpcServer:
         self._sweep_later()
 
     def end_expired(self) -> int:
-        """End streams whose peer's certificate, or this node's, has run out; how many. Runs by itself every
-        SWEEP_SECONDS.
-        """
+        """Ends streams whose certificate has expired at either end, and counts them. It runs every SWEEP_SECONDS."""
         now = self._clock.unix_ms()
         if self._expires_unix_ms <= now:
             return self.close_all(own_expired())
@@ -200,7 +201,7 @@ def _expiry(credential: Credential) -> int:
     return parse_identity(credential.certificate, credential.cluster_id).expires_unix_ms
 
 
-def _configuration(credential: Credential) -> grpc.ServerCertificateConfiguration:
+def _build_tls_config(credential: Credential) -> grpc.ServerCertificateConfiguration:
     return grpc.ssl_server_certificate_configuration(
         [(credential.key, credential.certificate)], root_certificates=credential.authority
     )

@@ -1,4 +1,4 @@
-"""Whether two nodes have a version in common of what they say to each other.
+"""Checks that two nodes support a common wire protocol version.
 
 The caller states its range in the metadata, as `dwd-wire: LEAST-MOST` in decimal; a caller that states none is of
 version 1. Ranges without a common version are refused, and the error names both.
@@ -38,12 +38,12 @@ class WireVersions:
 
 
 WIRE = WireVersions(least=1, most=1)
-"""What this binary speaks."""
+"""The versions that this release supports."""
 UNSTATED = WireVersions(least=1, most=1)
 
 
 def stated(metadata: Iterable[tuple[str, str | bytes]]) -> WireVersions:
-    """What a caller states. Raises InvalidArgument for what is no range."""
+    """Returns the caller's version range from its metadata. Raises InvalidArgument if it is malformed."""
     for key, value in metadata:
         if key == METADATA_KEY:
             match = _RANGE.fullmatch(value) if isinstance(value, str) else None

@@ -1,4 +1,4 @@
-"""Goes round links that are broken, so that consensus, proposals, reads and fragments need not know of them.
+"""Routes around broken links, transparently to consensus, proposals, reads and fragment transfers.
 
     a ──X──► b        a ──► tunnel ──► c ──► b        a ──► tunnel ── small packets ──► b
 

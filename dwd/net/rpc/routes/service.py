@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
 
 class RoutingService(wire.RoutingServicer):
-    """`missed_by` is told of a node that has missed this one."""
+    """Serves echo and tunnel calls. It calls `missed_by` with each node that reports trouble reaching this one."""
 
     def __init__(self, directory: Directory, missed_by: Callable[[NodeId], None]) -> None:
         self._directory, self._missed_by = directory, missed_by

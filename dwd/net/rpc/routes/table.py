@@ -1,4 +1,4 @@
-"""Chooses the route to each node. Nothing is sent while nobody is missed.
+"""Chooses the route to each node. It sends no probes while all nodes respond.
 
 A node that falls silent is tested on a new connection, with a message of many packets both ways: pings pass links that
 lose everything else. If that stalls, other routes are tried beside it. One of them is taken only if it works while the
@@ -36,22 +36,23 @@ PADDING = bytes(20 * KIB)
 """More than two jumbo frames."""
 TEST_SECONDS = 2.0
 HEAD_START_SECONDS = 0.25
-"""The present route gets so long before others are tried, and at least so long again after one of them has worked."""
+"""The current route's head start over alternatives, and its minimum grace period after one of them works."""
 LOOK_SECONDS = 0.05
-"""A search looks so often whether an intermediary is reached in another way."""
+"""How often a search checks whether an intermediary's own route has changed."""
 INTERMEDIARIES_AT_ONCE = 3
 LOSSY_TESTS = 3
-"""A route whose open connection works is left only if so many more new connections fail."""
+"""A route whose open connection works is abandoned only after this many additional new connections fail."""
 PAUSE_SECONDS_MIN, PAUSE_SECONDS_MAX = 1.0, 16.0
-"""Between two tests of a node that stays silent. The pause doubles while no route is found."""
+"""The pause between tests of an unresponsive node. It doubles while no route is found."""
 OVERLOADED_SECONDS = 30.0
-"""While either end is overloaded, the open connection gets so long first, since handshakes would starve it.
-On a broken link its pings end it much sooner.
+"""While either end is overloaded, the open connection is tried for this long first. Handshakes would starve it.
+
+On a broken link, its pings fail much sooner.
 """
 RETURN_SECONDS, RETURN_TESTS = 2.0, 3
-"""The direct route is tested so often while another is in use, and taken again after so many successes in a row."""
+"""The interval for testing the direct route during a detour, and the consecutive successes needed to return."""
 POOR_PEERS, POOR_SECONDS = 3, 10.0
-"""A node has poor links itself if detours were faster to so many peers in that time, or to most of fewer."""
+"""A node blames its own links if detours won for POOR_PEERS peers, or a majority, within POOR_SECONDS."""
 
 _log = structlog.get_logger("dwd.rpc")
 
@@ -62,7 +63,7 @@ class Route:
 
     via: NodeId | None = None
     small_packets: bool = False
-    """Directly, but larger packets get lost: an MTU on the way is smaller than those of the two nodes."""
+    """Connects directly with small packets, because the path MTU is smaller than that of the two nodes."""
 
     @property
     def kind(self) -> str:
@@ -84,7 +85,7 @@ class _Peer:
     is_suspected: bool = False
     is_urgent: bool = False
     tells: bool = False
-    """The next test asks the node to test its own way back."""
+    """Whether the next test asks the peer to test the reverse route."""
     woken: asyncio.Event = field(default_factory=asyncio.Event)
     testing: asyncio.Lock = field(default_factory=asyncio.Lock)
     task: asyncio.Task[None] | None = None
@@ -121,16 +122,16 @@ class Routes:
 
     def has_poor_links(self) -> bool:
         """Returns whether the fault is probably at this node's end."""
-        since, others = self._clock.monotonic() - POOR_SECONDS, sum(one != self._own for one in self._members())
+        since, others = self._clock.monotonic() - POOR_SECONDS, sum(node != self._own for node in self._members())
         return sum(peer.poor_at >= since for peer in self._peers.values()) >= min(POOR_PEERS, others // 2 + 1)
 
     def watch(self, changed: Callable[[], None]) -> Callable[[], None]:
-        """Has `changed` called whenever a route has changed or was found poor. Returns what ends that."""
+        """Calls `changed` whenever a route changes or is found poor. Returns a function that unsubscribes."""
         self._watchers.append(changed)
         return lambda: self._watchers.remove(changed)
 
     def suspect(self, node: NodeId, suddenly: bool, *, tells: bool = True) -> None:
-        """Has the route to a node tested. Unless it fell silent `suddenly`, the pause after the last test is kept."""
+        """Schedules a test of the route to a node. `suddenly` shortens the backoff since the last test."""
         if node != self._own and self.channels.leads_to(node) is not None:
             peer = self._watched(node)
             peer.is_suspected, peer.is_urgent, peer.tells = True, peer.is_urgent or suddenly, peer.tells or tells
@@ -179,7 +180,7 @@ class Routes:
         self._take(node, peer, DIRECT)
         del self._peers[node]
 
-    async def _return(self, node: NodeId, peer: _Peer, tunnel: Tunnel) -> None:
+    async def _restore_direct_route(self, node: NodeId, peer: _Peer, tunnel: Tunnel) -> None:
         """Tests the direct route for as long as that tunnel is in use, and then closes it."""
         successes = 0
         try:
@@ -194,33 +195,33 @@ class Routes:
 
     async def _test(self, node: NodeId, peer: _Peer, *, suspected: bool) -> None:
         async with peer.testing:
-            found = await self._find(node, peer, suspected=suspected)
-            if found is not None and node in self._hops_of(found):
-                found = None
-            is_news = found is not None and (peer.failures or found != peer.route)
-            peer.failures, peer.tested_at = 0 if found else peer.failures + 1, self._clock.monotonic()
-            self._take(node, peer, found or DIRECT)
+            route = await self._find_route(node, peer, suspected=suspected)
+            if route is not None and node in self._hops_of(route):
+                route = None
+            is_new_route = route is not None and (peer.failures or route != peer.route)
+            peer.failures, peer.tested_at = 0 if route else peer.failures + 1, self._clock.monotonic()
+            self._take(node, peer, route or DIRECT)
             if peer.failures == 1:
                 with suppress(Unavailable):  # this node is stopping
                     _ = self._tasks.spawn(self._report_if_unreachable(node, peer), name=hex_id(node))
-            if is_news:  # this node may lead to those that no route has reached
-                for lost in (one for one in self._peers.values() if one.failures):
-                    lost.is_urgent = True
-                    lost.woken.set()
+            if is_new_route:  # this node may lead to those that no route has reached
+                for unreachable in (candidate for candidate in self._peers.values() if candidate.failures):
+                    unreachable.is_urgent = True
+                    unreachable.woken.set()
 
     async def _report_if_unreachable(self, node: NodeId, peer: _Peer) -> None:
         report = self.on_unreachable
         if report and not await self._still_answers(node, ChannelKind.URGENT, TEST_SECONDS) and peer.failures:
             report(node)
 
-    async def _find(self, node: NodeId, peer: _Peer, *, suspected: bool) -> Route | None:
+    async def _find_route(self, node: NodeId, peer: _Peer, *, suspected: bool) -> Route | None:
         present = peer.route
         async with Tasks("rpc.routes.test", log_failure) as tasks:
 
-            def trying(route: Route) -> asyncio.Task[bool]:
+            def start_test(route: Route) -> asyncio.Task[bool]:
                 return tasks.spawn(self._answers(node, route, suspected=suspected), name="test")
 
-            first = trying(present)
+            first = start_test(present)
             tests, paths = {first: (present, self._clock.monotonic())}, {self._path(present)}
             if await _first_success([first], HEAD_START_SECONDS):
                 return present
@@ -231,28 +232,28 @@ class Routes:
                 for route in routes:  # one is tried again once its intermediary is reached in another way
                     if (path := self._path(route)) not in paths:
                         paths.add(path)
-                        tests[trying(route)] = route, self._clock.monotonic()
+                        tests[start_test(route)] = route, self._clock.monotonic()
                 winner = await _first_success(tests, LOOK_SECONDS)
                 if winner is None and all(task.done() and not task.result() for task in tests):
                     return present if await detour_works else None
             route, began = tests[winner]
             grace = max(HEAD_START_SECONDS, 2 * (self._clock.monotonic() - began))
             is_far = len(self._path(route)) > len(self._path(present)) + 1  # so long a way does not win by chance
-            if route == present or (not is_far and await _first_success([first, trying(present)], grace)):
+            if route == present or (not is_far and await _first_success([first, start_test(present)], grace)):
                 return present
             worked = {route for task, (route, _) in tests.items() if task.done() and task.result()}
             best = next(route for route in routes if route in worked)
             if best != DIRECT:
                 peer.poor_at = self._clock.monotonic()
-                self._tell_watchers()
+                self._notify_watchers()
             is_lossy = still_open.done() and still_open.result()
-            if is_lossy and await _first_success([first, *map(trying, [present] * LOSSY_TESTS)], TEST_SECONDS):
+            if is_lossy and await _first_success([first, *map(start_test, [present] * LOSSY_TESTS)], TEST_SECONDS):
                 return present
             return best
 
     def _others(self, node: NodeId, present: Route, failures: int) -> list[Route]:
-        """Returns the routes to try, the best first. Intermediaries take turns, since any may lack the link too."""
-        troubled = {one for one, peer in self._peers.items() if peer.failures or peer.route != DIRECT}
+        """Returns alternative routes, best first. Intermediaries rotate, since any of them may lack the link too."""
+        troubled = {member for member, peer in self._peers.items() if peer.failures or peer.route != DIRECT}
         usable = [via for via in self._members() if via != self._own and node not in self._hops_of(Route(via=via))]
         usable.sort(key=lambda via: (via in troubled, via ^ node ^ self._own))  # each pair has an order of its own
         first = failures * INTERMEDIARIES_AT_ONCE % max(len(usable), 1)
@@ -288,7 +289,10 @@ class Routes:
         return True
 
     async def _is_working_detour(self, node: NodeId, route: Route) -> bool:
-        """Under load all handshakes may time out. That alone must not send traffic back to the broken link."""
+        """Returns whether the route is a detour whose open connection works.
+
+        Under load all handshakes may time out, which alone must not send traffic back to the broken link.
+        """
         return route != DIRECT and await self._still_answers(node, ChannelKind.URGENT, TEST_SECONDS)
 
     def _tunnel(self, node: NodeId, route: Route) -> Tunnel | None:
@@ -299,7 +303,7 @@ class Routes:
         return None
 
     def _take(self, node: NodeId, peer: _Peer, route: Route, *, leave_seconds: float = 0) -> None:
-        """Calls on the former route, to nodes behind it too, end after `leave_seconds`. Their callers try again."""
+        """Switches to `route`. Calls to or through the node end after `leave_seconds`, and their callers retry."""
         if route == peer.route:
             return
         try:
@@ -309,19 +313,22 @@ class Routes:
             return
         via = "" if route.via is None else hex_id(route.via)
         _log.warning("the route to a node changed", peer=hex_id(node), via=via, small_packets=route.small_packets)
-        for moved in (node, *(other for other, one in self._peers.items() if node in self._hops_of(one.route))):
+        for moved in (node, *(member for member, state in self._peers.items() if node in self._hops_of(state.route))):
             self.channels.forget(moved, leave_seconds=leave_seconds)
-        self._tell_watchers()
+        self._notify_watchers()
         if peer.tunnel is not None:
-            _ = self._tasks.spawn(self._return(node, peer, peer.tunnel), name="return")
+            _ = self._tasks.spawn(self._restore_direct_route(node, peer, peer.tunnel), name="return")
 
-    def _tell_watchers(self) -> None:
+    def _notify_watchers(self) -> None:
         for changed in self._watchers:
             changed()
 
 
 async def _echo(channel: grpc.aio.Channel, seconds: float, *, suspected: bool = False) -> None:
-    """Raises Unavailable or DeadlineExceeded. A refusal has come through too, such as that of an earlier release."""
+    """Sends a probe. Raises Unavailable or DeadlineExceeded.
+
+    Any other error, such as an older release's rejection, proves that the link works.
+    """
     request = pb.Padding(padding=PADDING, suspected=suspected)
     try:
         _ = await call(wire.RoutingStub(channel).Echo, request, seconds=seconds, mutation=False)
@@ -336,6 +343,6 @@ async def _first_success(tests: Iterable[asyncio.Task[bool]], seconds: float) ->
         async with asyncio.timeout(seconds):
             while waiting:
                 done, waiting = await asyncio.wait(waiting, return_when=asyncio.FIRST_COMPLETED)
-                if found := next((task for task in done if task.result()), None):
-                    return found
+                if winner := next((task for task in done if task.result()), None):
+                    return winner
     return None

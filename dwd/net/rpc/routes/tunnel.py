@@ -1,4 +1,4 @@
-"""A local socket whose connections come out at another node's gRPC listener, by a route other than the direct one."""
+"""Forwards connections from a local socket to another node's gRPC listener over an alternative route."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ READ_BYTES = 256 * KIB
 SMALL_SEGMENT_BYTES = 1_200
 """With its headers it fits 1,280 bytes, which every IPv6 link passes."""
 CONNECTIONS_MAX = 256
-"""Of one tunnel. The daemon and each gateway worker have two."""
+"""The limit per tunnel. The daemon and each gateway worker use two connections."""
 _CREDENTIALS = struct.Struct("iII")
 """struct ucred: process, user, group."""
 
@@ -39,7 +39,7 @@ class Pipe(Protocol):
     """One end of a connection. Both calls raise OSError or DwError once it has broken."""
 
     async def read(self) -> bytes:
-        """Returns the next bytes; none at the end."""
+        """Returns the next bytes, or b"" at the end of the stream."""
         ...
 
     async def write(self, data: bytes) -> None: ...
@@ -61,7 +61,7 @@ class Tunnel:
         _ = self._tasks.spawn(self._accept(), name="accept")
 
     async def close(self) -> None:
-        """Ends its connections too."""
+        """Closes the listening socket and all its connections."""
         try:
             await self._tasks.close()
         finally:
@@ -78,11 +78,11 @@ class Tunnel:
                 connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _CREDENTIALS.size)
             )
             if user == os.geteuid() and len(self._tasks) <= CONNECTIONS_MAX:
-                self._tasks.spawn(self._carry(connection), name="carry").add_done_callback(_closing(connection))
+                self._tasks.spawn(self._forward(connection), name="carry").add_done_callback(_make_closer(connection))
             else:
                 connection.close()
 
-    async def _carry(self, connection: socket.socket) -> None:
+    async def _forward(self, connection: socket.socket) -> None:
         with suppress(OSError, DwError):
             async with self._dial() as far:
                 await join(SocketPipe(connection), far)
@@ -118,7 +118,7 @@ class CallPipe:
 
 @asynccontextmanager
 async def over_tcp(address: str, *, small_packets: bool = False) -> AsyncIterator[Pipe]:
-    """Connects to `host:port`. TCP tells the other end of small packets, which then sends no larger ones either.
+    """Connects to `host:port`. `small_packets` lowers the TCP MSS, which limits both directions.
 
     Raises Unavailable.
     """
@@ -153,8 +153,8 @@ async def join(one: Pipe, other: Pipe) -> None:
                 await target.write(data)
 
     async with Tasks("rpc.pipe", log_failure) as tasks:
-        ways = [tasks.spawn(copy(one, other), name="out"), tasks.spawn(copy(other, one), name="back")]
-        _ = await asyncio.wait(ways, return_when=asyncio.FIRST_COMPLETED)
+        copies = [tasks.spawn(copy(one, other), name="out"), tasks.spawn(copy(other, one), name="back")]
+        _ = await asyncio.wait(copies, return_when=asyncio.FIRST_COMPLETED)
 
 
 def log_failure(task: str, error: BaseException) -> None:
@@ -182,6 +182,6 @@ async def _connect(address: str, *, small_packets: bool) -> socket.socket:
     raise failure
 
 
-def _closing(connection: socket.socket) -> Callable[[object], None]:
-    """A task that is cancelled before its first step runs no `finally`."""
+def _make_closer(connection: socket.socket) -> Callable[[object], None]:
+    """Returns a done callback that closes the socket. A task canceled before it starts runs no `finally`."""
     return lambda _: connection.close()
