@@ -1,4 +1,4 @@
-"""Protocols for time and chance, so that cores take both as arguments and the simulator can own them."""
+"""Defines the interfaces for time and randomness, so that the simulator can control both."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from typing import Protocol
 
 
 class Clock(Protocol):
-    """Two clocks: one for durations, one for stamps people read. Neither is ever used for the other's job."""
+    """A monotonic clock for durations and a wall clock for timestamps. Never use one in place of the other."""
 
     def monotonic(self) -> float:
         """Seconds from an arbitrary start; never goes back."""

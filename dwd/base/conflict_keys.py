@@ -1,4 +1,4 @@
-"""The keys that losers of conflicts get: KEY.conflict-REGION-ID."""
+"""Builds and parses the keys that store the losing versions of conflicts: KEY.conflict-REGION-ID."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ def conflict_suffix(region: str, dot: int) -> str:
 
 
 def original_key(key: str) -> str | None:
-    """Returns the key that a loser's key was made of, even by several conflicts in a row. None for any other key."""
+    """Returns the key with all conflict suffixes removed, or None if it has none."""
     original = None
     while True:
         key, _, ending = key.rpartition(CONFLICT_MARK)

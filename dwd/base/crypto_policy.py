@@ -14,9 +14,9 @@ from dwd.base.frozen import frozen
 
 TLS_VERSION_MIN = "1.2"
 TLS_SUITES = "@SECLEVEL=2:ECDHE+AESGCM:ECDHE+CHACHA20"
-"""Those of TLS 1.2, as OpenSSL names them; all of TLS 1.3 are like them. The level refuses RSA below 2,048 bits."""
+"""The TLS 1.2 suites in OpenSSL's syntax. All TLS 1.3 suites are comparable. Level 2 rejects RSA below 2,048 bits."""
 CURVE = "SECP256R1"
-"""The keys of nodes, operators and the authority lie on it."""
+"""The curve for the keys of nodes, operators and the CA."""
 SYMMETRIC_KEY_BYTES = 32
 
 
@@ -47,11 +47,11 @@ class Algorithm:
     approved: bool
     """FIPS 140-3 approves the algorithm. That says nothing of the code which carries it out."""
     protects: bool = True
-    """Otherwise it only names or checks things, and no secret rests on it."""
+    """Whether security depends on it. If not, it serves only for identifiers or checksums."""
     spelled: tuple[str, ...] = ()
     """Its names in Python, in lower case."""
     only_in: tuple[str, ...] = ()
-    """Where it protects something nevertheless. No other module may use it so."""
+    """The only modules that may use it for security although `protects` is false."""
 
 
 _OPENSSL, _CRYPTOGRAPHY = (Library.OPENSSL,), (Library.CRYPTOGRAPHY,)

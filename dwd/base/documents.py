@@ -1,4 +1,4 @@
-"""Protobuf messages as JSON values: what `dwctl --json` prints and the REST API answers, alike.
+"""Converts protobuf messages to the JSON values that `dwctl --json` and the REST API return.
 
 It is the JSON mapping of protobuf with the names of the `.proto` files. 64-bit integers are numbers, which every parser
 of the mapping takes. Empty fields are shown; what is not there (a message, an optional value, which is not known then)
@@ -22,18 +22,18 @@ def as_document(message: Message) -> dict[str, Any]:
 
 
 def field_value(message: Message, field: Any) -> Any:
-    """One field of a message, by its descriptor, as JSON has it."""
+    """Returns the JSON value of the field with this descriptor."""
     value = getattr(message, field.name)
     if field.message_type is not None and field.message_type.GetOptions().map_entry:
         return dict(value)
     if field.is_repeated:
-        return [_single(field, one) for one in value]
+        return [_convert_value(field, item) for item in value]
     if field.has_presence and not message.HasField(field.name):
         return None
-    return _single(field, value)
+    return _convert_value(field, value)
 
 
-def _single(field: Any, value: Any) -> Any:
+def _convert_value(field: Any, value: Any) -> Any:
     if field.message_type is not None:
         return as_document(value)
     if field.enum_type is not None:

@@ -1,4 +1,4 @@
-"""The one error tree. A class exists only where some caller reacts differently to it.
+"""Defines dwd's exception hierarchy. A class exists only if some caller handles it differently.
 
 Every error carries a stable dotted `code` ("raft.not_leader"): scripts and tables match on it, never
 on the message. Three tables map errors outward: `dwd.api.s3.errors` to S3/HTTP, `dwd.net.rpc.errors` to
@@ -88,7 +88,7 @@ class NotLeader(Unavailable):
 
 
 class WrongShard(Unavailable):
-    """The shard was split or merged. Its keys belong to others, as the map of shards says now or in a moment."""
+    """The shard was split or merged. The shard map names the new owners of its keys, or soon will."""
 
 
 class OutcomeUnknown(DwError):
@@ -121,11 +121,11 @@ class NoSpace(StorageFailed):
 
 
 class VersionRefused(DwError):
-    """Data, peer or command of a version or cluster this daemon must not touch."""
+    """The data, peer or command has an unsupported version or belongs to another cluster."""
 
 
 class InvariantViolation(DwError):
-    """A thing that cannot happen happened: a bug or memory rot. Whoever sees it stops serving, loudly."""
+    """An invariant failed, through a bug or memory corruption. The component must report it and stop serving."""
 
     def __init__(self, message: str, **fields: FieldValue) -> None:
         super().__init__(
@@ -166,4 +166,4 @@ KINDS: dict[str, type[DwError]] = {
         VersionRefused,
     )
 }
-"""Every class that may cross the wire, by the name it carries there. An InvariantViolation never does as itself."""
+"""The error classes that can be sent over RPC, by wire name. InvariantViolation is never sent as such."""

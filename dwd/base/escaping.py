@@ -31,7 +31,9 @@ def visible(text: str, keep: str = "", escape: Callable[[str], str] = code_point
     """
     if text.isprintable() and (text.isascii() or not _BLANKS.search(text)):
         return text
-    return _BEYOND_ASCII.sub(lambda one: one[0] if one[0] in keep or shows(text, one.start()) else escape(one[0]), text)
+    return _BEYOND_ASCII.sub(
+        lambda match: match[0] if match[0] in keep or shows(text, match.start()) else escape(match[0]), text
+    )
 
 
 def visible_lines(text: str) -> str:
@@ -41,18 +43,18 @@ def visible_lines(text: str) -> str:
 
 def visible_json(text: str) -> str:
     """Escapes like `visible`, in such a way that JSON keeps its value."""
-    return visible(text, keep="\n", escape=lambda one: json.dumps(one)[1:-1])
+    return visible(text, keep="\n", escape=lambda character: json.dumps(character)[1:-1])
 
 
 def shows(text: str, position: int) -> bool:
     """Returns whether a reader sees the character at this position, or its effect on the one before it."""
-    one = text[position]
-    if MODIFIERS.match(one):
+    character = text[position]
+    if MODIFIERS.match(character):
         if _KEYCAP.match(text, position):
             return True
-        base = text[max(0, position - 2) : position].removesuffix("\ufe0f" if one == "\u200d" else "")[-1:]
+        base = text[max(0, position - 2) : position].removesuffix("\ufe0f" if character == "\u200d" else "")[-1:]
         return not base.isascii() and base.isprintable() and not _BLANKS.match(base)
-    return not _BLANKS.match(one) if one.isprintable() else unicodedata.category(one) == "Zs"
+    return not _BLANKS.match(character) if character.isprintable() else unicodedata.category(character) == "Zs"
 
 
 def has_controls(text: str) -> bool:
@@ -68,16 +70,16 @@ def shell_word(value: object) -> str:
     text = str(value)
     if visible(text) == text:
         return shlex.quote(text)
-    return "$'" + visible(text.replace("\\", "\\\\").replace("'", "\\'"), escape=_octal) + "'"
+    return "$'" + visible(text.replace("\\", "\\\\").replace("'", "\\'"), escape=_escape_octal) + "'"
 
 
-def _octal(character: str) -> str:
+def _escape_octal(character: str) -> str:
     errors = "surrogateescape" if "\udc80" <= character <= "\udcff" else "surrogatepass"
     return "".join(f"\\{byte:03o}" for byte in character.encode(errors=errors))
 
 
 def accept_any_character(stream: object) -> None:
-    """The locale C gets UTF-8, as Python gives it by default. Other encodings get an escape for what they lack."""
+    """Reconfigures a stream to escape what it cannot encode. An ASCII stream that is no terminal becomes UTF-8."""
     if isinstance(stream, io.TextIOWrapper) and (name := codecs.lookup(stream.encoding).name) != "utf-8":
         stream.reconfigure(
             encoding="utf-8" if name == "ascii" and not stream.isatty() else name, errors="backslashreplace"

@@ -1,4 +1,4 @@
-"""Errors as the commands tell them: lines for people, and exit codes, one for each kind that a script reacts to."""
+"""Maps errors to the exit codes and messages of command-line tools."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ def exit_code(error: errors.DwError) -> Exit:
 
 
 def report(error: errors.DwError) -> str:
-    """What a command prints for people: what happened, its code, and what to do next; whole lines."""
+    """Formats an error for the terminal, with its message, code and hint. Every line ends with a newline."""
     first, *more = error.message.split("\n")
     colon = ":" if more and first.endswith(":") else ""
     lines = [f"error: {first.removesuffix(':') if colon else first} ({error.code}){colon}", *more]

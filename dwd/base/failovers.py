@@ -14,7 +14,7 @@ class FailoverKind(StrEnum):
 
     PLANNED = "planned"
     BACK = "back"
-    """As planned, but the source keeps its own clients."""
+    """A failback. It works like PLANNED, but the source keeps its own clients."""
     DRAIN = "drain"
     """As planned, but the source stays closed."""
     UNPLANNED = "unplanned"
@@ -31,14 +31,14 @@ class Outcome(StrEnum):
 
 @frozen
 class Risk:
-    """What a region had acknowledged and not sent when its clients were moved."""
+    """The writes that a region had acknowledged but not replicated at the time of a failover."""
 
     operations: int = 0
     bytes: int = 0
     rpo_ms: int = 0
-    """From the oldest of these changes until the region was lost, or took the last of them."""
+    """The time from the oldest of these writes until the region was lost, or until it accepted the last one."""
     is_measured: bool = False
-    """The region has counted them on its return. Until then they are from its last report, and may be more."""
+    """Whether the region counted them after returning. Otherwise they are a lower bound from its last report."""
 
 
 @frozen
@@ -54,24 +54,24 @@ class Failover:
     reason: str
     began_unix_ms: int
     silent_ms: int = 0
-    """How long the source had not been heard by then."""
+    """How long the source had been unresponsive when the failover began."""
     outcome: Outcome = Outcome.RUNNING
     rto_ms: int | None = None
     """From the source's last writes until the switch was in force."""
     risk: Risk | None = None
-    """None: not known."""
+    """The unreplicated writes, or None if unknown."""
     returned_unix_ms: int = 0
     """When a fenced source had delivered all that was at risk, by its own clock."""
 
     @property
     def is_risk_known(self) -> bool:
-        """Whether `risk` is what happened, and not only the least that may have."""
+        """Whether `risk` is exact, and not just a lower bound."""
         planned = self.manner not in {FailoverKind.UNPLANNED, FailoverKind.AUTOMATIC}
         return self.risk is not None and (planned or self.risk.is_measured)
 
 
 class Partition(StrEnum):
-    """What is broken, as seen from one region. A dead region looks like one that is cut off."""
+    """The kind of network partition, as seen from one region. A failed region looks like an isolated one."""
 
     NONE = "none"
     ONE_WAY = "one-way"
@@ -102,7 +102,7 @@ _DESCRIPTIONS = {
 
 
 def partition_in_words(value: str) -> str:
-    """Returns a kind that a newer release reports as it is."""
+    """Describes a kind of partition. An unknown kind, from a newer release, is returned unchanged."""
     return f"{Partition(value).description} ({value})" if value in _DESCRIPTIONS else value
 
 

@@ -1,4 +1,4 @@
-"""Identifies the limits that waiting does not lift.
+"""Identifies the errors of hard limits, for which retrying cannot help.
 
 They are raised as Busy, because scripts rely on its exit code. HTTP reports a 4xx, and jobs do not retry.
 """

@@ -26,7 +26,7 @@ class ClusterFiles:
         self.places: dict[KeyPath, tuple[str, int]] = {}
 
     def add_file(self, source: user_files.Source) -> None:
-        """Raises InvalidArgument, also for an empty file, which a failed command may have left."""
+        """Adds a file's entries. Raises InvalidArgument, also for an empty file, which a failed command may leave."""
         name, text = read_source(source)
         if not text.strip():
             raise invalid_at(name, "the file is empty", "restore or remove it; `dwctl export` prints a cluster file")
@@ -129,7 +129,7 @@ def read_source(source: user_files.Source) -> tuple[str, str]:
 
 
 def _list_folder(folder: Path) -> Iterator[Path]:
-    """Skips hidden names, such as .github and the ..data of a mounted ConfigMap."""
+    """Yields cluster files recursively. Skips hidden names, such as .github and a mounted ConfigMap's ..data."""
     for path in sorted(path for path in folder.iterdir() if not path.name.startswith(".")):
         if path.is_dir():
             yield from _list_folder(path)

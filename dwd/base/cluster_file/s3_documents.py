@@ -26,7 +26,7 @@ LIST_ITEMS = {
 
 
 def _refuse_boolean(value: object) -> object:
-    """Otherwise `Days: true` would expire objects after one day."""
+    """Rejects a boolean where a number is expected. Otherwise `Days: true` would expire objects after one day."""
     if value is True or value is False:
         raise ValueError("expected a whole number")
     return value
@@ -107,7 +107,7 @@ class LifecycleRule(Shape):
     @model_validator(mode="before")
     @classmethod
     def refuse_blank_conditions(cls, rule: Any) -> Any:
-        """A blank `Prefix:`, as an unset template variable leaves it, would expire the whole bucket."""
+        """Rejects blank filter conditions. A `Prefix:` left by an unset variable would expire the whole bucket."""
         conditions = rule.get("Filter") if isinstance(rule, dict) else None
         while isinstance(conditions, dict):
             if None in conditions.values():
@@ -191,7 +191,7 @@ def format_versioning(state: str) -> str:
 
 
 def format_object_lock(mode: str | None, *, days: int = 0, years: int = 0) -> str:
-    """Without a mode, there is no default retention."""
+    """Returns the Object Lock configuration as XML. Without a mode, it has no default retention."""
     period = {"Years": years} if years else {"Days": days}
     rule = {"Rule": {"DefaultRetention": {"Mode": mode.upper(), **period}}} if mode else {}
     return format_xml("ObjectLockConfiguration", {"ObjectLockEnabled": "Enabled", **rule})

@@ -17,7 +17,7 @@ from dwd.base.errors import InvalidArgument
 
 DEPTH_MAX = 64
 EXPANDED_CHARACTERS_MAX = 16_000_000
-"""Bounds what the aliases of one document stand for."""
+"""The limit on the expanded size of one document's aliases."""
 Lines = dict[KeyPath, int]
 _WORDS = {"true": True, "false": False, "null": None, "~": None, "": None}
 _NUMBER = re.compile(r"-?(?:0|[1-9][0-9]{0,19})(?:\.[0-9]{1,20})?(?:e[-+][0-9]{2,3})?")
@@ -140,7 +140,7 @@ class _Builder:
 
 
 def _join_surrogates(text: str) -> str:
-    """JSON escapes a character such as an emoji as two surrogates, which YAML refuses."""
+    """Replaces escaped surrogate pairs in JSON text with their characters, because YAML rejects them."""
     if "\\ud" not in text.lower():
         return text
     try:

@@ -1,4 +1,4 @@
-"""Dots and version vectors: which write this is, and which writes it had seen.
+"""Defines dots, which identify writes, and version vectors, which record the writes that each had seen.
 
     dot   [48 bits Unix ms][8 bits counter][8 bits number of the region]
 
@@ -28,7 +28,7 @@ Vector = tuple[Stamp, ...]
 
 
 def dot_at(stamp: int, region: RegionId) -> Stamp:
-    """Returns the region's dot for what was written at `stamp`, before it had dots."""
+    """Returns the region's dot for a plain timestamp, such as that of a write that predates dots."""
     return Stamp(stamp & ~REGION_ID_MAX | region)
 
 
@@ -59,7 +59,7 @@ def covers(vector: Vector, dot: Stamp) -> bool:
 
 
 def require_in_time(dot: Stamp, now: Stamp) -> None:
-    """Raises Unavailable geo.clock_ahead for a dot from the future: merging it would drag the clock here along."""
+    """Raises Unavailable geo.clock_ahead for a dot too far ahead, which would advance this region's logical clock."""
     ahead_ms = stamp_ms(dot) - stamp_ms(now)
     if ahead_ms > SKEW_MS_MAX:
         raise Unavailable(

@@ -1,4 +1,4 @@
-"""Digests that tell whether two regions hold the same, and where they differ.
+"""Computes Merkle digests that show whether and where two regions' data differ.
 
 A key belongs to one of `LEAVES` leaves by its hash, so regions agree on leaves however their shards are cut. A leaf's
 digest is the sum of those of its versions: a write changes it without reading the others, and shards add theirs up.
@@ -31,5 +31,5 @@ def digest_of(key: bytes, slot: int, register: Register, etag: str) -> int:
     """Returns what one version adds to its leaf, below MODULUS."""
     if register.deleted:
         return 0
-    told = json.dumps([slot, register.dot, register.notes.seen, etag]).encode()
-    return int.from_bytes(hashlib.blake2b(told + key, digest_size=DIGEST_BYTES).digest())
+    encoded = json.dumps([slot, register.dot, register.notes.seen, etag]).encode()
+    return int.from_bytes(hashlib.blake2b(encoded + key, digest_size=DIGEST_BYTES).digest())

@@ -30,7 +30,7 @@ class Note:
 
 @frozen
 class Notes:
-    """`kept` are sorted by name and dot. `seen` covers every edit so far, also those whose notes are gone."""
+    """The map's state. `kept` has the live entries, sorted by name and dot. `seen` covers every edit so far."""
 
     kept: tuple[Note, ...] = ()
     seen: Vector = ()
@@ -45,9 +45,9 @@ UNEDITED = Notes()
 
 def edit_notes(notes: Notes, changes: Mapping[str, str | None], dot: Stamp) -> Notes:
     """Returns the notes after an edit that sets these names. None removes a name."""
-    stay = [note for note in notes.kept if note.name not in changes]
+    unchanged = [note for note in notes.kept if note.name not in changes]
     new = [Note(name=name, dot=dot, value=value) for name, value in changes.items() if value is not None]
-    return _notes([*stay, *new], (*notes.seen, dot))
+    return _notes([*unchanged, *new], (*notes.seen, dot))
 
 
 def merge_notes(one: Notes, other: Notes) -> Notes:

@@ -1,4 +1,4 @@
-"""The register of one version of a key: which write holds there, and what that write had seen.
+"""Implements the last-writer-wins register of an object version, with the history that each write had seen.
 
 The write with the highest rank wins. Vectors do not decide that: they tell whether the winner knew what it replaces.
 
@@ -21,14 +21,14 @@ NO_DOT = Stamp(0)
 
 @frozen
 class Ruling:
-    """The writes of clients behind a write that a strategy made (`dwd.base.crdt.resolutions`)."""
+    """Links a conflict resolution to the client writes behind it (`dwd.base.crdt.resolutions`)."""
 
     winner: Stamp
     """The write that had won by its dot."""
     seen: Vector
     """What that write had seen."""
     origin: Stamp
-    """The write that the ruling counts as."""
+    """The write whose content the resolution represents."""
 
 
 @frozen
@@ -56,17 +56,17 @@ class Register:
 
     @property
     def dated(self) -> Stamp:
-        """The dot of the client's write: its own, or the one beneath a ruling."""
+        """The dot of the client write: this register's own, or for a resolution that of the winner it replaced."""
         return self.dot if self.ruling is None else self.ruling.winner
 
     @property
     def rank(self) -> tuple[Stamp, Stamp]:
-        """Its place among the writes of its slot. Rulings stand between their winner and the next client's write."""
+        """The order among competing writes. A resolution ranks just above its winner, and below later client writes."""
         return self.dated, self.dot
 
     @property
     def is_unvoted(self) -> bool:
-        """Whether this conflict record lost to no write: old disks took it without a vote into a strong bucket."""
+        """Whether this conflict record lost to no write, but was written to a strong bucket without a quorum vote."""
         return self.lost_to == lowest_dot(region_of(self.dot))
 
     @property
@@ -82,7 +82,7 @@ def overwrite(old: Register | None, dot: Stamp, *, deleted: bool = False) -> Reg
 
 
 def merge(here: Register | None, there: Register) -> Register:
-    """Returns the winner. The same write keeps the edits of both sides."""
+    """Returns the higher-ranked register. If both hold the same write, their metadata edits are merged."""
     if here is None or here.rank < there.rank:
         return there
     if here.rank > there.rank or here == there:
@@ -91,7 +91,7 @@ def merge(here: Register | None, there: Register) -> Register:
 
 
 def needs_content(here: Register | None, there: Register) -> bool:
-    """Returns whether merging takes the bytes of the other side."""
+    """Returns whether the remote write wins and has content that must be fetched."""
     return not there.deleted and (here is None or here.rank < there.rank)
 
 

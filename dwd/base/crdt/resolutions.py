@@ -21,14 +21,19 @@ _DELETIONS = RegionId(0)
 
 def overrule(current: Register, dot: Stamp, *, restored: Register | None = None, deleted: bool = False) -> Register:
     """Returns a resolution that replaces `current`. It counts as the write `restored`, or else as the winner."""
-    origin, made = current.dated if restored is None else origin_of(restored), overwrite(current, dot, deleted=deleted)
-    return replace(made, vector=vector_of((*made.vector, origin)), ruling=replace(_behind(current), origin=origin))
+    origin, resolution = (
+        current.dated if restored is None else origin_of(restored),
+        overwrite(current, dot, deleted=deleted),
+    )
+    return replace(
+        resolution, vector=vector_of((*resolution.vector, origin)), ruling=replace(_get_ruling(current), origin=origin)
+    )
 
 
 def expire(current: Register, dot: Stamp) -> Register:
     """Returns a tombstone that has seen `current` as a client's would, but loses against every younger write."""
-    made = overwrite(current, dot, deleted=True)
-    return replace(made, ruling=Ruling(winner=current.dated, seen=made.vector, origin=dot))
+    tombstone = overwrite(current, dot, deleted=True)
+    return replace(tombstone, ruling=Ruling(winner=current.dated, seen=tombstone.vector, origin=dot))
 
 
 def before_deletion(current: Register) -> Register:
@@ -42,8 +47,8 @@ def follows_deletion(register: Register, dot: Stamp) -> bool:
 
 
 def trace_of(deletion: Register, winner: Register) -> Register | None:
-    """Returns what must be remembered of a deletion that loses. None where the winner had seen all that it had."""
-    seen = _behind(deletion).seen
+    """Returns the tombstone to keep for a losing deletion, or None if the winner had seen everything that it saw."""
+    seen = _get_ruling(deletion).seen
     if all(has_seen(winner, dot) for dot in seen):
         return None
     return Register(dot=deletion.dot, vector=seen, deleted=True)
@@ -51,7 +56,7 @@ def trace_of(deletion: Register, winner: Register) -> Register | None:
 
 def has_seen(register: Register, dot: Stamp) -> bool:
     """Returns whether the client behind the register had seen the write."""
-    return covers(_behind(register).seen, dot)
+    return covers(_get_ruling(register).seen, dot)
 
 
 def restores(register: Register) -> bool:
@@ -60,7 +65,7 @@ def restores(register: Register) -> bool:
 
 
 def puts_aside(ruling: Register, current: Register) -> bool:
-    """Returns whether a strategy has put another client's write in the place of this one."""
+    """Returns whether the resolution `ruling` replaces `current` with a different client write."""
     return not ruling.deleted and ruling.dated == current.dated and origin_of(ruling) != origin_of(current)
 
 
@@ -72,7 +77,7 @@ def missed_edits(ruling: Register, winner: Register) -> bool:
 
 def origin_of(register: Register) -> Stamp:
     """Returns the dot of the client's write that the register holds."""
-    return _behind(register).origin
+    return _get_ruling(register).origin
 
 
 def is_overtaken(loser: Register, current: Register) -> bool:
@@ -80,5 +85,5 @@ def is_overtaken(loser: Register, current: Register) -> bool:
     return any(has_seen(current, dot) for dot in (loser.lost_to, loser.dated, origin_of(loser)))
 
 
-def _behind(register: Register) -> Ruling:
+def _get_ruling(register: Register) -> Ruling:
     return register.ruling or Ruling(winner=register.dot, seen=register.vector, origin=register.dot)

@@ -1,4 +1,4 @@
-"""A record of the trail as one event of the Common Event Format, for exports and for sinks.
+"""Formats audit records in the Common Event Format (CEF), for exports and SIEM servers.
 
 Source: ArcSight "Implementing Common Event Format", version 0: the header, its escapes, and the extension's keys.
 """
@@ -19,26 +19,26 @@ _IN_VALUE = _CONTROLS | str.maketrans({"\\": "\\\\", "=": "\\=", "\n": "\\n", "\
 
 def cef_line(record: Record) -> str:
     """Returns the event without a newline. Empty fields are left out."""
-    act = record.act
+    event = record.act
     pairs = {
-        "rt": str(act.at_ms),
+        "rt": str(event.at_ms),
         "externalId": str(record.sequence),
         "deviceExternalId": hex_id(record.node),
-        "cat": act.kind.value,
-        "outcome": act.outcome.value,
-        "reason": act.code,
-        "app": act.door,
-        "suser": act.user,
-        "suid": act.credential,
-        "c6a2" if ":" in act.address else "src": act.address,
-        "fname": act.target,
+        "cat": event.kind.value,
+        "outcome": event.outcome.value,
+        "reason": event.code,
+        "app": event.door,
+        "suser": event.user,
+        "suid": event.credential,
+        "c6a2" if ":" in event.address else "src": event.address,
+        "fname": event.target,
         "fileHash": record.hash.hex(),
-        "msg": act.detail,
+        "msg": event.detail,
     }
     custom = ("bucket", "request_id", "certificate", "purpose", "before", "after")
     for number, name in enumerate(custom, start=1):
-        if text := getattr(act, name):
+        if text := getattr(event, name):
             pairs |= {f"cs{number}Label": name, f"cs{number}": text}
-    action = act.action.translate(_IN_HEADER)
+    action = event.action.translate(_IN_HEADER)
     extension = " ".join(f"{key}={text.translate(_IN_VALUE)}" for key, text in pairs.items() if text)
-    return f"CEF:0|dwd|dwd|{VERSION}|{action}|{action} {act.outcome}|{_SEVERITIES[act.outcome]}|{extension}"
+    return f"CEF:0|dwd|dwd|{VERSION}|{action}|{action} {event.outcome}|{_SEVERITIES[event.outcome]}|{extension}"

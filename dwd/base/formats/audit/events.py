@@ -80,10 +80,10 @@ class AuditEvent:
 TEXT_FIELDS = tuple(field.name for field in fields(AuditEvent))[1:]
 
 ACT_HEAD = struct.Struct(f">BQ{len(TEXT_FIELDS)}H")
-_MADE_HERE = frozenset({"kind", "outcome", "certificate", "request_id"})
-"""No caller chooses these. An id that looks like a card number by chance must still lead to its lines in the log."""
+_SERVER_GENERATED = frozenset({"kind", "outcome", "certificate", "request_id"})
+"""Server-generated fields, which are not masked. An ID that resembles a card number must still match the logs."""
 _texts = attrgetter(*TEXT_FIELDS)
-_free_texts = attrgetter(*(name for name in TEXT_FIELDS if name not in _MADE_HERE))
+_free_texts = attrgetter(*(name for name in TEXT_FIELDS if name not in _SERVER_GENERATED))
 
 
 def encode_event(act: AuditEvent) -> bytes:
@@ -95,13 +95,13 @@ def encode_event(act: AuditEvent) -> bytes:
     free = "\n".join(_free_texts(act))
     if mask_card_numbers(free) != free:
         texts = tuple(
-            text if name in _MADE_HERE else mask_card_numbers(text)
+            text if name in _SERVER_GENERATED else mask_card_numbers(text)
             for name, text in zip(TEXT_FIELDS, texts, strict=True)
         )
     joined = "".join(texts)
     if joined.isascii() and len(joined) <= TEXT_BYTES_MAX:
         return ACT_HEAD.pack(VERSION, act.at_ms, *map(len, texts)) + joined.encode()
-    encoded = [_bounded(text.encode(errors="backslashreplace")) for text in texts]
+    encoded = [_truncate(text.encode(errors="backslashreplace")) for text in texts]
     return ACT_HEAD.pack(VERSION, act.at_ms, *map(len, encoded)) + b"".join(encoded)
 
 
@@ -112,7 +112,7 @@ def decode_event(body: bytes) -> AuditEvent:
         rest = dict(zip(TEXT_FIELDS[2:], texts, strict=True))
         return AuditEvent(at_ms=at_ms, kind=Kind(kind), outcome=Outcome(outcome), **rest)
     except ValueError as error:
-        raise _malformed() from error
+        raise _malformed_error() from error
 
 
 def split_event(body: bytes) -> tuple[int, list[str]]:
@@ -121,18 +121,18 @@ def split_event(body: bytes) -> tuple[int, list[str]]:
         version, at_ms, *lengths = ACT_HEAD.unpack_from(body)
         ends = list(accumulate(lengths, initial=ACT_HEAD.size))
         if version != VERSION or ends[-1] != len(body) or max(lengths) > TEXT_BYTES_MAX:
-            raise _malformed()
+            raise _malformed_error()
         return at_ms, [body[start:end].decode() for start, end in pairwise(ends)]
     except (struct.error, UnicodeDecodeError) as error:
-        raise _malformed() from error
+        raise _malformed_error() from error
 
 
-def _bounded(text: bytes) -> bytes:
+def _truncate(text: bytes) -> bytes:
     if len(text) <= TEXT_BYTES_MAX:
         return text
     ending = b"... sha256:" + hashlib.sha256(text).hexdigest().encode()
     return text[: TEXT_BYTES_MAX - len(ending)].decode(errors="ignore").encode() + ending
 
 
-def _malformed() -> Corrupt:
+def _malformed_error() -> Corrupt:
     return Corrupt("audit.malformed", "the data is not a valid audit event")

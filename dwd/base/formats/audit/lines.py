@@ -23,7 +23,7 @@ _RECORD = '{"sequence":%d,"unix_ms":%d,' + _TEXTS + ',"stamp":"%016x","node":"%0
 
 
 def header_line(cluster: ClusterId, first: int, last: int, selection: str = "") -> str:
-    return _line(export=FORMAT, cluster=cluster, first=first, last=last, selection=selection)
+    return _format_line(export=FORMAT, cluster=cluster, first=first, last=last, selection=selection)
 
 
 def record_line(record: Record) -> str:
@@ -36,24 +36,24 @@ def record_line(record: Record) -> str:
 def root_line(root: Root) -> str:
     hashes = {name: getattr(root, name).hex() for name in ("tree", "head", "previous", "signature")}
     stamp = f"{root.stamp:016x}"
-    return _line(root=root.number, cluster=root.cluster, first=root.first, last=root.last, stamp=stamp, **hashes)
+    return _format_line(root=root.number, cluster=root.cluster, first=root.first, last=root.last, stamp=stamp, **hashes)
 
 
 def closing_line(digest: bytes, signature: bytes) -> str:
-    return _line(sha256=digest.hex(), signature=signature.hex())
+    return _format_line(sha256=digest.hex(), signature=signature.hex())
 
 
 def proof_lines(record: Record, path: Iterable[bytes], root: Root) -> str:
-    return _line(proof=FORMAT, path=b"".join(path).hex()) + record_line(record) + root_line(root)
+    return _format_line(proof=FORMAT, path=b"".join(path).hex()) + record_line(record) + root_line(root)
 
 
 def csv_line(record: Record) -> str:
-    """Returns a row as RFC 4180 has it, guarded for spreadsheets. Raises Corrupt."""
+    """Returns an RFC 4180 row, escaped against spreadsheet formula injection. Raises Corrupt."""
     unix_ms, texts = split_event(record.body)
     row = (record.sequence, format_instant(unix_ms), *texts, hex_id(record.node), record.hash.hex())
     csv.writer(line := io.StringIO(), quoting=csv.QUOTE_NONNUMERIC).writerow(row)
     return guarded_csv(line.getvalue())
 
 
-def _line(**fields: object) -> str:
+def _format_line(**fields: object) -> str:
     return json.dumps(fields, separators=(",", ":")) + "\n"

@@ -1,4 +1,4 @@
-"""The Merkle tree over the hashes of records, which are its leaves as they stand.
+"""Builds the Merkle tree of audit records, using their hashes directly as leaves.
 
 Source: RFC 9162, section 2.1.1, which is the tree of RFC 6962.
 """
@@ -39,9 +39,9 @@ class Tree:
 
 def siblings(index: int, size: int) -> list[range]:
     """Returns the leaves below each hash in the inclusion path of a leaf, from the leaf upwards."""
-    start, end, found = 0, size, []
+    start, end, ranges = 0, size, []
     while end - start > 1:
         split = start + (1 << (end - start - 1).bit_length() - 1)
-        found.append(range(split, end) if index < split else range(start, split))
+        ranges.append(range(split, end) if index < split else range(start, split))
         start, end = (start, split) if index < split else (split, end)
-    return found[::-1]
+    return ranges[::-1]

@@ -1,4 +1,4 @@
-"""A record is an act with its place in the chain.
+"""Defines audit records. A record is an audit event with its position in the hash chain.
 
     u8 version = 1 | u64 sequence | u64 stamp | u64 node | 32 bytes previous | the act      numbers are big-endian
 
@@ -21,7 +21,7 @@ from dwd.base.ids import NodeId, Stamp
 VERSION = 1
 HASH_BYTES = 32
 GENESIS = bytes(HASH_BYTES)
-"""What the first record, and the first root, name as the one before."""
+"""The previous hash of the first record and of the first root."""
 
 _LEAF_HEAD = struct.Struct(">xBQQQ32s")
 
@@ -29,14 +29,14 @@ _LEAF_HEAD = struct.Struct(">xBQQQ32s")
 @fast_dataclass
 class Record:
     sequence: int
-    """The first record has 1, and no number is left out."""
+    """Starts at 1 and has no gaps."""
     stamp: Stamp
-    """When the trail took the record. Stamps never fall, while the times of acts may."""
+    """When the audit log accepted the record. Stamps never decrease, although event times may."""
     node: NodeId
-    """The node that told the act."""
+    """The node that reported the event."""
     previous: bytes
     body: bytes
-    """The act, as `encode_act` makes it."""
+    """The event, as encoded by `encode_event`."""
     hash: bytes
     _act: AuditEvent | None = field(default=None, init=False, compare=False, repr=False)
 
@@ -59,7 +59,7 @@ def chained(sequence: int, stamp: Stamp, node: NodeId, previous: bytes, body: by
 
 
 def decode_record(encoded: bytes, digest: bytes) -> Record:
-    """Returns the record of a hash that was verified, and of the bytes that it is made of."""
+    """Decodes a record from its hashed bytes and their already verified digest."""
     _, sequence, stamp, node, previous = _LEAF_HEAD.unpack_from(encoded)
     body = encoded[_LEAF_HEAD.size :]
     return Record(sequence=sequence, stamp=stamp, node=node, previous=previous, body=body, hash=digest)

@@ -16,7 +16,7 @@ from dwd.base.ids import ClusterId, Stamp
 from dwd.base.signatures import is_signed
 
 ROOT_RECORDS_MAX = 1 << 18
-"""A busy hour has several roots, so that a proof or a sealed segment is of bounded size."""
+"""Bounds the size of a proof or an archived segment. A busy hour therefore has several roots."""
 
 ROOT_PREFIX = b"dwd audit root 1\n"
 _NUMBERS = struct.Struct(">QQQQ")
