@@ -18,7 +18,7 @@ _OPEN = (CorsRule(origins=("http*", "*"), methods=tuple(sorted(METHODS)), header
 
 
 def preflight(objects: Objects, head: RequestHead) -> Reply:
-    """OPTIONS of a bucket or object; nobody signs it. Raises InvalidArgument, PermissionDenied."""
+    """Answers an unsigned CORS preflight request. Raises InvalidArgument, PermissionDenied."""
     method = head.headers.get("access-control-request-method", "")
     if not head.headers.get("origin") or not method:
         raise InvalidArgument(
@@ -40,16 +40,16 @@ def with_cors(objects: Objects, reply: Reply, *, bucket: str, method: str, heade
     """Returns the reply with CORS headers, if the bucket allows the request's origin."""
     if "origin" not in headers or not bucket:
         return reply
-    asked = headers.get("access-control-request-method", method)
-    rules = _rules(objects, bucket)
-    allowed = allowing_headers(rules, asked, headers)
+    requested_method = headers.get("access-control-request-method", method)
+    rules = _try_load_rules(objects, bucket)
+    allowed = allowing_headers(rules, requested_method, headers)
     if allowed is not None and rules is _OPEN:
         allowed["Access-Control-Expose-Headers"] = ", ".join([*reply.headers, "Date", "x-amz-request-id"])
     return reply if allowed is None else replace(reply, headers={**allowed, **reply.headers})
 
 
-def _rules(objects: Objects, bucket: str) -> tuple[CorsRule, ...]:
-    """None where this node does not know them: the request itself was answered already."""
+def _try_load_rules(objects: Objects, bucket: str) -> tuple[CorsRule, ...]:
+    """Returns no rules if they cannot be loaded, because the request itself has already been handled."""
     try:
         return _load_rules(objects, bucket)
     except (Corrupt, Unavailable):

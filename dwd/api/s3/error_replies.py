@@ -12,12 +12,12 @@ from dwd.objects.s3protocol.xml_write import element
 
 
 def error_reply(error: DwError, target: str, record: AccessRecord) -> Reply:
-    """Also notes the error in the record."""
+    """Builds the error response, and stores the error codes in `record`."""
     answer, content_type = s3_error(error), XML_TYPE
     if record.operation == Operation.STS.value:
         answer, document = error_response(error, record.request_id)
     elif record.operation == Operation.WEBSITE.value:
-        document, content_type = _page(error, answer, record.request_id), "text/html; charset=utf-8"
+        document, content_type = _render_error_page(error, answer, record.request_id), "text/html; charset=utf-8"
     else:
         document = error_document(error, answer, resource=target.partition("?")[0], request_id=record.request_id)
     record.error, record.s3_error = error.code, answer.code
@@ -26,7 +26,7 @@ def error_reply(error: DwError, target: str, record: AccessRecord) -> Reply:
     )
 
 
-def _page(error: DwError, answer: S3Error, request_id: str) -> bytes:
+def _render_error_page(error: DwError, answer: S3Error, request_id: str) -> bytes:
     title = f"{answer.status} {answer.code}"
     content = (
         element("h1", title) + element("p", answer.message or error.message) + element("p", f"Request {request_id}")

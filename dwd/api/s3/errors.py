@@ -1,7 +1,7 @@
-"""The one table from errors to S3 codes and HTTP statuses, and the document a client gets.
+"""Maps dwd errors to S3 error codes, HTTP statuses and error documents.
 
-Look-up is by the error's own code first, then by its class. Errors from below the object API keep their text to
-themselves: a client learns what to do, not which node failed.
+An error is looked up by its code first, then by its class. Messages from below the object API are hidden, so a client
+learns what to do but not which node failed.
 
 Source: AWS "Error responses" (list of error codes).
 """
@@ -22,7 +22,7 @@ RETRY_AFTER_SECONDS = 1
 
 @frozen(kw_only=False)
 class S3Error:
-    """`message` replaces the error's own where that is not for clients."""
+    """An S3 error code and HTTP status. `message`, if set, replaces the internal error's message."""
 
     code: str
     status: int
@@ -182,13 +182,13 @@ BY_KIND: tuple[tuple[type[DwError], S3Error], ...] = (
 
 
 def s3_error(error: DwError) -> S3Error:
-    """The S3 code and status for `error`; InternalError for what no client can act on."""
-    found = BY_CODE.get(error.code)
-    if found is not None:
-        return found
+    """Returns the S3 code and status for `error`, falling back to InternalError."""
+    mapped = BY_CODE.get(error.code)
+    if mapped is not None:
+        return mapped
     if is_fixed_limit(error):
         return S3Error("InvalidRequest", 400)
-    # Clients show only the message, and it has to name the control and the way out.
+    # Clients show only the message, and it has to name the control and the remedy.
     if isinstance(error, errors.PermissionDenied) and error.code.startswith((REFUSAL, "classification.", "crypto.")):
         return S3Error("AccessDenied", 403, f"{error.message}; {error.hint}")
     for kind, answer in BY_KIND:
@@ -198,11 +198,11 @@ def s3_error(error: DwError) -> S3Error:
 
 
 def error_document(error: DwError, answer: S3Error, *, resource: str, request_id: str) -> bytes:
-    """The Error document. Fields of errors that speak to clients become elements: max_size_allowed, MaxSizeAllowed."""
+    """Renders the Error document. For errors in BY_CODE, each field becomes an element with a CamelCase name."""
     content = [element("Code", answer.code), element("Message", answer.message or error.message)]
     if error.code in BY_CODE:
         content += [
-            element(_FIELD_NAMES.get(name) or _camel(name), value)
+            element(_FIELD_NAMES.get(name) or _to_camel_case(name), value)
             for name, value in error.fields.items()
             if not isinstance(value, float) and name not in _IN_HEADERS
         ]
@@ -212,7 +212,7 @@ def error_document(error: DwError, answer: S3Error, *, resource: str, request_id
 
 
 def error_headers(error: DwError, answer: S3Error) -> dict[str, str]:
-    """What the status wants besides the document."""
+    """Returns the headers that accompany the error, such as Retry-After or Content-Range."""
     if answer.status == 503:
         return {"Retry-After": str(error.fields.get("retry_after_seconds", RETRY_AFTER_SECONDS))}
     if answer.status == 307:
@@ -230,5 +230,5 @@ _IN_HEADERS = frozenset({"location", "marker", "retry_after_seconds", "version"}
 _FIELD_NAMES = {"bucket": "BucketName", "size": "ActualObjectSize"}
 
 
-def _camel(name: str) -> str:
+def _to_camel_case(name: str) -> str:
     return "".join(part.capitalize() for part in name.split("_"))

@@ -1,4 +1,4 @@
-"""What a handler gets and gives, free of any HTTP library."""
+"""The request and reply types of S3 handlers, independent of any HTTP library."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ class Exchange:
     operation: Operation
     identity: Identity
     authenticator: Authenticator
-    """For what a body says of who sent it."""
+    """Authenticates requests whose signature is in the body or depends on it."""
     source: BodySource
     objects: Objects
     clock: Clock
@@ -62,23 +62,25 @@ class Exchange:
 
     @property
     def access(self) -> AccessControl:
-        """Who may use buckets and objects."""
+        """The API for policies, ACLs and other access settings."""
         return self.objects.access
 
     def part(self, effect: Effect, bucket: str, key: str, version: str) -> AbstractAsyncContextManager[None]:
-        """Has the work inside checked and recorded as the access to one more object."""
+        """Returns a context in which the middleware checks and audits access to one additional object."""
         return self.middleware.passing(self.request.part(effect, bucket, key, version))
 
     def body(self, *, own_checksum: bool = True) -> UploadBody:
-        """The body, to be read at most once; x-amz-checksum-* is of these bytes unless `own_checksum` says otherwise.
-        Raises InvalidArgument when its head already cannot hold.
+        """Returns the request body, which can be read only once.
+
+        With `own_checksum=False`, x-amz-checksum-* is not checked against it. Raises InvalidArgument for invalid
+        payload headers.
         """
         return self.body_from(
             self.source, plan_payload(self.head.headers, self.identity.payload, own_checksum=own_checksum)
         )
 
     def body_from(self, source: BodySource, plan: PayloadPlan) -> UploadBody:
-        """What `source` brings, held to `plan` and to the limits of every body."""
+        """Wraps `source` in a body that enforces `plan` and the server's limits."""
         return UploadBody(
             source,
             plan,
@@ -92,12 +94,12 @@ class Exchange:
     async def document(
         self, read: Callable[[bytes], Work[Document]], bytes_max: int, *, own_checksum: bool = True
     ) -> Document:
-        """What `read` makes of the body. Raises what it raises, and what `body` and UploadBody.read_all raise."""
+        """Reads the whole body and parses it with `read`. Raises the errors of `body`, `read_all` and `read`."""
         data = await self.body(own_checksum=own_checksum).read_all(bytes_max)
         return await in_turns(read(data))
 
     async def look(self, action: Action) -> ObjectInfo:
-        """The object, or the version of it, that the request names, if the caller may do that to it."""
+        """Authorizes `action` and returns the metadata of the requested object or version."""
         head = self.head
         return await self.objects.head(
             self.caller,
@@ -109,11 +111,11 @@ class Exchange:
         )
 
     async def kept_document(self, kind: str) -> bytes:
-        """The bucket's document of that kind; empty where there is none."""
+        """Reads the bucket's configuration document of that kind, or b"" if there is none."""
         return await self.objects.document(self.caller, self.head.bucket, kind, deadline=self.deadline())
 
     async def keep_document(self, kind: str, document: bytes) -> None:
-        """Keep it with the bucket; empty: remove it."""
+        """Stores a configuration document for the bucket. An empty one deletes it."""
         await self.objects.set_document(self.caller, self.head.bucket, kind, document, deadline=self.deadline())
 
     @property
@@ -123,7 +125,7 @@ class Exchange:
 
     @property
     def secure(self) -> bool:
-        """Whether a client may send a key of its own. A listener with TLS may take plain connections too."""
+        """Whether this connection may carry an SSE-C key. A listener with TLS may take plain connections too."""
         return self.has_tls or self.options.customer_keys_over_http
 
     def url_of(self, key: str) -> str:
@@ -131,24 +133,25 @@ class Exchange:
         return object_url(self.head.headers, self.head.bucket, key, domains=self.options.domains, tls=self.has_tls)
 
     def deadline(self, transfer_bytes: int = 0) -> float:
-        """When an operation that moves so many bytes must be done, on the monotonic clock."""
+        """Returns the monotonic deadline for an operation that transfers `transfer_bytes`."""
         return self.clock.monotonic() + self.options.transfer_seconds(transfer_bytes)
 
 
 @fast_dataclass
 class Reply:
-    """`stream` carries exactly `length` bytes, where that is known before; without it `body` is all there is. A HEAD
-    names a length, sends none.
+    """An HTTP response, whose content is `stream` if that is set, and otherwise `body`.
+
+    A stream carries exactly `length` bytes, if that is known. A HEAD response has a length but no content.
     """
 
     status: int = 200
     reason: str = ""
-    """Stands in the status line instead of the usual phrase."""
+    """Replaces the standard reason phrase in the status line."""
     headers: Mapping[str, str] = field(default_factory=dict)
     body: Buffer = b""
     stream: AsyncGenerator[Buffer | list[Buffer], None] | None = None
     ahead: list[Buffer] = field(default_factory=list)
-    """What was taken from `stream` already. This list and those of the stream are emptied when they are sent."""
+    """Buffers prefetched from `stream`. This list and those of the stream are emptied when they are sent."""
     length: int | None = None
     object_bytes: int | None = None
     touched: Sequence[Touched] = ()

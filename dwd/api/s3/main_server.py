@@ -1,4 +1,4 @@
-"""What an S3 server leaves to other servers: to the one in its daemon, and to those of other regions."""
+"""Interfaces for forwarding S3 requests to the daemon's main server or to another region."""
 
 from __future__ import annotations
 
@@ -14,32 +14,32 @@ from dwd.net.middleware.request import Request
 
 
 class MainServer(Protocol):
-    """The server that can do everything, and counts the requests of each caller for the whole node."""
+    """The daemon's S3 server. It supports every operation and enforces rate limits for the whole node."""
 
     def is_needed(self, head: RequestHead, operation: Operation) -> bool:
-        """Returns whether the request has to be carried out there. It is asked before anything is authenticated."""
+        """Returns whether the main server must handle the request. This is called before authentication."""
         ...
 
     def suspects(self, request: Request) -> bool:
-        """Returns whether its checks want to see this caller. It is asked once the caller is authenticated."""
+        """Returns whether the main server's checks must see this caller. This is called after authentication."""
         ...
 
     async def carry_out(self, target: str, headers: dict[str, str], body: BodySource, record: AccessRecord) -> Reply:
-        """Calls `S3Server.carry_out` there. Raises Unavailable, OutcomeUnknown."""
+        """Calls `S3Server.carry_out` on the main server. Raises Unavailable, OutcomeUnknown."""
         ...
 
     async def keep_rate(self, caller: str) -> None:
-        """Calls `S3Server.keep_rate` there."""
+        """Enforces the caller's rate limit through `S3Server.keep_rate` on the main server."""
         ...
 
 
 class OtherRegions(Protocol):
-    """A multipart upload goes on through any region, and is carried out by the one in which it began."""
+    """Forwards multipart upload requests to the region in which the upload began."""
 
     def home_of(self, head: RequestHead) -> Region | None:
         """Returns the other region that has to carry the request out, if any."""
         ...
 
     async def forward(self, home: Region, head: RequestHead, body: BodySource, record: AccessRecord) -> Reply:
-        """Calls `S3Server.carry_out` there. Raises Unavailable, OutcomeUnknown, and as `BodySource.read` does."""
+        """Calls `S3Server.carry_out` in `home`. Raises Unavailable, OutcomeUnknown, and as `BodySource.read` does."""
         ...

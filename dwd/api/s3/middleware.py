@@ -13,7 +13,7 @@ from dwd.net.middleware.chain import BROKEN_OFF, Middleware
 from dwd.net.middleware.current import WRITING, serving
 from dwd.net.middleware.request import Effect, Interface, Request
 
-_NAMED = {
+_OPERATIONS_BY_EFFECT = {
     Effect.LOOK: (
         Operation.DELETE_OBJECTS,
         Operation.PREFLIGHT,
@@ -54,7 +54,7 @@ _NAMED = {
 }
 EFFECTS: Mapping[Operation, Effect] = {
     **{operation: Effect.LOOK if operation.value.startswith("Get") else Effect.POLICY for operation in Operation},
-    **{operation: effect for effect, operations in _NAMED.items() for operation in operations},
+    **{operation: effect for effect, operations in _OPERATIONS_BY_EFFECT.items() for operation in operations},
 }
 """Each key of DeleteObjects is a separate request. Unlisted operations other than Get* are audited by default."""
 _S3, _LIST, _READ, _POLICY = Interface.S3, Effect.LIST, Effect.READ, Effect.POLICY
@@ -79,9 +79,12 @@ def request_of(head: RequestHead, operation: Operation, record: AccessRecord) ->
 
 
 async def run_request(middleware: Middleware, request: Request, work: Awaitable[Reply]) -> Reply:
-    """Releases and finishes a request around `work`, which screens and admits it. Raises what these raise."""
+    """Awaits `work`, then runs the middleware's `release` and `finish` stages.
+
+    `work` itself must run `screen` and `admit`. Errors from the work and the middleware propagate.
+    """
     reply: Reply | None = None
-    outer = None if request.effect is _READ else WRITING.set(request)
+    context_token = None if request.effect is _READ else WRITING.set(request)
     try:
         try:
             if request.effect is _POLICY:
@@ -106,11 +109,11 @@ async def run_request(middleware: Middleware, request: Request, work: Awaitable[
             request.code = BROKEN_OFF
         if reply is not None and reply.stream is not None:
             await reply.stream.aclose()
-        if (instead := middleware.masked(request)) is not None:
-            raise instead from None
+        if (masked_error := middleware.masked(request)) is not None:
+            raise masked_error from None
         raise
     finally:
-        if outer is not None:
-            WRITING.reset(outer)
+        if context_token is not None:
+            WRITING.reset(context_token)
         middleware.finish(request)
     return reply

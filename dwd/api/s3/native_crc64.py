@@ -1,4 +1,4 @@
-"""CRC-64/NVME of ISA-L, which pyeclib brings along for the block store: memory speed, and without the GIL."""
+"""Computes CRC-64/NVME at memory speed and without the GIL, using the ISA-L library that pyeclib ships."""
 
 from __future__ import annotations
 
@@ -12,13 +12,13 @@ from dwd.runtime.isal_library import load_isal
 
 
 def install() -> bool:
-    """Make the core compute by ISA-L; False where there is none, and the core goes on by its table."""
+    """Switches CRC-64 to ISA-L. Returns False if that is unavailable, leaving the table-based code in use."""
     update = native_update()
     return update is not None and crc64.install(update)
 
 
 def native_update() -> Update | None:
-    """The update on ISA-L, or None where no library offers it or it gives wrong values."""
+    """Returns ISA-L's update function, or None if it is missing or fails a self-test."""
     if (library := load_isal("crc64_rocksoft_refl")) is None:
         return None
     function = library.crc64_rocksoft_refl

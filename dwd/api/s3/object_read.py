@@ -2,7 +2,7 @@
 
 The first piece is fetched before the headers are sent, so unreadable data causes an error, not a truncated response.
 Small objects are sent in one piece.
-Source: RFC 9110 section 13.2.2 (conditions go before the range), 13.1.5 (If-Range).
+Source: RFC 9110 section 13.2.2 (conditions take precedence over the range), 13.1.5 (If-Range).
 """
 
 from __future__ import annotations
@@ -62,19 +62,19 @@ async def apply_if_range(request: ReadRequest, selection: Selection) -> Selectio
     """Drops the range if If-Range does not match, so that a client never combines ranges of different versions."""
     if selection.wanted is None or not selection.if_range:
         return selection
-    info = await _look(request, selection)
-    return selection if _if_range_holds(selection.if_range, info) else replace(selection, wanted=None)
+    info = await _head_object(request, selection)
+    return selection if _matches_if_range(selection.if_range, info) else replace(selection, wanted=None)
 
 
 async def open_object(request: ReadRequest, selection: Selection, conditions: ReadConditions) -> ObjectReader | Reply:
     """Returns a reader for the selection, or a 304 reply if the object is not modified."""
-    wanted = selection.wanted
+    byte_range = selection.wanted
     try:
         reader = await request.objects.open(
             request.caller,
             request.head.bucket,
             request.head.key,
-            wanted=wanted,
+            wanted=byte_range,
             part_number=selection.part,
             customer_key=selection.customer_key,
             version=selection.version,
@@ -83,14 +83,14 @@ async def open_object(request: ReadRequest, selection: Selection, conditions: Re
     except InvalidArgument:
         if conditions is UNCONDITIONAL:
             raise
-        # A condition that fails goes before a range that cannot be satisfied.
-        info = await _look(request, selection)
+        # A condition that fails takes precedence over a range that cannot be satisfied.
+        info = await _head_object(request, selection)
         if conditions.judge(info) is ReadResult.NOT_MODIFIED:
             return not_modified(info)
         raise
     if conditions is not UNCONDITIONAL and conditions.judge(reader.info) is ReadResult.NOT_MODIFIED:
         return not_modified(reader.info)
-    if wanted is not None and selection.if_range and not _if_range_holds(selection.if_range, reader.info):
+    if byte_range is not None and selection.if_range and not _matches_if_range(selection.if_range, reader.info):
         raise Unavailable("gateway.object_changed", "The object changed while it was being opened.")
     return reader
 
@@ -113,13 +113,13 @@ async def content_reply(reader: ObjectReader, status: int, headers: Mapping[str,
     spans = reader.spans()
     first = await anext(spans, None)
     if first is None:
-        raise _short()
+        raise _short_read_error()
     return Reply(
         status=status, headers=headers, object_bytes=reader.info.size, ahead=first, stream=spans, length=length
     )
 
 
-async def _look(request: ReadRequest, selection: Selection) -> ObjectInfo:
+async def _head_object(request: ReadRequest, selection: Selection) -> ObjectInfo:
     return await request.objects.head(
         request.caller,
         request.head.bucket,
@@ -134,16 +134,16 @@ async def _read_small(reader: ObjectReader, length: int) -> Buffer:
     pieces = [piece async for span in reader.spans() for piece in span] if length else []
     data = pieces[0] if len(pieces) == 1 else b"".join(pieces)
     if len(data) != length:
-        raise _short()
+        raise _short_read_error()
     return data
 
 
-def _short() -> Unavailable:
+def _short_read_error() -> Unavailable:
     return Unavailable("gateway.short_read", "The object data is shorter than its recorded size.")
 
 
-def _if_range_holds(text: str, info: ObjectInfo) -> bool:
-    """A weak tag never matches; a date must be exactly the Last-Modified."""
+def _matches_if_range(text: str, info: ObjectInfo) -> bool:
+    """Evaluates If-Range. A weak ETag never matches, and a date must equal Last-Modified exactly."""
     if text.startswith('"'):
         return text.strip('"') == info.etag
     return text == http_date(info.modified_unix_ms // 1_000)

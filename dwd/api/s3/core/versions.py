@@ -1,4 +1,4 @@
-"""Versions in requests and answers: their headers, listings of them, and whether a bucket keeps them.
+"""Parses and renders version headers, version listings and a bucket's versioning configuration.
 
 Source: AWS ListObjectVersions, PutBucketVersioning, GetBucketVersioning.
 """
@@ -24,12 +24,12 @@ _STATUS = {Versioning.ENABLED: "Enabled", Versioning.SUSPENDED: "Suspended"}
 
 
 def version_headers(version: str) -> dict[str, str]:
-    """None where the bucket never kept versions."""
+    """Returns the x-amz-version-id header, or no headers for an unversioned bucket."""
     return {"x-amz-version-id": version} if version else {}
 
 
 def written_headers(version: str) -> dict[str, str]:
-    """Of an object that was written just now; nothing tells of the version called "null"."""
+    """Returns the version header for a write's response, omitting it for the "null" version."""
     return {} if version == "null" else version_headers(version)
 
 
@@ -38,12 +38,12 @@ def deletion_headers(version: str, *, marker: bool) -> dict[str, str]:
 
 
 def bypasses_governance(headers: Mapping[str, str]) -> bool:
-    """Whether a request asks to pass locks in governance."""
+    """Returns whether the request asks to bypass governance-mode retention."""
     return headers.get("x-amz-bypass-governance-retention", "").lower() == "true"
 
 
 def versioning_document(versioning: Versioning) -> bytes:
-    """VersioningConfiguration; empty of a bucket that never kept versions."""
+    """Renders a VersioningConfiguration, which is empty if versioning was never enabled."""
     status = _STATUS.get(versioning)
     return document("VersioningConfiguration", *([] if status is None else [element("Status", status)]))
 
@@ -67,7 +67,7 @@ def read_versioning(data: bytes) -> Work[Versioning]:
 
 @frozen
 class VersionsQuery:
-    """A listing as asked for: `wanted` for the store, the rest to be repeated to the client."""
+    """A parsed ListObjectVersions query. `wanted` is the request for the store."""
 
     wanted: VersionRequest
     url_encoded: bool
@@ -103,47 +103,49 @@ def versions_document(
     restores: bool = False,
     metadata: Mapping[tuple[str, str], str] | None = None,
 ) -> Work[bytes]:
-    """ListVersionsResult; `user` owns the bucket. `restores` adds the RestoreStatus of archives.
+    """Renders a ListVersionsResult. `user` owns the bucket. `restores` adds the RestoreStatus of archives.
 
     `metadata` holds further elements, by key and version.
     """
-    wanted = query.wanted
-    text = name_writer(url_encoded=query.url_encoded)
+    request = query.wanted
+    escape_name = name_writer(url_encoded=query.url_encoded)
     content = [
-        element("Name", wanted.bucket),
-        f"<Prefix>{text(wanted.prefix)}</Prefix>",
-        f"<KeyMarker>{text(wanted.after_key)}</KeyMarker>",
-        element("VersionIdMarker", wanted.after_version),
-        element("MaxKeys", wanted.limit),
+        element("Name", request.bucket),
+        f"<Prefix>{escape_name(request.prefix)}</Prefix>",
+        f"<KeyMarker>{escape_name(request.after_key)}</KeyMarker>",
+        element("VersionIdMarker", request.after_version),
+        element("MaxKeys", request.limit),
         element("IsTruncated", page.truncated),
     ]
-    if wanted.delimiter:
-        content.append(f"<Delimiter>{text(wanted.delimiter)}</Delimiter>")
+    if request.delimiter:
+        content.append(f"<Delimiter>{escape_name(request.delimiter)}</Delimiter>")
     if query.url_encoded:
         content.append("<EncodingType>url</EncodingType>")
     if page.truncated:
         content += [
-            f"<NextKeyMarker>{text(page.next_key)}</NextKeyMarker>",
+            f"<NextKeyMarker>{escape_name(page.next_key)}</NextKeyMarker>",
             element("NextVersionIdMarker", page.next_version),
         ]
-    owned, extra = owner(user), metadata or {}
+    owner_xml, extra = owner(user), metadata or {}
     content += yield from rows(
-        _version(one, text, owned + extra.get((one.object.key, one.object.version), ""), restores=restores)
-        for one in page.versions
+        _render_version(
+            entry, escape_name, owner_xml + extra.get((entry.object.key, entry.object.version), ""), restores=restores
+        )
+        for entry in page.versions
     )
-    content += yield from rows(prefixes(page.prefixes, text))
+    content += yield from rows(prefixes(page.prefixes, escape_name))
     return document("ListVersionsResult", *content)
 
 
-def _version(one: VersionInfo, text: Callable[[str], str], owned: str, *, restores: bool) -> str:
-    info = one.object
+def _render_version(entry: VersionInfo, escape_name: Callable[[str], str], extra_xml: str, *, restores: bool) -> str:
+    info = entry.object
     shared = (
-        f"<Key>{text(info.key)}</Key>{element('VersionId', info.version or 'null')}"
-        f"{element('IsLatest', one.latest)}<LastModified>{iso_date(info.modified_unix_ms)}</LastModified>"
+        f"<Key>{escape_name(info.key)}</Key>{element('VersionId', info.version or 'null')}"
+        f"{element('IsLatest', entry.latest)}<LastModified>{iso_date(info.modified_unix_ms)}</LastModified>"
     )
-    if one.marker:
-        return f"<DeleteMarker>{shared}{owned}</DeleteMarker>"
+    if entry.marker:
+        return f"<DeleteMarker>{shared}{extra_xml}</DeleteMarker>"
     return (
-        f"<Version>{shared}{etag_element(info.etag)}<Size>{info.size}</Size>{owned}"
+        f"<Version>{shared}{etag_element(info.etag)}<Size>{info.size}</Size>{extra_xml}"
         f"{class_element(info.headers.storage_class)}{restore_element(info.headers) if restores else ''}</Version>"
     )

@@ -20,7 +20,7 @@ _ADMIN = ("/minio/admin/", "/minio/kms/", "/minio/v2/metrics/", "/minio/metrics/
 
 
 def is_minio_endpoint(method: str, target: str, headers: Mapping[str, str], options: GatewayOptions) -> bool:
-    """Raises InvalidArgument s3.invalid_uri."""
+    """Returns whether this is a MinIO health probe or admin call. Raises InvalidArgument s3.invalid_uri."""
     if not target.startswith("/minio/"):
         return False
     head = parse_head(method, target, headers, tuple(filter(None, (*options.domains, options.website_domain))))
@@ -35,7 +35,7 @@ def is_minio_endpoint(method: str, target: str, headers: Mapping[str, str], opti
 
 
 def answer_endpoint(target: str, health: Health) -> Reply:
-    """A probe's answer names no reasons, because the S3 port may be public."""
+    """Answers a probe or rejects an admin call. Probes get no details, because the S3 port may be public."""
     head = parse_head("GET", target, {})
     if head.raw_path not in _PROBES:
         return _refuse("This server is dwd, which does not have MinIO's admin API. Use dwctl; see `dwctl --help`")

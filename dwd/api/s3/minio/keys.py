@@ -20,7 +20,10 @@ _SLASHES = re.compile("/+")
 
 
 def resolve_key(objects: Objects, bucket: str, key: str) -> str:
-    """A key of only slashes stays as it is, because an empty key would address the bucket."""
+    """Drops a leading slash and collapses repeated ones, if the bucket is MinIO-compatible.
+
+    Only keys that start with a slash change. A key of only slashes stays, because "" would address the bucket.
+    """
     if not key.startswith("/") or not objects.is_minio_compatible(bucket):
         return key
     return _SLASHES.sub("/", key)[1:] or key

@@ -55,7 +55,7 @@ async def read_metadata(
 
 
 def _write_metadata(headers: ObjectHeaders) -> str:
-    """Leaves out names that XML does not allow for elements, which would make the whole listing unreadable."""
+    """Renders UserMetadata. Invalid XML element names are skipped, since they would break the whole listing."""
     user = {"X-Amz-Meta-" + "-".join(map(str.capitalize, name.split("-"))): text for name, text in headers.user.items()}
     fields = {"content-type": headers.content_type, **headers.system, **user}
     content = "".join(element(name, text) for name, text in fields.items() if _ELEMENT_NAME.fullmatch(name))

@@ -25,19 +25,19 @@ _ADVICE = {
 
 
 def check_options(head: RequestHead, operation: Operation) -> None:
-    """Raises InvalidArgument s3.not_implemented."""
+    """Raises InvalidArgument s3.not_implemented if the request has an unsupported MinIO option."""
     check_fields(head.headers, operation)
     if "lambdaArn" in head.query:
-        raise _unsupported("lambdaArn")
+        raise _unsupported_error("lambdaArn")
     if "versionId" in head.query and operation in _CREATIONS:
-        raise _unsupported("versionId")
+        raise _unsupported_error("versionId")
 
 
 def check_fields(fields: Mapping[str, str], operation: Operation) -> None:
     """Checks headers, or the fields of an upload form. Raises InvalidArgument s3.not_implemented."""
     for name in fields:
         if name.startswith(_PREFIXES) and _changes_result(name, fields[name].lower(), operation):
-            raise _unsupported(name)
+            raise _unsupported_error(name)
 
 
 def _changes_result(name: str, value: str, operation: Operation) -> bool:
@@ -50,6 +50,6 @@ def _changes_result(name: str, value: str, operation: Operation) -> bool:
     return value != "false" or name.startswith("x-minio-meta-")
 
 
-def _unsupported(option: str) -> InvalidArgument:
+def _unsupported_error(option: str) -> InvalidArgument:
     advice = _ADVICE.get(option, "Send the request without it.")
     return InvalidArgument("s3.not_implemented", f"MinIO's option {option[:128]} is not supported. {advice}")

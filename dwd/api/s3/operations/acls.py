@@ -11,8 +11,8 @@ from dwd.runtime.turns import in_turns
 
 async def handle_get_bucket(exchange: Exchange) -> Reply:
     """GET /bucket?acl: GetBucketAcl. Source: AWS GetBucketAcl."""
-    found = await exchange.access.bucket_acl(exchange.caller, exchange.head.bucket, deadline=exchange.deadline())
-    return xml_reply(acl_document(found.owner, found.acl))
+    owned_acl = await exchange.access.bucket_acl(exchange.caller, exchange.head.bucket, deadline=exchange.deadline())
+    return xml_reply(acl_document(owned_acl.owner, owned_acl.acl))
 
 
 async def handle_put_bucket(exchange: Exchange) -> Reply:
@@ -25,10 +25,10 @@ async def handle_put_bucket(exchange: Exchange) -> Reply:
 async def handle_get_object(exchange: Exchange) -> Reply:
     """GET /bucket/key?acl: GetObjectAcl. Source: AWS GetObjectAcl."""
     head = exchange.head
-    found = await exchange.access.object_acl(
+    owned_acl = await exchange.access.object_acl(
         exchange.caller, head.bucket, head.key, version=head.query.get("versionId", ""), deadline=exchange.deadline()
     )
-    return xml_reply(acl_document(found.owner, found.acl))
+    return xml_reply(acl_document(owned_acl.owner, owned_acl.acl))
 
 
 async def handle_put_object(exchange: Exchange) -> Reply:

@@ -16,7 +16,7 @@ from dwd.objects.access.policy_errors import POLICY_BYTES_MAX
 
 
 async def handle_get_policy(exchange: Exchange) -> Reply:
-    """GET /bucket?policy: GetBucketPolicy, as it was given. Source: AWS GetBucketPolicy."""
+    """Handles GetBucketPolicy, returning the policy exactly as it was uploaded."""
     document = await exchange.access.policy(exchange.caller, exchange.head.bucket, deadline=exchange.deadline())
     return Reply(headers={"Content-Type": "application/json"}, body=document)
 
@@ -50,14 +50,14 @@ async def handle_delete_policy(exchange: Exchange) -> Reply:
 
 async def handle_get_ownership(exchange: Exchange) -> Reply:
     """GET /bucket?ownershipControls: GetBucketOwnershipControls. Source: AWS GetBucketOwnershipControls."""
-    found = await exchange.access.ownership(exchange.caller, exchange.head.bucket, deadline=exchange.deadline())
-    return xml_reply(ownership_document(found))
+    ownership = await exchange.access.ownership(exchange.caller, exchange.head.bucket, deadline=exchange.deadline())
+    return xml_reply(ownership_document(ownership))
 
 
 async def handle_put_ownership(exchange: Exchange) -> Reply:
     """PUT /bucket?ownershipControls: PutBucketOwnershipControls. Source: AWS PutBucketOwnershipControls."""
-    wanted = await exchange.document(read_ownership, DOCUMENT_BYTES_MAX)
-    await exchange.access.set_ownership(exchange.caller, exchange.head.bucket, wanted, deadline=exchange.deadline())
+    ownership = await exchange.document(read_ownership, DOCUMENT_BYTES_MAX)
+    await exchange.access.set_ownership(exchange.caller, exchange.head.bucket, ownership, deadline=exchange.deadline())
     return Reply()
 
 
@@ -69,17 +69,17 @@ async def handle_delete_ownership(exchange: Exchange) -> Reply:
 
 async def handle_get_block(exchange: Exchange) -> Reply:
     """GET /bucket?publicAccessBlock: GetPublicAccessBlock. Source: AWS GetPublicAccessBlock."""
-    found = await exchange.access.public_access_block(
+    block = await exchange.access.public_access_block(
         exchange.caller, exchange.head.bucket, deadline=exchange.deadline()
     )
-    return xml_reply(public_access_block_document(found))
+    return xml_reply(public_access_block_document(block))
 
 
 async def handle_put_block(exchange: Exchange) -> Reply:
     """PUT /bucket?publicAccessBlock: PutPublicAccessBlock. Source: AWS PutPublicAccessBlock."""
-    wanted = await exchange.document(read_public_access_block, DOCUMENT_BYTES_MAX)
+    block = await exchange.document(read_public_access_block, DOCUMENT_BYTES_MAX)
     await exchange.access.set_public_access_block(
-        exchange.caller, exchange.head.bucket, wanted, deadline=exchange.deadline()
+        exchange.caller, exchange.head.bucket, block, deadline=exchange.deadline()
     )
     return Reply()
 

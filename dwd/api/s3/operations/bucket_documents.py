@@ -31,26 +31,26 @@ async def handle_get_cors(exchange: Exchange) -> Reply:
 
 
 async def handle_put_cors(exchange: Exchange) -> Reply:
-    """PutBucketCors."""
+    """Handles PutBucketCors."""
     rules = await exchange.document(cors.read_rules, CORS_BYTES_MAX)
     await exchange.keep_document(cross_origin.KIND, cors.encode_rules(rules))
     return Reply()
 
 
 async def handle_delete_cors(exchange: Exchange) -> Reply:
-    """DeleteBucketCors."""
+    """Handles DeleteBucketCors."""
     await exchange.keep_document(cross_origin.KIND, b"")
     return Reply(status=204)
 
 
 async def handle_get_lifecycle(exchange: Exchange) -> Reply:
     """GET /bucket?lifecycle: GetBucketLifecycleConfiguration."""
-    kept = await exchange.kept_document(LIFECYCLE)
-    if not kept:
+    encoded = await exchange.kept_document(LIFECYCLE)
+    if not encoded:
         raise NotFound("s3.no_lifecycle", "The lifecycle configuration does not exist", bucket=exchange.head.bucket)
-    rules = decode_rules(kept)
-    small = rules.small_objects.value
-    headers = {SMALL_OBJECTS: small} if small else {}
+    rules = decode_rules(encoded)
+    small_objects = rules.small_objects.value
+    headers = {SMALL_OBJECTS: small_objects} if small_objects else {}
     if exchange.head.query.get("withUpdatedAt") == "true":
         unix_ms = await exchange.objects.read_document_time(
             exchange.head.bucket, LIFECYCLE, deadline=exchange.deadline()
@@ -73,14 +73,14 @@ async def handle_delete_lifecycle(exchange: Exchange) -> Reply:
 
 
 async def handle_get_logging(exchange: Exchange) -> Reply:
-    """GetBucketLogging; empty where nothing is logged."""
+    """Handles GetBucketLogging. The document is empty if logging is off."""
     return xml_reply(
         access_lines.target_document(access_lines.decode_target(await exchange.kept_document(access_lines.KIND)))
     )
 
 
 async def handle_put_logging(exchange: Exchange) -> Reply:
-    """PutBucketLogging. The caller must be allowed to see the bucket that the log goes to."""
+    """Handles PutBucketLogging. The caller must be allowed to see the bucket that the log goes to."""
     target = await exchange.document(access_lines.read_target, LOGGING_BYTES_MAX)
     if target is not None:
         await exchange.objects.bucket(exchange.caller, target.bucket, deadline=exchange.deadline())
@@ -93,20 +93,20 @@ async def handle_put_logging(exchange: Exchange) -> Reply:
 
 async def handle_get_tagging(exchange: Exchange) -> Reply:
     """GET /bucket?tagging: GetBucketTagging."""
-    kept = await exchange.kept_document(TAGGING)
-    if not kept:
+    encoded = await exchange.kept_document(TAGGING)
+    if not encoded:
         raise NotFound("s3.no_tags", "The TagSet does not exist", bucket=exchange.head.bucket)
-    return xml_reply(tags_document(decode_tags(kept)))
+    return xml_reply(tags_document(decode_tags(encoded)))
 
 
 async def handle_put_tagging(exchange: Exchange) -> Reply:
-    """PutBucketTagging."""
+    """Handles PutBucketTagging."""
     tags = await exchange.document(partial(read_tags, tags_max=BUCKET_TAGS_MAX), TAGGING_BYTES_MAX)
     await exchange.keep_document(TAGGING, encode_tags(tags))
     return Reply(status=204)
 
 
 async def handle_delete_tagging(exchange: Exchange) -> Reply:
-    """DeleteBucketTagging."""
+    """Handles DeleteBucketTagging."""
     await exchange.keep_document(TAGGING, b"")
     return Reply(status=204)

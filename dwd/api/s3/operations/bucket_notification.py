@@ -11,12 +11,12 @@ DOCUMENT_BYTES_MAX = 128 * KIB
 
 
 async def handle_get(exchange: Exchange) -> Reply:
-    """GetBucketNotificationConfiguration; empty where nobody is told."""
+    """Handles GetBucketNotificationConfiguration. The document is empty if there are no rules."""
     return xml_reply(rules_document(decode_rules(await exchange.kept_document(KIND))))
 
 
 async def handle_put(exchange: Exchange) -> Reply:
-    """PutBucketNotificationConfiguration."""
+    """Handles PutBucketNotificationConfiguration."""
     rules = await exchange.document(read_rules, DOCUMENT_BYTES_MAX)
     await exchange.keep_document(KIND, encode_rules(rules))
     return Reply()

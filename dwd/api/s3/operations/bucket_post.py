@@ -1,4 +1,4 @@
-"""POST /bucket: PostObject, the upload form of a browser. Its fields say what headers say elsewhere.
+"""Handles PostObject, the browser form upload. Form fields take the place of a PUT's headers.
 
 Source: AWS "POST Object".
 """
@@ -43,24 +43,24 @@ _HEADERS = (
     "expires",
     "x-amz-",
 )
-_OF_SENDER = ("referer", "user-agent", EXPECTED_OWNER)
-"""Headers of the request itself that count, whatever the form says."""
+_REQUEST_HEADERS = ("referer", "user-agent", EXPECTED_OWNER)
+"""Headers that are taken from the HTTP request and override form fields."""
 _STATUSES = {"200": 200, "201": 201}
 
 
 class FormFile:
-    """A BodySource, once `read_form` has returned."""
+    """The file in an upload form. It serves as a BodySource once `read_form` has returned."""
 
     ready = False
 
     def __init__(self, source: BodySource, boundary: bytes) -> None:
-        """`source` brings the whole form."""
+        """`source` supplies the whole form."""
         self._source = source
         self._reader = FormReader(boundary)
         self._first = b""
-        self._taken = 0
+        self._bytes_read = 0
         self.allowed: SizeRange | None = None
-        """What `read` holds the file to."""
+        """The file size range that `read` enforces."""
 
     async def read_form(self, seconds: float | None = None) -> Form:
         """Returns everything before the file, within `seconds` if given. Raises InvalidArgument."""
@@ -73,15 +73,15 @@ class FormFile:
         return self._reader.form
 
     async def read(self) -> bytes:
-        """See BodySource. Raises InvalidArgument also where the file is shorter or longer than allowed."""
+        """Returns the file's next bytes. Raises like BodySource, or InvalidArgument if the size is out of range."""
         piece, self._first = self._first, b""
         while not piece and not self._reader.ended:
             data = await self._source.read()
             if not data:
                 raise InvalidArgument("s3.incomplete_body", "The form ended before its closing boundary.")
             piece = self._reader.feed(data)
-        self._taken += len(piece)
-        if self.allowed is not None and self._taken > self.allowed.most:
+        self._bytes_read += len(piece)
+        if self.allowed is not None and self._bytes_read > self.allowed.most:
             raise InvalidArgument(
                 "s3.entity_too_large",
                 "Your proposed upload exceeds the maximum allowed size",
@@ -92,13 +92,13 @@ class FormFile:
         return piece
 
     async def _end(self, allowed: SizeRange | None) -> None:
-        if allowed is not None and self._taken < allowed.least:
+        if allowed is not None and self._bytes_read < allowed.least:
             raise InvalidArgument(
                 "objects.part_too_small",
                 "Your proposed upload is smaller than the minimum allowed size",
                 min_size_allowed=allowed.least,
             )
-        while await self._source.read():  # what follows the file, so that the connection can be used again
+        while await self._source.read():  # drain the rest, so that the connection can be used again
             continue
 
 
@@ -122,7 +122,7 @@ async def handle(exchange: Exchange) -> Reply:
     await exchange.middleware.admit(request)
     if key != form.key:
         await require_unambiguous(exchange, head.bucket, form.key)
-    headers = await _headers(form)
+    headers = await _convert_fields(form)
     check_offered(headers)
     upload = replace(exchange, head=replace(head, key=key, headers=headers))
     plan = PayloadPlan(framing=Framing.PLAIN, length=None, sha256=None, declared=read_digests(headers), trailers=False)
@@ -138,11 +138,11 @@ async def handle(exchange: Exchange) -> Reply:
         deadline=exchange.deadline(size),
     )
     request.size, request.sample = info.size, body.sample
-    return _answer(exchange, form, info)
+    return _build_reply(exchange, form, info)
 
 
-async def _headers(form: Form) -> dict[str, str]:
-    """The headers that a PUT would have that says the same as the form's fields. Raises InvalidArgument."""
+async def _convert_fields(form: Form) -> dict[str, str]:
+    """Converts the form's fields into the equivalent PUT headers. Raises InvalidArgument."""
     headers = {name: value for name, value in form.fields.items() if name.startswith(_HEADERS)}
     if form.content_type:
         headers.setdefault("content-type", form.content_type)
@@ -155,14 +155,14 @@ async def _headers(form: Form) -> dict[str, str]:
 
 
 def _with_headers(caller: Caller, headers: Mapping[str, str]) -> Caller:
-    """The caller as policies are to see them: conditions on headers are about what is stored, thus about the fields."""
+    """Returns the caller with the form's headers, so that policy conditions apply to what will be stored."""
     sent = caller.facts.headers
-    kept = {name: sent[name] for name in _OF_SENDER if name in sent}
-    return replace(caller, facts=replace(caller.facts, headers={**headers, **kept}))
+    overrides = {name: sent[name] for name in _REQUEST_HEADERS if name in sent}
+    return replace(caller, facts=replace(caller.facts, headers={**headers, **overrides}))
 
 
-def _answer(exchange: Exchange, form: Form, info: ObjectInfo) -> Reply:
-    """As the form wants it: a redirect, a document, or nothing."""
+def _build_reply(exchange: Exchange, form: Form, info: ObjectInfo) -> Reply:
+    """Builds the response that the form requests: a redirect, an XML document or an empty body."""
     headers = {
         "ETag": f'"{info.etag}"',
         "Location": exchange.url_of(info.key),
@@ -171,8 +171,8 @@ def _answer(exchange: Exchange, form: Form, info: ObjectInfo) -> Reply:
         **written_headers(info.version),
     }
     target = form.fields.get("success_action_redirect") or form.fields.get("redirect", "")
-    if onward := redirect_url(target, {"bucket": info.bucket, "key": info.key, "etag": headers["ETag"]}):
-        return Reply(status=303, headers={**headers, "Location": onward})
+    if location := redirect_url(target, {"bucket": info.bucket, "key": info.key, "etag": headers["ETag"]}):
+        return Reply(status=303, headers={**headers, "Location": location})
     status = _STATUSES.get(form.fields.get("success_action_status", ""), 204)
     if status != 201:
         return Reply(status=status, headers=headers)

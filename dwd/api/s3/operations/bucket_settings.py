@@ -25,7 +25,7 @@ ACTIONS = {
     "requestPayment": Action.GET_BUCKET_REQUEST_PAYMENT,
     "versioning": Action.GET_BUCKET_VERSIONING,
 }
-"""What a caller must be allowed to see a setting."""
+"""The permission needed to read each setting."""
 _DEFAULT_REGION = "us-east-1"
 
 _DOCUMENTS = {
@@ -38,7 +38,7 @@ if ACTIONS.keys() != BUCKET_SETTINGS or ACTIONS.keys() != {*_DOCUMENTS, "encrypt
 
 
 async def handle_get(exchange: Exchange) -> Reply:
-    """GET /bucket?setting: answers clients that probe a bucket, as AWS does where the setting was never made.
+    """Returns one of BUCKET_SETTINGS. Settings that dwd lacks get the response that AWS gives when they are unset.
 
     Source: AWS GetBucketLocation, GetBucketVersioning, GetBucketAcl and their like.
     """
@@ -47,7 +47,7 @@ async def handle_get(exchange: Exchange) -> Reply:
         exchange.caller, exchange.head.bucket, action=ACTIONS[setting], deadline=exchange.deadline()
     )
     if setting == "location":
-        return xml_reply(_location(exchange.options.region))
+        return xml_reply(_render_location(exchange.options.region))
     if setting == "versioning":
         return xml_reply(versioning_document(info.versioning))
     if setting == "encryption":
@@ -79,7 +79,7 @@ async def handle_put_encryption(exchange: Exchange) -> Reply:
 
 
 async def handle_delete_encryption(exchange: Exchange) -> Reply:
-    """DELETE /bucket?encryption: the bucket is encrypted as the cluster's default has it.
+    """Handles DeleteBucketEncryption, which reverts the bucket to the cluster's default encryption.
 
     Source: AWS DeleteBucketEncryption.
     """
@@ -112,8 +112,8 @@ async def handle_delete_replication(exchange: Exchange) -> Reply:
     return Reply(status=204)
 
 
-def _location(region: str) -> bytes:
-    """An empty element means us-east-1."""
+def _render_location(region: str) -> bytes:
+    """Renders a LocationConstraint, which is empty for us-east-1."""
     name = "" if region == _DEFAULT_REGION else escape(region)
     return (
         f'<?xml version="1.0" encoding="UTF-8"?>\n<LocationConstraint xmlns="{NAMESPACE}">{name}</LocationConstraint>'

@@ -23,8 +23,9 @@ from dwd.runtime.turns import in_turns
 _LOCKING = (Action.PUT_BUCKET_VERSIONING, Action.PUT_BUCKET_OBJECT_LOCK_CONFIGURATION)
 _NAMESPACE = "x-amz-bucket-namespace"
 FIRST_REGION = "us-east-1"
-"""Here, and nowhere else, to make a bucket again that one has already succeeds. Clients do so after a failure, and what
-they ask for comes after the bucket: so what is missing of it is made up for.
+"""The only region in which creating a bucket that the caller already owns succeeds.
+
+Clients retry after a failure. Options are applied after the bucket is created, so a retry applies any missing ones.
 """
 
 
@@ -61,12 +62,12 @@ async def handle_put(exchange: Exchange) -> Reply:
         )
     ownership, acl = ownership_of_headers(exchange.head.headers), read_acl_headers(exchange.head.headers)
     locks = exchange.head.headers.get("x-amz-bucket-object-lock-enabled", "").lower() == "true"
-    then = (*(_LOCKING if locks else ()), *((Action.PUT_BUCKET_TAGGING,) if tags else ()))
+    extra_actions = (*(_LOCKING if locks else ()), *((Action.PUT_BUCKET_TAGGING,) if tags else ()))
     facts = replace(exchange.caller.facts, location=location, bucket_tags=decode_tags(tags))
     caller = replace(exchange.caller, facts=facts)
     try:
         await exchange.objects.create_bucket(
-            caller, bucket, ownership=ownership, acl=acl, then=then, deadline=exchange.deadline()
+            caller, bucket, ownership=ownership, acl=acl, then=extra_actions, deadline=exchange.deadline()
         )
     except AlreadyExists as error:
         # MinIO's buckets belong to all who may create them.
@@ -87,18 +88,18 @@ async def handle_put(exchange: Exchange) -> Reply:
 
 
 async def _enable_locks(exchange: Exchange) -> None:
-    """Leaves a rule alone that the bucket has already."""
+    """Enables versioning and Object Lock, unless the bucket already has a lock configuration."""
     caller, bucket = exchange.caller, exchange.head.bucket
     if not (await exchange.objects.bucket(caller, bucket, action=None, deadline=exchange.deadline())).locks:
         await exchange.objects.set_versioning(caller, bucket, Versioning.ENABLED, deadline=exchange.deadline())
         await exchange.keep_document(OBJECT_LOCK, encode_rule(LockRule()))
 
 
-async def _require_same_access(exchange: Exchange, wanted: AclSpec | None) -> None:
-    """Raises AlreadyExists unless the bucket that is there lets in whom the new one was to."""
-    found = await exchange.access.bucket_acl(exchange.caller, exchange.head.bucket, deadline=exchange.deadline())
-    spec = wanted or AclSpec(canned=Canned.PRIVATE)
-    if found.acl != spec.acl(found.owner, found.owner):
+async def _require_same_access(exchange: Exchange, requested: AclSpec | None) -> None:
+    """Raises AlreadyExists unless the existing bucket has the requested ACL."""
+    existing = await exchange.access.bucket_acl(exchange.caller, exchange.head.bucket, deadline=exchange.deadline())
+    spec = requested or AclSpec(canned=Canned.PRIVATE)
+    if existing.acl != spec.acl(existing.owner, existing.owner):
         raise AlreadyExists(
             "objects.bucket_exists",
             "The bucket already exists with a different access control list.",
