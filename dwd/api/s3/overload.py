@@ -14,17 +14,20 @@ from dwd.base.errors import Busy
 from dwd.runtime.budget import ByteBudget, Lease
 
 REQUESTS_MAX = 16
-"""So many requests never queue, and those beyond them share as many turns."""
+"""Up to this many concurrent requests never queue. Additional requests share the same number of slots."""
 OF_ONE_METHOD_MAX = 12
-"""Large uploads leave turns for reads and probes."""
+"""The slot limit per method, so that large uploads leave room for reads and probes."""
 WAIT_SECONDS = 20.0
-"""After this a request goes ahead anyway, since long requests may hold all turns."""
+"""After this a request goes ahead anyway, since long requests may hold all slots."""
 LASTS_SECONDS = 30.0
 """How long requests queue after the last sign of overload."""
 
 
 class OverloadQueue:
-    """Its length is bounded by the server's limit of requests. The node sets `is_overloaded`."""
+    """Limits concurrency during overload, which the node signals through `is_overloaded`.
+
+    The server's request limit bounds the queue's length.
+    """
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
@@ -33,7 +36,7 @@ class OverloadQueue:
         self.is_overloaded: Callable[[], bool] = bool
 
     def applies(self, requests: int) -> bool:
-        """Returns whether the newest of so many requests in progress has to take its `turn`."""
+        """Returns whether a new request must queue in `turn`, given the number of requests in progress."""
         if requests <= REQUESTS_MAX:
             return False
         now = self._clock.monotonic()
@@ -43,7 +46,7 @@ class OverloadQueue:
 
     @asynccontextmanager
     async def turn(self, method: str) -> AsyncIterator[Lease | None]:
-        """Waits for a turn, and holds it for the time of the block, unless the caller gives it back sooner."""
+        """Waits for a slot and holds it until the context exits, unless the caller releases it sooner."""
         lease = None
         with suppress(Busy):
             lease = await self._turns.take(1, deadline=self._turns.soon(WAIT_SECONDS), line=method)

@@ -13,19 +13,21 @@ from dwd.base.errors import Conflict, DwError
 
 _SERVED_ELSEWHERE = frozenset({"geo.bucket_elsewhere", "geo.region_closed", "geo.region_removed"})
 _SIGNATURES = frozenset({"X-Amz-Signature", "Signature"})
-"""They were made for this host, and must not get into logs."""
+"""Signatures are dropped from redirects: they are valid only for this host, and must not reach logs."""
 
 
 def redirection(exchange: Exchange, error: DwError) -> Conflict | None:
-    """Returns the answer to give in place of the error, if any. Its location names the bucket in the path."""
+    """Returns a redirect to raise instead of `error`, if one applies. Its location is a path-style URL."""
     head = exchange.head
     if error.code not in _SERVED_ELSEWHERE or error.fields.get("bucket", head.bucket) != head.bucket:
         return None  # the latter is about the source of a copy, which the other region may lack too
     if not (url := exchange.objects.serving_url(head.bucket)):
         return None
     path = object_path(head.bucket, head.key)
-    public = [one for one in head.pairs if one[0] not in _SIGNATURES and not one[0].lower().endswith("customer-key")]
-    query = urlencode(public, quote_via=quote)
+    safe_pairs = [
+        pair for pair in head.pairs if pair[0] not in _SIGNATURES and not pair[0].lower().endswith("customer-key")
+    ]
+    query = urlencode(safe_pairs, quote_via=quote)
     return Conflict(
         "s3.temporary_redirect",
         error.message,

@@ -30,7 +30,7 @@ GATHERED_BYTES_MAX = MIB
 PACED_TLS_BYTES = 32 * KIB
 """A slow client's bytes are encrypted in pieces of this size, which leaves most of its TLS buffer untouched."""
 FLUSHED_FROM_BYTES = 16 * KIB
-"""A socket takes a smaller reply at once."""
+"""Smaller replies fit in the socket buffer and need no flush."""
 MEASURE_SECONDS = 0.25
 """After a download has waited this long, its client's speed is measured for as long again."""
 
@@ -47,17 +47,17 @@ async def send(
     """Sends `reply`. Aborts the connection on failure, so that no client mistakes a partial reply for a whole one."""
     length = len(reply.body) if reply.length is None and reply.stream is None else reply.length
     try:
-        headers = _headers(reply, id_header, record.request_id)
-        answer = ResponseWriter(request, reply.status, headers, length, close=close, reason=reply.reason)
-        if reply.stream is not None and answer.has_body:
-            await _write_part(request, answer, reply.ahead, record, idle_seconds)
+        headers = _build_headers(reply, id_header, record.request_id)
+        writer = ResponseWriter(request, reply.status, headers, length, close=close, reason=reply.reason)
+        if reply.stream is not None and writer.has_body:
+            await _write_part(request, writer, reply.ahead, record, idle_seconds)
             async for part in reply.stream:
                 span = part if isinstance(part, list) else [part]
                 del part
-                await _write_part(request, answer, span, record, idle_seconds)
-            answer.end()
+                await _write_part(request, writer, span, record, idle_seconds)
+            writer.end()
         else:
-            await _write_span(request, answer, [reply.body] if answer.has_body else [], record, idle_seconds)
+            await _write_span(request, writer, [reply.body] if writer.has_body else [], record, idle_seconds)
         if record.bytes_out >= FLUSHED_FROM_BYTES and _is_buffering(request):
             await _wait_for_client(request, idle_seconds, flush=True)
     except (TimeoutError, ConnectionError, DwError) as error:
@@ -65,34 +65,34 @@ async def send(
         if isinstance(error, TimeoutError) and (connection := request.get_extra_info("socket")) is not None:
             discard_on_close(connection)
         record.broken = error.code if isinstance(error, DwError) else ""
-        return _break(request, record, _reason(error))
+        return _abort_connection(request, record, _describe_failure(error))
     except Exception as error:  # noqa: BLE001  # left to aiohttp it would be answered, in the middle of the body
         telemetry.failed(record.request_id, error)
         record.broken = "gateway.failed"
-        return _break(request, record, record.broken)
+        return _abort_connection(request, record, record.broken)
     finally:
         reply.ahead.clear()
         if reply.stream is not None:
             await reply.stream.aclose()
-    if answer.left:
+    if writer.left:
         record.broken = "gateway.short_answer"
-        return _break(request, record, record.broken)
-    return answer.outcome
+        return _abort_connection(request, record, record.broken)
+    return writer.outcome
 
 
 async def _write_part(
-    request: web.BaseRequest, answer: ResponseWriter, span: list[Buffer], record: AccessRecord, idle_seconds: float
+    request: web.BaseRequest, writer: ResponseWriter, span: list[Buffer], record: AccessRecord, idle_seconds: float
 ) -> None:
     """Writes part of a stream. For a paced download, it returns only when the socket has room for the next part."""
     pace = current_pace()
     if pace is None:
-        await _write_span(request, answer, span, record, idle_seconds)
+        await _write_span(request, writer, span, record, idle_seconds)
         return
     transfer = transfer_of(request)
     sent, waited = record.bytes_out, transfer.waited_seconds
-    await _write_span(request, answer, span, record, idle_seconds)
-    if pace.span_bytes and answer.left != 0:
-        connection = _socket_of(request)
+    await _write_span(request, writer, span, record, idle_seconds)
+    if pace.span_bytes and writer.left != 0:
+        connection = _require_socket(request)
         if unsent_bytes(connection) >= UNSENT_BYTES_LOW:
             await _wait_for_client(request, idle_seconds, flush=True, unsent_max=UNSENT_BYTES_LOW)
         pace.record(record.bytes_out - sent, transfer.waited_seconds - waited, room_bytes(connection))
@@ -106,7 +106,7 @@ async def _write_span(
     count = len(span) if sum(map(len, span)) <= GATHERED_BYTES_MAX else 1
     if (pace := current_pace()) is not None and pace.span_bytes and request.secure:
         count, step = 1, PACED_TLS_BYTES
-        span[:] = [memoryview(piece)[at : at + step] for piece in span for at in range(0, len(piece), step)]
+        span[:] = [memoryview(piece)[start : start + step] for piece in span for start in range(0, len(piece), step)]
     while True:
         size = answer.write(span[:count])
         del span[:count]
@@ -125,17 +125,17 @@ async def _wait_for_client(
     With `flush` it waits until the transport is empty: closing TLS would give the rest only a few seconds.
     With `unsent_max` it also waits until the kernel's queue is shorter than that.
     """
-    connection, pace = _socket_of(request), current_pace()
-    taken = partial(acknowledged_bytes, connection)
-    check = None if pace is None or pace.is_slow else _SpeedCheck(taken, pace)
+    connection, pace = _require_socket(request), current_pace()
+    count_acknowledged = partial(acknowledged_bytes, connection)
+    check = None if pace is None or pace.is_slow else _SpeedCheck(count_acknowledged, pace)
     try:
         with transfer_of(request):
-            async with IdleTimeout(taken, idle_seconds):
+            async with IdleTimeout(count_acknowledged, idle_seconds):
                 await request.writer.drain()
                 while flush and _is_buffering(request):
                     await wait_for_room(request, connection)
                 if unsent_max:
-                    await wait_for_room(request, _socket_of(request), unsent_max=unsent_max)
+                    await wait_for_room(request, _require_socket(request), unsent_max=unsent_max)
     finally:
         if check is not None:
             check.timer.cancel()
@@ -145,8 +145,8 @@ def _is_buffering(request: web.BaseRequest) -> bool:
     return (transport := request.transport) is not None and transport.get_write_buffer_size() > 0
 
 
-def _socket_of(request: web.BaseRequest) -> socket.socket:
-    """Raises ConnectionError if the client is gone."""
+def _require_socket(request: web.BaseRequest) -> socket.socket:
+    """Returns the request's socket. Raises ConnectionError if the client is gone."""
     connection: socket.socket | None = request.get_extra_info("socket")
     if connection is None:
         raise ConnectionResetError
@@ -161,11 +161,11 @@ class _SpeedCheck:
         self.timer = asyncio.get_running_loop().call_later(MEASURE_SECONDS, self._measure, None)
 
     def _measure(self, before: int | None) -> None:
-        taken = self._taken()
-        if before is not None and taken - before < FAST_BYTES_PER_SECOND * MEASURE_SECONDS:
+        acknowledged = self._taken()
+        if before is not None and acknowledged - before < FAST_BYTES_PER_SECOND * MEASURE_SECONDS:
             self._pace.set_slow(is_slow=True)
         else:
-            self.timer = asyncio.get_running_loop().call_later(MEASURE_SECONDS, self._measure, taken)
+            self.timer = asyncio.get_running_loop().call_later(MEASURE_SECONDS, self._measure, acknowledged)
 
 
 class IdleTimeout:
@@ -178,44 +178,44 @@ class IdleTimeout:
         self._seconds = idle_seconds
         self._limit = asyncio.timeout(None)
         self._last_taken = -1
-        self._looks_in_vain = 0
+        self._idle_checks = 0
 
     async def __aenter__(self) -> None:
         await self._limit.__aenter__()
-        self._look_later()
+        self._schedule_check()
 
     async def __aexit__(self, *raised: Any) -> None:
         self._next.cancel()
         await self._limit.__aexit__(*raised)
 
-    def _look_later(self) -> None:
+    def _schedule_check(self) -> None:
         # The first check is delayed too: most replies finish before it, and cost no more than this timer.
         self._next = asyncio.get_running_loop().call_later(self._seconds / 2, self._look)
 
     def _look(self) -> None:
-        taken = self._taken()
-        self._looks_in_vain = self._looks_in_vain + 1 if taken == self._last_taken else 0
-        self._last_taken = taken
-        if self._looks_in_vain < 2:
-            self._look_later()
+        acknowledged = self._taken()
+        self._idle_checks = self._idle_checks + 1 if acknowledged == self._last_taken else 0
+        self._last_taken = acknowledged
+        if self._idle_checks < 2:
+            self._schedule_check()
         else:
             self._limit.reschedule(asyncio.get_running_loop().time())
 
 
-def _headers(reply: Reply, id_header: str, request_id: str) -> dict[str, str]:
+def _build_headers(reply: Reply, id_header: str, request_id: str) -> dict[str, str]:
     headers = {**reply.headers, "Server": _SERVER, id_header: request_id}
     if "".join(headers.values()).isascii():
         return headers
     return {name: ascii_header(name, value) for name, value in headers.items()}
 
 
-def _reason(error: TimeoutError | ConnectionError | DwError) -> str:
+def _describe_failure(error: TimeoutError | ConnectionError | DwError) -> str:
     if isinstance(error, DwError):
         return str(error)
     return "client stopped reading" if isinstance(error, TimeoutError) else "client disconnected"
 
 
-def _break(request: web.BaseRequest, record: AccessRecord, reason: str) -> web.StreamResponse:
+def _abort_connection(request: web.BaseRequest, record: AccessRecord, reason: str) -> web.StreamResponse:
     record.error = reason
     telemetry.aborted(record.request_id, reason)
     if request.transport is not None:

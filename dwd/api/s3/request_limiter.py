@@ -1,6 +1,6 @@
 """Admits the requests of one listener by the work that they cause and the memory that they hold.
 
-A request holds a *place* while the node works on it. Uploads over SMALL_BYTES and copies have places of their own, so
+An active request holds a *place* (concurrency slot). Uploads over SMALL_BYTES and copies have places of their own, so
 small requests never queue behind them. A request gives up its place for good once its client has proved slow, or its
 large download begins. The byte budgets of the store pace the rest of its work.
 
@@ -37,12 +37,12 @@ RANK_SECONDS = 1.0
 FULL_QUEUE_SECONDS = 1.0
 """The longest wait for a place at the limit of transfers, when many requests would wait only to be refused."""
 CROWDED_SHARE = 0.8
-"""With this share of the connections busy, no download is begun. The rest serve small requests and carry refusals."""
+"""Above this share of busy connections, new downloads are refused. The rest serve small requests and errors."""
 _DOWNLOAD_LINES = frozenset({"GET", "get_blob"})
 
 
 class Ticket:
-    """What one request holds. `turn` is its lease in the overload queue, and is released with its place."""
+    """The resources of one request. `turn` is its overload queue lease, which is released with its `place`."""
 
     __slots__ = ("place", "record", "request", "transfer", "transfers", "turn")
 
@@ -66,7 +66,10 @@ class Ticket:
 
 
 class RequestLimiter:
-    """Use it only on its listener's event loop. Call `finish` for every request, admitted or not."""
+    """Admission control for one listener.
+
+    Use it only on that listener's event loop. Call `finish` for every request, admitted or not.
+    """
 
     def __init__(self, connections: ConnectionLimiter, clock: Clock, *, places: int, queue_seconds: float) -> None:
         self._limits, self._clock, self._queue_seconds = connections.limits, clock, queue_seconds
@@ -92,9 +95,10 @@ class RequestLimiter:
         return self._small.used + self._large.used
 
     async def admit(self, ticket: Ticket, headers: Mapping[str, str], line: str) -> bool:
-        """Waits for a place, and returns whether the request got one. Lines (S3 methods, REST operations) take turns.
+        """Waits for a concurrency slot, and returns whether the request got one.
 
-        A client that is refused asks again, which costs more than its waiting.
+        `line` is the S3 method or REST operation, and these queues take turns. Queueing is cheaper than rejecting,
+        because a rejected client retries.
         """
         places = self._small
         if _is_large(headers):

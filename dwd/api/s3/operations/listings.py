@@ -1,4 +1,4 @@
-"""The listings of a bucket: its objects, their versions, and uploads in parts."""
+"""Lists a bucket's objects, versions and multipart uploads."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from dwd.objects.access.actions import Action
 from dwd.objects.values import ListPage, UploadPage, VersionPage
 from dwd.runtime.turns import in_turns
 
-_NOTHING = VersionPage(versions=(), prefixes=(), truncated=False, next_key="", next_version="")
+_EMPTY_PAGE = VersionPage(versions=(), prefixes=(), truncated=False, next_key="", next_version="")
 
 
 async def handle_objects(exchange: Exchange) -> Reply:
@@ -24,19 +24,19 @@ async def handle_objects(exchange: Exchange) -> Reply:
     user = exchange.caller.user
     if query.with_owner or not query.wanted.limit:
         user = (await exchange.objects.bucket(exchange.caller, query.wanted.bucket, deadline=exchange.deadline())).owner
-    page = await _page(exchange, query)
+    page = await _fetch_page(exchange, query)
     metadata = await read_metadata(exchange, page.objects) if wants_metadata(exchange.head) else None
     return xml_reply(await in_turns(list_document(query, page, user, restores=restores, metadata=metadata)))
 
 
 async def handle_versions(exchange: Exchange) -> Reply:
-    """GET /bucket?versions: ListObjectVersions, also of a bucket that never kept versions."""
+    """Handles ListObjectVersions, which also works on unversioned buckets."""
     restores = wants_restore_status(exchange.head.headers)
     query = read_versions_query(exchange.head.bucket, exchange.head.query)
     info = await exchange.objects.bucket(
         exchange.caller, query.wanted.bucket, action=Action.LIST_BUCKET_VERSIONS, deadline=exchange.deadline()
     )
-    page = _NOTHING
+    page = _EMPTY_PAGE
     if query.wanted.limit:
         page = await exchange.objects.list_versions(exchange.caller, query.wanted, deadline=exchange.deadline())
     metadata = None
@@ -69,7 +69,7 @@ async def handle_uploads(exchange: Exchange) -> Reply:
     return xml_reply(await in_turns(uploads_document(bucket, query, page)), headers)
 
 
-async def _page(exchange: Exchange, query: ListQuery) -> ListPage:
+async def _fetch_page(exchange: Exchange, query: ListQuery) -> ListPage:
     if not query.wanted.limit:
         return ListPage(objects=(), prefixes=(), truncated=False, next_after="")
     return await exchange.objects.list(exchange.caller, query.wanted, deadline=exchange.deadline())

@@ -59,10 +59,10 @@ async def handle(exchange: Exchange) -> Reply:
 async def handle_batch(exchange: Exchange) -> Reply:
     """POST /bucket?delete: DeleteObjects. Source: AWS DeleteObjects.
 
-    Keys are deleted a few at a time: each is a command of its own in the log, and they share its batches.
+    Keys are deleted a few at a time: each is a separate Raft command, and the log batches them.
     """
     batch = await exchange.document(read_batch, DOCUMENT_BYTES_MAX)
-    # Whether the caller may delete is asked for each key.
+    # Each key is authorized separately.
     await exchange.objects.bucket(exchange.caller, exchange.head.bucket, action=None, deadline=exchange.deadline())
     outcomes: list[Outcome | None] = [None] * len(batch.items)
 
@@ -70,12 +70,14 @@ async def handle_batch(exchange: Exchange) -> Reply:
         outcomes[index] = await _delete_one(exchange, batch.items[index])
 
     await for_each_concurrent(range(len(outcomes)), delete, at_once=min(AT_ONCE, len(outcomes)))
-    done, bucket = [one for one in outcomes if one is not None], exchange.head.bucket
+    results, bucket = [result for result in outcomes if result is not None], exchange.head.bucket
     touched = [
-        Touched(operation="BATCH.DELETE.OBJECT", bucket=bucket, key=one.key, version=one.version, error=one.code)
-        for one in done
+        Touched(
+            operation="BATCH.DELETE.OBJECT", bucket=bucket, key=result.key, version=result.version, error=result.code
+        )
+        for result in results
     ]
-    return xml_reply(await in_turns(batch_document(done, quiet=batch.quiet)), touched=touched)
+    return xml_reply(await in_turns(batch_document(results, quiet=batch.quiet)), touched=touched)
 
 
 async def _delete_one(exchange: Exchange, item: DeleteItem) -> Outcome:

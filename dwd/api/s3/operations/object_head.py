@@ -1,4 +1,4 @@
-"""Reads of an object without its bytes: HeadObject and GetObjectAttributes."""
+"""Reads object metadata: HeadObject and GetObjectAttributes."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ async def handle_attributes(exchange: Exchange) -> Reply:
     head = exchange.head
     query = read_attributes_query(head.headers)
     reject_sse_headers(head.headers)
-    found = await exchange.objects.attributes(
+    attributes = await exchange.objects.attributes(
         exchange.caller,
         head.bucket,
         head.key,
@@ -57,8 +57,8 @@ async def handle_attributes(exchange: Exchange) -> Reply:
         limit=query.limit,
         deadline=exchange.deadline(),
     )
-    modified = http_date(found.object.modified_unix_ms // 1_000)
+    modified = http_date(attributes.object.modified_unix_ms // 1_000)
     return xml_reply(
-        await in_turns(attributes_document(query, found)),
-        {"Last-Modified": modified, **version_headers(found.object.version)},
+        await in_turns(attributes_document(query, attributes)),
+        {"Last-Modified": modified, **version_headers(attributes.object.version)},
     )

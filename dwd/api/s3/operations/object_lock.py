@@ -40,7 +40,7 @@ async def handle_put_configuration(exchange: Exchange) -> Reply:
 
 
 async def handle_get_retention(exchange: Exchange) -> Reply:
-    """GetObjectRetention."""
+    """Handles GetObjectRetention."""
     lock = await _read_lock(exchange, Action.GET_OBJECT_RETENTION)
     if lock.mode is LockMode.NONE:
         raise NotFound("s3.no_lock", "The specified object does not have a ObjectLock configuration")
@@ -48,17 +48,17 @@ async def handle_get_retention(exchange: Exchange) -> Reply:
 
 
 async def handle_get_hold(exchange: Exchange) -> Reply:
-    """GetObjectLegalHold."""
+    """Handles GetObjectLegalHold."""
     return xml_reply(hold_document(await _read_lock(exchange, Action.GET_OBJECT_LEGAL_HOLD)))
 
 
 async def handle_put_retention(exchange: Exchange) -> Reply:
-    """PutObjectRetention."""
+    """Handles PutObjectRetention."""
     return await _set_lock(exchange, retention=await exchange.document(read_retention, DOCUMENT_BYTES_MAX))
 
 
 async def handle_put_hold(exchange: Exchange) -> Reply:
-    """PutObjectLegalHold."""
+    """Handles PutObjectLegalHold."""
     return await _set_lock(exchange, hold=await exchange.document(read_hold, DOCUMENT_BYTES_MAX))
 
 

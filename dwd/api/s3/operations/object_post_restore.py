@@ -1,6 +1,6 @@
-"""POST /bucket/key?restore: RestoreObject. Archives can be read already; what lies on a remote is copied here.
+"""Handles RestoreObject. Archived objects are always readable, so this only copies data back from a remote tier.
 
-Source: AWS RestoreObject: 202 where a copy is being made, 200 where it is there.
+Source: AWS RestoreObject, which returns 202 while a copy is being made and 200 if it exists.
 """
 
 from __future__ import annotations

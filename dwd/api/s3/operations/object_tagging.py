@@ -1,7 +1,4 @@
-"""An object's tags.
-
-PUT and DELETE /bucket/key?tagging: PutObjectTagging, DeleteObjectTagging.
-"""
+"""Handles GetObjectTagging, PutObjectTagging and DeleteObjectTagging."""
 
 from __future__ import annotations
 
@@ -26,23 +23,21 @@ async def handle_get(exchange: Exchange) -> Reply:
 
 
 async def handle_put(exchange: Exchange) -> Reply:
-    """PutObjectTagging."""
     tags = await exchange.document(partial(read_tags, tags_max=OBJECT_TAGS_MAX), DOCUMENT_BYTES_MAX)
-    return await _describe(exchange, Action.PUT_OBJECT_TAGGING, tags, status=200)
+    return await _replace_tags(exchange, Action.PUT_OBJECT_TAGGING, tags, status=200)
 
 
 async def handle_delete(exchange: Exchange) -> Reply:
-    """DeleteObjectTagging."""
-    return await _describe(exchange, Action.DELETE_OBJECT_TAGGING, {}, status=204)
+    return await _replace_tags(exchange, Action.DELETE_OBJECT_TAGGING, {}, status=204)
 
 
-async def _describe(exchange: Exchange, action: Action, tags: Mapping[str, str], *, status: int) -> Reply:
+async def _replace_tags(exchange: Exchange, action: Action, tags: Mapping[str, str], *, status: int) -> Reply:
     head = exchange.head
     info = await exchange.objects.describe(
         exchange.caller,
         head.bucket,
         head.key,
-        lambda given: replace(given, tags=tags),
+        lambda headers: replace(headers, tags=tags),
         version=head.query.get("versionId", ""),
         action=action,
         said=request_tag_keys(tags),

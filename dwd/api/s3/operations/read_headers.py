@@ -24,18 +24,21 @@ _WHOLE = Selection(wanted=None, if_range="")
 
 
 def read_selection(exchange: Exchange) -> Selection:
-    """Raises InvalidArgument s3.invalid_argument, s3.invalid_request."""
+    """Parses the range, part, version and SSE-C key.
+
+    Raises InvalidArgument s3.invalid_argument, s3.invalid_request.
+    """
     head = exchange.head
     if not head.query and _SELECTING.isdisjoint(head.headers):
         return _WHOLE
     reject_sse_headers(head.headers)
     customer = customer_key(head.headers, secure=exchange.secure)
-    wanted = parse_range(head.headers.get("range"))
+    byte_range = parse_range(head.headers.get("range"))
     text = head.query.get("partNumber")
     version = head.query.get("versionId", "")
     if text is None:
         if_range = head.headers.get("if-range", "")
-        return Selection(wanted=wanted, if_range=if_range, customer_key=customer, version=version)
+        return Selection(wanted=byte_range, if_range=if_range, customer_key=customer, version=version)
     if "range" in head.headers:
         raise InvalidArgument("s3.invalid_request", "Cannot specify both Range header and partNumber query parameter")
     return Selection(wanted=None, part=part_number(text), if_range="", customer_key=customer, version=version)

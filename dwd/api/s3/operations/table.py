@@ -1,4 +1,4 @@
-"""Which handler serves which operation."""
+"""Maps each S3 operation to its handler."""
 
 from __future__ import annotations
 

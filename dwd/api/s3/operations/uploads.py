@@ -123,7 +123,7 @@ async def handle_list_parts(exchange: Exchange) -> Reply:
 async def handle_complete(exchange: Exchange) -> Reply:
     """POST /bucket/key?uploadId: CompleteMultipartUpload. Source: AWS CompleteMultipartUpload."""
     head = exchange.head
-    # Here x-amz-checksum-* speaks of the whole object, not of this document.
+    # Here x-amz-checksum-* covers the whole object, not this document.
     parts = await exchange.document(read_completion, DOCUMENT_BYTES_MAX, own_checksum=False)
     info = await exchange.objects.complete_upload(
         exchange.caller,

@@ -21,30 +21,31 @@ from dwd.objects.values import ObjectHeaders, as_copied
 def upload_headers(exchange: Exchange) -> ObjectHeaders:
     """Returns the headers to store with a single or multipart upload. Raises InvalidArgument."""
     headers = exchange.head.headers
-    given, tags, storage_class = read_object_headers(headers), header_tags(headers), wanted_class(headers)
+    metadata, tags, storage_class = read_object_headers(headers), header_tags(headers), wanted_class(headers)
     lock, kms = header_lock(headers, exchange.clock.unix_ms()), wanted_kms_options(headers)
     if tags or storage_class or lock or kms:
-        return replace(given, tags=tags, storage_class=storage_class, lock=lock, kms=kms)
-    return given
+        return replace(metadata, tags=tags, storage_class=storage_class, lock=lock, kms=kms)
+    return metadata
 
 
 def copy_headers(exchange: Exchange) -> Callable[[ObjectHeaders], ObjectHeaders]:
     """Returns a function that applies the copy directives to the source's headers. Raises InvalidArgument."""
-    given = upload_headers(exchange)
+    requested = upload_headers(exchange)
     new_metadata, new_tags = replaces_metadata(exchange.head.headers), replaces_tags(exchange.head.headers)
 
-    def describe(source: ObjectHeaders) -> ObjectHeaders:
-        kept = as_copied(source)
-        base = given if new_metadata else kept
-        tags = given.tags if new_tags else kept.tags
-        return replace(base, tags=tags, lock=given.lock, storage_class=given.storage_class, kms=given.kms)
+    def apply_directives(source: ObjectHeaders) -> ObjectHeaders:
+        copied = as_copied(source)
+        base = requested if new_metadata else copied
+        tags = requested.tags if new_tags else copied.tags
+        return replace(base, tags=tags, lock=requested.lock, storage_class=requested.storage_class, kms=requested.kms)
 
-    return describe
+    return apply_directives
 
 
 async def encryption_of(exchange: Exchange) -> Encryption | None:
-    """Returns the encryption that the request wants. Raises InvalidArgument, unless the write is denied anyway: a
-    policy that insists on one algorithm denies unknown ones too.
+    """Returns the requested encryption. Raises InvalidArgument for invalid headers.
+
+    An access denial takes precedence, because a policy that requires one algorithm also denies unknown ones.
     """
     head = exchange.head
     try:

@@ -37,7 +37,7 @@ BYTES_MAX = {
     TAGGING: TAGGING_BYTES_MAX,
     MIGRATION: DOCUMENT_BYTES_MAX,
 }
-_OF_THE_RULE = {"field", "rule", "allowed"}
+_RULE_FIELDS = {"field", "rule", "allowed"}
 
 
 class BucketConfigurationServicer(bucket_configuration_pb2_grpc.BucketConfigurationServicer):
@@ -47,22 +47,22 @@ class BucketConfigurationServicer(bucket_configuration_pb2_grpc.BucketConfigurat
     async def GetBucketConfiguration(
         self, request: pb.GetBucketConfigurationRequest, context: object
     ) -> pb.BucketConfigurationInfo:
-        return await self._info(request.bucket)
+        return await self._read_configuration(request.bucket)
 
     async def SetBucketConfiguration(
         self, request: pb.BucketDocumentRequest, context: object
     ) -> pb.BucketConfigurationInfo:
-        stored = await _stored_form(request.kind, request.document.strip().encode())
-        replaces = await self._read_seen(request) if request.seen_sha256 else None
+        stored = await _validate_and_encode(request.kind, request.document.strip().encode())
+        replaces = await self._read_if_unchanged(request) if request.seen_sha256 else None
         if stored and request.kind == LIFECYCLE:  # S3 sets `small_objects` with a header
-            kept = await self._objects.document(self._caller, request.bucket, LIFECYCLE, deadline=self._deadline())
-            wanted = lifecycle_rules.decode_rules(stored)
-            small_objects = lifecycle_rules.decode_rules(kept).small_objects if kept else wanted.small_objects
-            stored = lifecycle_rules.encode_rules(replace(wanted, small_objects=small_objects))
+            current = await self._objects.document(self._caller, request.bucket, LIFECYCLE, deadline=self._deadline())
+            rules = lifecycle_rules.decode_rules(stored)
+            small_objects = lifecycle_rules.decode_rules(current).small_objects if current else rules.small_objects
+            stored = lifecycle_rules.encode_rules(replace(rules, small_objects=small_objects))
         await self._objects.set_document(
             self._caller, request.bucket, request.kind, stored, replaces=replaces, deadline=self._deadline()
         )
-        return await self._info(request.bucket)
+        return await self._read_configuration(request.bucket)
 
     async def SetBucketPolicy(self, request: pb.SetBucketPolicyRequest, context: object) -> pb.BucketConfigurationInfo:
         access, bucket = self._objects.access, request.bucket
@@ -74,7 +74,7 @@ class BucketConfigurationServicer(bucket_configuration_pb2_grpc.BucketConfigurat
             await access.set_policy(self._caller, bucket, document, deadline=self._deadline())
         else:
             await access.remove_policy(self._caller, bucket, deadline=self._deadline())
-        return await self._info(bucket)
+        return await self._read_configuration(bucket)
 
     async def CheckDocument(self, request: pb.BucketDocumentRequest, context: object) -> pb.CheckDocumentReply:
         document = request.document.strip().encode()
@@ -82,17 +82,17 @@ class BucketConfigurationServicer(bucket_configuration_pb2_grpc.BucketConfigurat
             if request.kind in {"policy", "iam-policy"}:
                 policy = await in_turns(read_policy(document, request.bucket if request.kind == "policy" else None))
                 return pb.CheckDocumentReply(public=request.kind == "policy" and is_public_policy(policy))
-            wanted = await _stored_form(request.kind, document)
+            proposed = await _validate_and_encode(request.kind, document)
         except InvalidArgument as error:
-            details = ", ".join(f"{name} {value}" for name, value in error.fields.items() if name not in _OF_THE_RULE)
+            details = ", ".join(f"{name} {value}" for name, value in error.fields.items() if name not in _RULE_FIELDS)
             return pb.CheckDocumentReply(problem=f"{error.message} ({details})" if details else error.message)
         try:
             stored = await self._objects.document(self._caller, request.bucket, request.kind, deadline=self._deadline())
         except NotFound:
             stored = b""
-        return pb.CheckDocumentReply(unchanged=stored == wanted)
+        return pb.CheckDocumentReply(unchanged=stored == proposed)
 
-    async def _read_seen(self, request: pb.BucketDocumentRequest) -> bytes:
+    async def _read_if_unchanged(self, request: pb.BucketDocumentRequest) -> bytes:
         """Returns the stored document, which must be the one that the client has seen. Raises Conflict."""
         if request.kind not in {LIFECYCLE, CORS, TAGGING}:
             raise InvalidArgument("bucket.kind", "seen_sha256 applies only to rules and tags", hint="omit it")
@@ -106,21 +106,21 @@ class BucketConfigurationServicer(bucket_configuration_pb2_grpc.BucketConfigurat
         access = self._objects.access
         with suppress(NotFound):
             block = await access.public_access_block(self._caller, bucket, deadline=self._deadline())
-            wanted = replace(block, block_public_policy=False, restrict_public_buckets=False)
-            await access.set_public_access_block(self._caller, bucket, wanted, deadline=self._deadline())
+            relaxed = replace(block, block_public_policy=False, restrict_public_buckets=False)
+            await access.set_public_access_block(self._caller, bucket, relaxed, deadline=self._deadline())
 
-    async def _info(self, bucket: str) -> pb.BucketConfigurationInfo:
-        async def stored(kind: str) -> bytes:
+    async def _read_configuration(self, bucket: str) -> pb.BucketConfigurationInfo:
+        async def read_stored(kind: str) -> bytes:
             return await self._objects.document(self._caller, bucket, kind, deadline=self._deadline())
 
-        versioning = {ENABLED: "enabled", SUSPENDED: "suspended"}.get(await stored(VERSIONING), "off")
-        rule = object_lock.decode_rule(await stored(OBJECT_LOCK))
+        versioning = {ENABLED: "enabled", SUSPENDED: "suspended"}.get(await read_stored(VERSIONING), "off")
+        rule = object_lock.decode_rule(await read_stored(OBJECT_LOCK))
         info = pb.BucketConfigurationInfo(bucket=bucket, versioning=versioning, object_lock=rule is not None)
         if rule is not None and rule.mode is not LockMode.NONE:
             info.retention_mode, info.retention_days = rule.mode.name.lower(), rule.days
-        info.migration = (await stored(MIGRATION)).decode()
+        info.migration = (await read_stored(MIGRATION)).decode()
         for kind in (LIFECYCLE, CORS, TAGGING):
-            setattr(info, kind, (await _render_xml(kind, await stored(kind))).decode())
+            setattr(info, kind, (await _render_xml(kind, await read_stored(kind))).decode())
         with suppress(NotFound):
             policy = await self._objects.access.policy(self._caller, bucket, deadline=self._deadline())
             info.policy = policy.decode(errors="replace")
@@ -135,14 +135,14 @@ async def _render_xml(kind: str, stored: bytes) -> bytes:
     return cors.rules_document(cors.decode_rules(stored)) if kind == CORS else tags_document(decode_tags(stored))
 
 
-async def _stored_form(kind: str, document: bytes) -> bytes:
-    """Raises InvalidArgument."""
+async def _validate_and_encode(kind: str, document: bytes) -> bytes:
+    """Validates an XML document and converts it to its stored form. Raises InvalidArgument."""
     if kind not in BYTES_MAX:
         raise InvalidArgument("bucket.kind", f"unknown kind {kind[:32]!r}", hint=f"use one of {', '.join(BYTES_MAX)}")
     if len(document) > BYTES_MAX[kind]:
         raise InvalidArgument("bucket.document", f"the document is larger than {BYTES_MAX[kind]:,} bytes")
     try:
-        return await _encoded(kind, document)
+        return await _encode_document(kind, document)
     except InvalidArgument as error:
         if error.code != "s3.malformed_xml":  # which REST takes for a body that is too large
             raise
@@ -150,7 +150,7 @@ async def _stored_form(kind: str, document: bytes) -> bytes:
         raise InvalidArgument("bucket.document", error.message, hint=hint, **error.fields) from None
 
 
-async def _encoded(kind: str, document: bytes) -> bytes:
+async def _encode_document(kind: str, document: bytes) -> bytes:
     if kind == VERSIONING:
         return ENABLED if await in_turns(read_versioning(document)) is Versioning.ENABLED else SUSPENDED
     if kind == OBJECT_LOCK:

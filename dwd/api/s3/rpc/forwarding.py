@@ -1,4 +1,4 @@
-"""Has the requests of a multipart upload carried out by the region in which it began, since its parts are kept there.
+"""Forwards multipart upload requests to the region where the upload began, which stores its parts.
 
 That region gets the request as the client sent it, and checks its signature and its rights itself.
 """
@@ -26,17 +26,20 @@ FORWARD = "Forward"
 UPLOAD_ID = "uploadId"
 PIECE_BYTES = 256 * KIB
 STALL_SECONDS = 120.0
-"""For one message that does not wait for the client."""
+"""The timeout for one message that does not depend on the client."""
 BODY_SILENCE_SECONDS = 3_600.0 + STALL_SECONDS
 """Exceeds any `client_idle_seconds`. The node that the client talks to enforces its own, and then ends the stream."""
 ANSWER_SECONDS = 900.0
-"""For the answer. Copying a part of 5 GiB takes minutes."""
+"""The timeout for the reply. Copying a part of 5 GiB takes minutes."""
 
 CarryOut = Callable[[str, dict[str, str], BodySource, AccessRecord], Awaitable[Reply]]
 
 
 class Forwarding:
-    """Implements `dwd.api.s3.main_server.OtherRegions`, and answers them. Make it before the links start."""
+    """Implements `dwd.api.s3.main_server.OtherRegions`, and serves requests that other regions forward.
+
+    Create it before the links start.
+    """
 
     def __init__(self, links: GrpcLinks, federation: Callable[[], Federation | None]) -> None:
         self._links, self._federation = links, federation
@@ -50,8 +53,8 @@ class Forwarding:
     async def forward(self, home: Region, head: RequestHead, body: BodySource, record: AccessRecord) -> Reply:
         request = pb.ForwardedRequest(
             method=head.method,
-            target=_raw(f"{head.raw_path}?{head.raw_query}"),
-            headers=_packed(head.sent_headers or head.headers),
+            target=_to_bytes(f"{head.raw_path}?{head.raw_query}"),
+            headers=_pack_headers(head.sent_headers or head.headers),
             request_id=record.request_id,
             client_address=record.sender.address,
             tls_version=record.sender.tls_version,
@@ -60,20 +63,20 @@ class Forwarding:
         )
         async with self._links.stream(home, FORWARD) as stream:
             _ = await _send(stream, request)
-            reply = await _reply_of(home, stream)
+            reply = await _read_reply(home, stream)
             if not reply.status:
                 await _send_body(stream, body)
-                reply = await _reply_of(home, stream)
+                reply = await _read_reply(home, stream)
         record.error, record.s3_error = reply.error, reply.s3_error
-        return Reply(status=reply.status, headers=_unpacked(reply.headers), body=reply.body)
+        return Reply(status=reply.status, headers=_unpack_headers(reply.headers), body=reply.body)
 
     async def _answer(self, sender: Region, stream: Carrier[bytes]) -> None:
         if sender.witness:
             raise PermissionDenied("federation.witness", "a witness region does not serve objects")
         if self.carry_out is None:
             raise Unavailable("geo.starting", "the target node is not serving S3 yet", hint="try again")
-        request = await _next_of(stream, STALL_SECONDS)
-        target, headers = _text(request.target), _unpacked(request.headers)
+        request = await _read_request(stream, STALL_SECONDS)
+        target, headers = _to_text(request.target), _unpack_headers(request.headers)
         if UPLOAD_ID not in (head := parse_head(request.method, target, headers)).query or self.home_of(head):
             raise InvalidArgument(
                 "geo.malformed", "only requests for uploads that started in this region can be forwarded to it"
@@ -91,7 +94,7 @@ class Forwarding:
             raise InvalidArgument("geo.malformed", "object reads cannot be forwarded")
         result = pb.ForwardedReply(
             status=reply.status,
-            headers=_packed(reply.headers),
+            headers=_pack_headers(reply.headers),
             body=bytes(reply.body),
             error=record.error,
             s3_error=record.s3_error,
@@ -101,7 +104,7 @@ class Forwarding:
 
 
 class _ForwardedBody:
-    """Implements `BodySource`. A client that expects 100 Continue is told so only once its body is wanted."""
+    """A `BodySource` that requests the body only on first read, which defers the client's 100 Continue."""
 
     ready = False
 
@@ -112,13 +115,16 @@ class _ForwardedBody:
         if not self._is_wanted:
             self._is_wanted = True
             await self._stream.write(pb.ForwardedReply().SerializeToString())
-        piece = b"" if self._has_ended else (await _next_of(self._stream, BODY_SILENCE_SECONDS)).piece
+        piece = b"" if self._has_ended else (await _read_request(self._stream, BODY_SILENCE_SECONDS)).piece
         self._has_ended = not piece
         return piece
 
 
 async def _send_body(stream: Carrier[bytes], body: BodySource) -> None:
-    """Stops where the other region takes no more: its reply says why. Raises as `BodySource.read` does."""
+    """Streams the body, stopping early if the other region stops reading. That region's reply then says why.
+
+    Raises whatever `BodySource.read` raises.
+    """
     while data := await body.read():
         for start in range(0, len(data), PIECE_BYTES):
             if not await _send(stream, pb.ForwardedRequest(piece=data[start : start + PIECE_BYTES])):
@@ -134,14 +140,14 @@ async def _send(stream: Carrier[bytes], message: pb.ForwardedRequest) -> bool:
     return False
 
 
-async def _next_of(stream: Carrier[bytes], seconds: float) -> pb.ForwardedRequest:
+async def _read_request(stream: Carrier[bytes], seconds: float) -> pb.ForwardedRequest:
     async with body_timeout(seconds):
         if (message := await stream.read()) is None:
             raise InvalidArgument("s3.incomplete_body", "the request ended before its body was complete")
     return pb.ForwardedRequest.FromString(message)
 
 
-async def _reply_of(home: Region, stream: Carrier[bytes]) -> pb.ForwardedReply:
+async def _read_reply(home: Region, stream: Carrier[bytes]) -> pb.ForwardedReply:
     why = "no response"
     try:
         async with asyncio.timeout(ANSWER_SECONDS):
@@ -154,17 +160,17 @@ async def _reply_of(home: Region, stream: Carrier[bytes]) -> pb.ForwardedReply:
     )
 
 
-def _raw(text: str) -> bytes:
+def _to_bytes(text: str) -> bytes:
     return text.encode(errors="surrogateescape")
 
 
-def _text(raw: bytes) -> str:
+def _to_text(raw: bytes) -> str:
     return raw.decode(errors="surrogateescape")
 
 
-def _packed(headers: Mapping[str, str]) -> list[pb.ForwardedHeader]:
-    return [pb.ForwardedHeader(name=_raw(name), value=_raw(value)) for name, value in headers.items()]
+def _pack_headers(headers: Mapping[str, str]) -> list[pb.ForwardedHeader]:
+    return [pb.ForwardedHeader(name=_to_bytes(name), value=_to_bytes(value)) for name, value in headers.items()]
 
 
-def _unpacked(headers: Iterable[pb.ForwardedHeader]) -> dict[str, str]:
-    return {_text(one.name): _text(one.value) for one in headers}
+def _unpack_headers(headers: Iterable[pb.ForwardedHeader]) -> dict[str, str]:
+    return {_to_text(header.name): _to_text(header.value) for header in headers}
