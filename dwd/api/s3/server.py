@@ -1,11 +1,11 @@
-"""The S3 listener: HTTP by aiohttp's low-level server, everything else ours.
+"""The S3 listener, built on aiohttp's low-level HTTP server.
 
-A request is served in this order: admit (else SlowDown, before its body is read), parse, route, verify
-its signature, ask the middleware, handle, answer. A client that asked for `100 Continue` gets it when its body is first
-wanted, thus only after it was admitted and authenticated.
+Each request is admitted, parsed, routed, authenticated, checked by the middleware, handled and answered. One that is
+not admitted gets SlowDown before its body is read. `100 Continue` is sent only when the body is first read, so after
+admission and authentication.
 
-Invariants: every answer carries x-amz-request-id; a connection is kept only when the bytes of the next request can be
-found on it; nothing waits for a client longer than `idle_seconds`.
+Invariants: every response has x-amz-request-id. A connection is reused only if the start of the next request can be
+found. No wait for a client exceeds `idle_seconds`.
 """
 
 from __future__ import annotations
@@ -105,7 +105,7 @@ class S3Server:
         self._unwatch = telemetry.IN_FLIGHT.watch(lambda: self.active)
         self._main_server = main_server
         self.keeps_connections = True
-        """While this is false each answer ends its connection, so that the client comes back to another process."""
+        """While false, each response closes its connection, so that the client reconnects to another process."""
         self.admission: Callable[[], Admission] = lambda: Admission.OPEN
         """Says whether the node is failed over, or stopping."""
         self.health = Health()
@@ -121,7 +121,7 @@ class S3Server:
         self.logs = AccessLogs(
             objects, clock, region=self._options.region, keep_seconds=self._options.bucket_log_seconds
         )
-        """To be set to work where the server runs."""
+        """The access log worker, which the server's owner must run."""
 
     @property
     def clock(self) -> Clock:
@@ -133,13 +133,13 @@ class S3Server:
         return len(self.requests.admitted)
 
     async def start(self) -> int:
-        """Listen; the bound port. Raises Unavailable gateway.cannot_listen."""
+        """Starts listening and returns the bound port. Raises Unavailable gateway.cannot_listen."""
         sockets = await s3_sockets(self._options)
         _ = self.start_on(sockets)
         return int(sockets[0].getsockname()[1])
 
     def start_on(self, sockets: Sequence[socket.socket]) -> Listener:
-        """Serve on sockets that listen already, in the place of `start`."""
+        """Serves on sockets that are already listening, as an alternative to `start`."""
         options = self._options
         limits = HttpLimits(
             keep_alive_seconds=options.keep_alive_seconds,
@@ -147,7 +147,7 @@ class S3Server:
             header_line_bytes_max=options.header_line_bytes_max,
             header_lines_max=options.header_lines_max,
         )
-        self._http = HttpServer(self._serve, self._malformed, limits)
+        self._http = HttpServer(self._serve, self._reject_malformed, limits)
         listener = Listener(
             self._limiter,
             self._http.protocol,
@@ -155,7 +155,7 @@ class S3Server:
             tls=options.tls,
             plain_too=options.plain_too,
             backlog=options.backlog,
-            refusal=self._turned_away(),
+            refusal=self._build_overload_response(),
             proxies=options.proxies,
         )
         listener.start_on(sockets)
@@ -179,7 +179,7 @@ class S3Server:
         started = self._clock.monotonic()
         headers, sender, proxies = joined_headers(request), sender_of(request), self._options.proxies
         client = sender if proxies is None else proxies.client_of(sender, headers)
-        record = AccessRecord(request_id=self._next_id(), method=request.method, sender=client)
+        record = AccessRecord(request_id=self._generate_id(), method=request.method, sender=client)
         body = SocketBody(
             request,
             expects_continue=headers.get("expect", "").lower() == "100-continue",
@@ -192,13 +192,13 @@ class S3Server:
             if not await self.requests.admit(ticket, headers, record.method):
                 reply = self._refuse(_shed(record), request.raw_path, record)
             elif self.queue.applies(self.requests.working) and self.admission() is Admission.OPEN:
-                reply = await self._reply_in_turn(ticket, headers, body)
+                reply = await self._queue_and_reply(ticket, headers, body)
             else:
                 reply = await self._reply(request, headers, body, record)
             if "origin" in headers:
                 reply = with_cors(self._objects, reply, bucket=record.bucket, method=request.method, headers=headers)
-            stays = self.keeps_connections and not record.is_shed and self.admission() is Admission.OPEN
-            close = not stays or body.withheld or body.silent or not can_be_kept(request, headers)
+            keep_alive = self.keeps_connections and not record.is_shed and self.admission() is Admission.OPEN
+            close = not keep_alive or body.withheld or body.silent or not can_be_kept(request, headers)
             record.status = reply.status
             return await send(request, reply, record, close=close, idle_seconds=self._options.idle_seconds)
         finally:
@@ -215,7 +215,7 @@ class S3Server:
             finally:
                 self.requests.finish(ticket)
 
-    async def _reply_in_turn(self, ticket: Ticket, headers: dict[str, str], body: SocketBody) -> Reply:
+    async def _queue_and_reply(self, ticket: Ticket, headers: dict[str, str], body: SocketBody) -> Reply:
         request, record = ticket.request, ticket.record
         async with self.queue.turn("large" if ticket.transfers else request.method) as ticket.turn:
             if request.transport is None:  # the client gave up, and may have sent something newer since
@@ -241,7 +241,7 @@ class S3Server:
             raise Unavailable("s3.failed_over", "This node is out of service. Please try another one.")
 
     async def carry_out(self, target: str, headers: dict[str, str], body: BodySource, record: AccessRecord) -> Reply:
-        """Answer a request that a worker process or another region has admitted. That one sends and logs the answer."""
+        """Executes a request forwarded by a worker process or another region, which then sends and logs the reply."""
         try:
             return await self._handle(target, headers, body, record)
         except DwError as error:
@@ -272,10 +272,10 @@ class S3Server:
             if identity is None or self._main_server.suspects(request):
                 return await self._admit_reply(await self._main_server.carry_out(target, headers, body, record), record)
         return await run_request(
-            self._middleware, request, self._work(head, operation, body, record, request, identity)
+            self._middleware, request, self._execute(head, operation, body, record, request, identity)
         )
 
-    async def _work(
+    async def _execute(
         self,
         head: RequestHead,
         operation: Operation,
@@ -324,9 +324,9 @@ class S3Server:
                 await require_unambiguous(exchange, head.bucket, head.sent_key, head.query.get("versionId", ""))
             reply = await HANDLERS[operation](exchange)
         except DwError as error:
-            if (onward := redirection(exchange, error)) is None:
+            if (redirect := redirection(exchange, error)) is None:
                 raise
-            raise onward from error
+            raise redirect from error
         return await self._admit_reply(reply, record) if record.method == "GET" else reply
 
     async def _admit_reply(self, reply: Reply, record: AccessRecord) -> Reply:
@@ -336,7 +336,7 @@ class S3Server:
         return reply
 
     async def keep_rate(self, caller: str) -> None:
-        """Raises Busy. Comes after the signature is verified, so that nobody can use up the rate of another."""
+        """Enforces the rate limit, raising Busy. It runs after authentication, so nobody can use up another's rate."""
         if self._rates is not None and (error := self._rates.refusal(caller, self._clock.monotonic(), "s3.slow_down")):
             telemetry.limited()
             raise error
@@ -345,10 +345,10 @@ class S3Server:
         self._refusals.note(error, caller=record.caller, request=record.request_id)
         return error_reply(error, target, record)
 
-    def _malformed(self) -> web.StreamResponse:
-        """Of bytes that are not HTTP, or whose head is over the limits."""
+    def _reject_malformed(self) -> web.StreamResponse:
+        """Returns the error response for invalid HTTP or oversized headers."""
         error = InvalidArgument("s3.bad_http", "The request is not valid HTTP, or its headers are too large.")
-        record = AccessRecord(request_id=self._next_id(), method="")
+        record = AccessRecord(request_id=self._generate_id(), method="")
         reply = self._refuse(error, "", record)
         response = web.Response(
             status=reply.status,
@@ -360,17 +360,17 @@ class S3Server:
         telemetry.finished(record, 0.0, self._clock, log=self._options.access_log)
         return response
 
-    def _turned_away(self) -> bytes:
-        """What is written to a connection that finds no place, whatever it was going to ask."""
+    def _build_overload_response(self) -> bytes:
+        """Returns the raw 503 response for connections over the limit."""
         error = Busy("s3.slow_down", "Please reduce your request rate.")
-        document = error_document(error, s3_error(error), resource="", request_id=self._next_id())
+        document = error_document(error, s3_error(error), resource="", request_id=self._generate_id())
         head = (
             f"HTTP/1.1 503 Slow Down\r\nContent-Type: {XML_TYPE}\r\nContent-Length: {len(document)}\r\n"
             "Retry-After: 1\r\nConnection: close\r\n\r\n"
         )
         return head.encode() + document
 
-    def _next_id(self) -> str:
+    def _generate_id(self) -> str:
         self._served += 1
         return f"{self._id_prefix}{self._served:010X}"
 

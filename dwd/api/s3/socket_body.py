@@ -1,5 +1,4 @@
-"""The body of an HTTP request as a BodySource: waits no longer than a client may be silent, and sends the
-`100 Continue` a client waits for only when somebody really wants the bytes.
+"""Reads an HTTP request body as a BodySource, with an idle timeout. It sends `100 Continue` on the first read.
 
 Hazard: botocore misreads every later answer on a connection on which it was given a final status without the 100 it
 waited for, even where the body is empty. So a wanted body always gets its 100; an unwanted one costs the connection.
@@ -23,7 +22,7 @@ _CONTINUE = b"HTTP/1.1 100 Continue\r\n\r\n"
 
 
 class SocketBody:
-    """One request's body. `unread` tells what is still on its way."""
+    """One request's body. `received` counts the bytes read so far."""
 
     def __init__(self, request: web.BaseRequest, *, expects_continue: bool, idle_seconds: float) -> None:
         self._request = request
@@ -32,11 +31,11 @@ class SocketBody:
         self._idle_seconds = idle_seconds
         self.received = 0
         self.silent = False
-        """The client fell silent in the middle of the body: nothing more is to be hoped for."""
+        """Whether the client timed out in the middle of the body."""
 
     @property
     def withheld(self) -> bool:
-        """The client still waits for `100 Continue` and will send nothing before."""
+        """Whether the client is still waiting for `100 Continue` before it sends the body."""
         return self._expects_continue
 
     @property
@@ -52,14 +51,14 @@ class SocketBody:
                 self._request.transport.write(_CONTINUE)
         try:
             if self.ready:
-                data = await self._piece()
+                data = await self._read_piece()
             elif self._request.transport is None:
                 raise ConnectionResetError
             else:
                 timer = asyncio.get_running_loop().call_later(self._idle_seconds, self._time_out)
                 try:
                     with self._transfer:
-                        data = await self._piece()
+                        data = await self._read_piece()
                 finally:
                     timer.cancel()
         except (ClientError, RequestPayloadError, ConnectionError, TimeoutError) as error:
@@ -76,8 +75,8 @@ class SocketBody:
         self.received += len(data)
         return data
 
-    async def _piece(self) -> bytes:
-        """Returns a large piece as the socket gave it, and joins a small one with all that waits behind it."""
+    async def _read_piece(self) -> bytes:
+        """Reads the next piece. A large one is returned as is, and a small one is joined with all buffered data."""
         data, _ = await self._payload.readchunk()
         if not data:
             return await self._payload.readany()

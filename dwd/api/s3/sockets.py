@@ -10,7 +10,7 @@ from dwd.net.http.sockets import listening_sockets
 
 
 async def s3_sockets(options: GatewayOptions, *, copies: int = 1) -> list[socket.socket]:
-    """Listen as `listening_sockets` does. Raises Unavailable gateway.cannot_listen."""
+    """Opens the listening sockets. Raises Unavailable gateway.cannot_listen."""
     try:
         return await listening_sockets(options.host, options.port, options.backlog, copies=copies)
     except OSError as error:

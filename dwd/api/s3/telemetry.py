@@ -1,4 +1,4 @@
-"""What is counted and logged of every request. Keys of objects are logged, secrets and signatures never come here."""
+"""Records metrics, traces and logs for S3 requests. Object keys are logged, but secrets and signatures never are."""
 
 from __future__ import annotations
 
@@ -74,16 +74,16 @@ _BUCKET_OUT = metrics.counter(
 )
 
 ONLY_COUNTED = frozenset({"audit.full", "audit.too_many_refusals"})
-"""These refusals save disk space, and anybody can cause them. A line for each would use up what they save."""
+"""These errors are not logged by default. They protect disk space and anyone can cause them, so logs would fill it."""
 _LOG = structlog.get_logger("dwd.gateway")
 ANSWERS = frozenset({404, 409, 412, 416})
 """These statuses answer a valid request. Every other 4xx says that the request was not valid, and so does 501."""
 NOT_OFFERED = 501
 
 Classes = Mapping[str, RequestClass]
-"""The operations that are timed. Copies, completions and batches are not: their size is not known here."""
+"""Maps timed operations to their SLO class. Copies, completions and batches are omitted: their size is unknown."""
 
-_OF_OBJECTS = (
+_OBJECT_OPERATIONS = (
     Operation.PUT_OBJECT,
     Operation.POST_OBJECT,
     Operation.UPLOAD_PART,
@@ -92,8 +92,8 @@ _OF_OBJECTS = (
     Operation.DELETE_OBJECT,
 )
 _LISTINGS = (Operation.LIST_OBJECTS, Operation.LIST_OBJECTS_V2, Operation.LIST_VERSIONS, Operation.LIST_UPLOADS)
-S3_CLASSES: Classes = {one.value: RequestClass.SMALL for one in _OF_OBJECTS} | {
-    one.value: RequestClass.LIST for one in _LISTINGS
+S3_CLASSES: Classes = {operation.value: RequestClass.SMALL for operation in _OBJECT_OPERATIONS} | {
+    operation.value: RequestClass.LIST for operation in _LISTINGS
 }
 
 
@@ -112,7 +112,7 @@ class AccessRecord:
     error: str = ""
     s3_error: str = ""
     broken: str = ""
-    """The code of the error by which this node, and not the client, broke the answer off."""
+    """The error code, if this node rather than the client aborted the response."""
     is_shed: bool = False
     """Whether the node had no room for the request."""
     head: RequestHead | None = None
@@ -139,7 +139,7 @@ def aborted(request_id: str, reason: str) -> None:
 
 
 def failed(request_id: str, error: BaseException) -> None:
-    """A bug, or memory rot: nothing a client did."""
+    """Logs an unexpected exception, which indicates a bug or memory corruption rather than a client error."""
     _LOG.error("request failed", request_id=request_id, exc_info=error)
 
 
@@ -156,19 +156,20 @@ def exemplar_of(record: AccessRecord, interface: str, seconds: float, clock: Clo
         "http.request.body.size": record.bytes_in,
         "http.response.body.size": record.bytes_out,
     }
-    broken_off = record.status < 400 and record.error
+    was_aborted = record.status < 400 and record.error
     trace_id = sampling.end_request(
         record.trace,
         f"{interface}.{record.operation}",
         attributes,
         request_id=record.request_id,
-        error="gateway.aborted" if broken_off else record.error if record.status >= 500 else "",
+        error="gateway.aborted" if was_aborted else record.error if record.status >= 500 else "",
         body_bytes=record.bytes_in + record.bytes_out,
     )
     return Exemplar(seconds, clock.unix_ms(), record.request_id, trace_id) if trace_id else None
 
 
 def finished(record: AccessRecord, seconds: float, clock: Clock, *, log: bool, waited_seconds: float = 0.0) -> None:
+    """Records a finished request's metrics and trace, and logs it if needed."""
     _REQUESTS.add(1, operation=record.operation, status=record.status)
     _SECONDS.record(seconds, exemplar_of(record, "gateway", seconds, clock), operation=record.operation)
     _WORK_SECONDS.record(max(0.0, seconds - waited_seconds), operation=record.operation)
@@ -198,7 +199,7 @@ def finished(record: AccessRecord, seconds: float, clock: Clock, *, log: bool, w
 
 
 def count_request(meter: SloMeter, record: AccessRecord, seconds: float, classes: Classes) -> None:
-    """Counts a request that is over."""
+    """Counts a finished request against the SLOs."""
     status = record.status
     if record.broken:
         meter.failed(record.bucket, record.broken)
@@ -206,12 +207,12 @@ def count_request(meter: SloMeter, record: AccessRecord, seconds: float, classes
         abandoned = status < 400 and record.error
         kind = None if abandoned else classes.get(record.operation)
         meter.served(record.bucket, record.operation, kind, record.bytes_in + record.bytes_out, seconds)
-    elif status >= 500 and status != NOT_OFFERED and not _is_over_its_rate(record):
+    elif status >= 500 and status != NOT_OFFERED and not _is_rate_limited(record):
         meter.failed(record.bucket, record.error)
 
 
 def _count_for_bucket(record: AccessRecord, seconds: float) -> None:
-    """Only a success proves that the bucket exists. A name that a stranger makes up never becomes a label."""
+    """Records per-bucket metrics. A name becomes a label only after a success proves that the bucket exists."""
     outcome = "ok" if 200 <= record.status < 400 else "failed" if record.status >= 500 else "refused"
     bucket = BUCKETS.label(record.bucket, 1 if outcome == "ok" or BUCKETS.knows(record.bucket) else 0)
     _BUCKET_REQUESTS.add(1, bucket=bucket, outcome=outcome)
@@ -222,6 +223,6 @@ def _count_for_bucket(record: AccessRecord, seconds: float) -> None:
         _BUCKET_OUT.add(record.bytes_out, bucket=bucket)
 
 
-def _is_over_its_rate(record: AccessRecord) -> bool:
-    """S3 has one answer for a caller over its rate and for a node that is overloaded."""
+def _is_rate_limited(record: AccessRecord) -> bool:
+    """Returns whether a SlowDown came from the caller's rate limit, rather than from overload."""
     return record.error in {"s3.slow_down", "security.slowed"} and record.head is not None and not record.is_shed

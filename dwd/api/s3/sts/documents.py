@@ -26,7 +26,7 @@ _PARAMETERS = {
     "GetCallerIdentity": set(),
     "GetSessionToken": {"DurationSeconds"},
 }
-"""Others are refused, because most of them would narrow the session."""
+"""The supported parameters by action. Others are rejected, because most of them are meant to restrict the session."""
 _NO_ROLE = "arn:xxx:xxx:xxx:xxxx"
 """MinIO's manual has clients send this where an SDK insists on a role."""
 _NAME = re.compile(r"[\w+=,.@-]{2,64}", re.ASCII)
@@ -51,30 +51,30 @@ _ERRORS = {
 
 
 def read_parameters(head: RequestHead, body: bytes) -> Mapping[str, str]:
-    """Returns those of the query and of the form, with a known Action. Raises InvalidArgument."""
+    """Merges and validates the query and form parameters. Raises InvalidArgument, for example for an unknown Action."""
     try:
         form = parse_qsl(body.decode(), keep_blank_values=True, errors="strict", max_num_fields=QUERY_PAIRS_MAX)
     except ValueError:
-        raise _invalid("The body is not a URL-encoded form in UTF-8.") from None
+        raise _validation_error("The body is not a URL-encoded form in UTF-8.") from None
     pairs = [pair for pair in (*head.pairs, *form) if not pair[0].startswith("X-Amz-")]
     parameters = dict(pairs)
     if len(parameters) < len(set(pairs)):
-        raise _invalid("A parameter has two values.")
+        raise _validation_error("A parameter has two values.")
     if (action := parameters.get("Action", "")) not in _PARAMETERS:
         raise InvalidArgument("sts.invalid_action", f"Action must be one of {', '.join(_PARAMETERS)}.")
     for name, value in parameters.items():
         if value and name not in {"Action", "Version", *_PARAMETERS[action]}:
-            raise _invalid(f"The parameter {name[:64]} is not supported.")
+            raise _validation_error(f"The parameter {name[:64]} is not supported.")
     return parameters
 
 
 def session_request(parameters: Mapping[str, str]) -> SessionRequest:
     """Raises InvalidArgument sts.validation."""
-    name, seconds, arn = (parameters.get(one, "") for one in ("RoleSessionName", "DurationSeconds", "RoleArn"))
+    name, seconds, arn = (parameters.get(key, "") for key in ("RoleSessionName", "DurationSeconds", "RoleArn"))
     if name and not _NAME.fullmatch(name):
-        raise _invalid("RoleSessionName must have 2 to 64 letters, digits or characters of _+=,.@-")
+        raise _validation_error("RoleSessionName must have 2 to 64 letters, digits or characters of _+=,.@-")
     if seconds and parse_number(seconds) is None:
-        raise _invalid("DurationSeconds must be a whole number.")
+        raise _validation_error("DurationSeconds must be a whole number.")
     return SessionRequest(
         role_arn="" if arn == _NO_ROLE else arn,
         name=name or "session",
@@ -91,47 +91,51 @@ def session_result(issued: Issued) -> str:
         "SessionToken": issued.token,
         "Expiration": iso_date(session.expires_unix_ms),
     }
-    result = _group("Credentials", parts)
+    result = _render_group("Credentials", parts)
     if session.role:
-        result += _group("AssumedRoleUser", {"Arn": _role_arn(session), "AssumedRoleId": _role_id(session)})
-    told = {"SubjectFromWebIdentityToken": "sub", "Audience": "aud", "Provider": "iss"}
-    return result + "".join(element(name, claims[claim][0]) for name, claim in told.items() if claims.get(claim))
+        result += _render_group(
+            "AssumedRoleUser", {"Arn": _format_role_arn(session), "AssumedRoleId": _format_role_id(session)}
+        )
+    claim_names = {"SubjectFromWebIdentityToken": "sub", "Audience": "aud", "Provider": "iss"}
+    return result + "".join(element(name, claims[claim][0]) for name, claim in claim_names.items() if claims.get(claim))
 
 
 def identity_result(user: str, session: Session | None) -> str:
     arn = f"arn:aws:iam::{ACCOUNT}:user/{user}"
     if session is not None and session.role:
-        arn, user = _role_arn(session), _role_id(session)
+        arn, user = _format_role_arn(session), _format_role_id(session)
     return element("Arn", arn) + element("UserId", user) + element("Account", ACCOUNT)
 
 
 def response(action: str, result: str, request_id: str) -> bytes:
-    content = f"<{action}Result>{result}</{action}Result>" + _group("ResponseMetadata", {"RequestId": request_id})
-    return _document(f"{action}Response", content)
+    content = f"<{action}Result>{result}</{action}Result>" + _render_group(
+        "ResponseMetadata", {"RequestId": request_id}
+    )
+    return _render_document(f"{action}Response", content)
 
 
 def error_response(error: DwError, request_id: str) -> tuple[S3Error, bytes]:
     answer = _ERRORS.get(error.code) or s3_error(error)
     kind = "Sender" if answer.status < 500 else "Receiver"
     parts = {"Type": kind, "Code": answer.code, "Message": answer.message or error.message}
-    return answer, _document("ErrorResponse", _group("Error", parts) + element("RequestId", request_id))
+    return answer, _render_document("ErrorResponse", _render_group("Error", parts) + element("RequestId", request_id))
 
 
-def _role_arn(session: Session) -> str:
+def _format_role_arn(session: Session) -> str:
     return f"arn:aws:sts::{ACCOUNT}:assumed-role/{session.role}/{session.name}"
 
 
-def _role_id(session: Session) -> str:
+def _format_role_id(session: Session) -> str:
     return f"{session.role}:{session.name}"
 
 
-def _group(name: str, parts: Mapping[str, str]) -> str:
-    return f"<{name}>{''.join(element(*one) for one in parts.items())}</{name}>"
+def _render_group(name: str, parts: Mapping[str, str]) -> str:
+    return f"<{name}>{''.join(element(*field) for field in parts.items())}</{name}>"
 
 
-def _document(root: str, content: str) -> bytes:
+def _render_document(root: str, content: str) -> bytes:
     return f'{DECLARATION}<{root} xmlns="{_NAMESPACE}">{content}</{root}>'.encode()
 
 
-def _invalid(message: str) -> InvalidArgument:
+def _validation_error(message: str) -> InvalidArgument:
     return InvalidArgument("sts.validation", message)

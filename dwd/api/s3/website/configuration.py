@@ -43,7 +43,7 @@ class RoutingRule:
         return self.condition.get("KeyPrefixEquals", "")
 
     def applies(self, key: str, status: int = 0) -> bool:
-        """A rule applies either before the object is looked up, or after that has failed with this status."""
+        """Returns whether the rule matches. `status` is 0 before the object lookup, or the failed lookup's status."""
         return key.startswith(self.prefix) and int(self.condition.get("HttpErrorCodeReturnedEquals", 0)) == status
 
     def target(self, key: str) -> str:
@@ -57,7 +57,7 @@ class RoutingRule:
 
 @frozen
 class Website:
-    """It has either `redirect_all`, or an `index`."""
+    """A website configuration. It has either `redirect_all` or an `index`."""
 
     index: str = ""
     error: str = ""
@@ -69,19 +69,21 @@ def read_website(data: bytes) -> Work[Website]:
     """Raises InvalidArgument s3.malformed_xml, s3.invalid_argument."""
     tree = yield from parse_document(data, "WebsiteConfiguration")
     _require_known(tree, ("ErrorDocument", "IndexDocument", "RedirectAllRequestsTo", "RoutingRules"))
-    rules = [rule for one in children(tree, "RoutingRules") for rule in children(one, "RoutingRule")]
+    rules = [rule for group in children(tree, "RoutingRules") for rule in children(group, "RoutingRule")]
     if len(rules) > RULES_MAX:
-        raise _invalid(f"{len(rules)} routing rules provided, the number of routing rules is limited to {RULES_MAX}.")
+        raise _argument_error(
+            f"{len(rules)} routing rules provided, the number of routing rules is limited to {RULES_MAX}."
+        )
     site = Website(
-        index=_fields(tree, "IndexDocument", ("Suffix",)).get("Suffix", ""),
-        error=_fields(tree, "ErrorDocument", ("Key",)).get("Key", ""),
-        rules=tuple(map(_rule, rules)),
-        redirect_all=_fields(tree, "RedirectAllRequestsTo", ("HostName", "Protocol")) or None,
+        index=_read_fields(tree, "IndexDocument", ("Suffix",)).get("Suffix", ""),
+        error=_read_fields(tree, "ErrorDocument", ("Key",)).get("Key", ""),
+        rules=tuple(map(_parse_rule, rules)),
+        redirect_all=_read_fields(tree, "RedirectAllRequestsTo", ("HostName", "Protocol")) or None,
     )
     if site.redirect_all is None and not site.index:
-        raise _invalid("A value for IndexDocument Suffix must be provided if RedirectAllRequestsTo is empty")
+        raise _argument_error("A value for IndexDocument Suffix must be provided if RedirectAllRequestsTo is empty")
     if site.redirect_all and (site.index or site.error or site.rules or "HostName" not in site.redirect_all):
-        raise _invalid("RedirectAllRequestsTo requires a HostName, and cannot be combined with other elements.")
+        raise _argument_error("RedirectAllRequestsTo requires a HostName, and cannot be combined with other elements.")
     return site
 
 
@@ -92,14 +94,14 @@ def decode_website(stored: bytes) -> Website:
 
 
 def website_document(site: Website) -> bytes:
-    rules = (_group("Condition", one.condition) + _group("Redirect", one.redirect) for one in site.rules)
-    listed = "".join(f"<RoutingRule>{one}</RoutingRule>" for one in rules)
+    rules = (_group("Condition", rule.condition) + _group("Redirect", rule.redirect) for rule in site.rules)
+    rules_xml = "".join(f"<RoutingRule>{rule}</RoutingRule>" for rule in rules)
     return document(
         "WebsiteConfiguration",
         _group("RedirectAllRequestsTo", site.redirect_all or {}),
         _group("IndexDocument", {"Suffix": site.index} if site.index else {}),
         _group("ErrorDocument", {"Key": site.error} if site.error else {}),
-        listed and f"<RoutingRules>{listed}</RoutingRules>",
+        rules_xml and f"<RoutingRules>{rules_xml}</RoutingRules>",
     )
 
 
@@ -108,28 +110,28 @@ def _escape_url(text: str) -> str:
     return encode(re.sub("%(?![0-9A-Fa-f]{2})", "%25", text), keep="/?#[]@:!$&'(),;=%+*")
 
 
-def _rule(tree: Element) -> RoutingRule:
+def _parse_rule(tree: Element) -> RoutingRule:
     _require_known(tree, ("Condition", "Redirect"))
-    condition = _fields(tree, "Condition", ("HttpErrorCodeReturnedEquals", "KeyPrefixEquals"))
-    redirect = _fields(tree, "Redirect", _REDIRECT)
+    condition = _read_fields(tree, "Condition", ("HttpErrorCodeReturnedEquals", "KeyPrefixEquals"))
+    redirect = _read_fields(tree, "Redirect", _REDIRECT)
     if not redirect or redirect.keys() >= {"ReplaceKeyPrefixWith", "ReplaceKeyWith"}:
-        raise _invalid(
+        raise _argument_error(
             "A Redirect must not be empty, and can have only one of ReplaceKeyPrefixWith and ReplaceKeyWith."
         )
     return RoutingRule(condition=condition, redirect=redirect)
 
 
-def _fields(tree: Element, name: str, known: Collection[str]) -> Fields:
-    found: Fields = {}
+def _read_fields(tree: Element, name: str, known: Collection[str]) -> Fields:
+    fields: Fields = {}
     for group in children(tree, name):
         _require_known(group, known)
-        found |= {one: text for one in known if (text := text_of(group, one)) is not None}
-    for field, text in found.items():
+        fields |= {tag: text for tag in known if (text := text_of(group, tag)) is not None}
+    for field, text in fields.items():
         if field in _FORMS and not _FORMS[field].fullmatch(text):
-            raise _invalid(f"The value of {field} is not valid: {text[:64]!r}")
+            raise _argument_error(f"The value of {field} is not valid: {text[:64]!r}")
         if text:
             KEY.check(text)
-    return found
+    return fields
 
 
 def _require_known(tree: Element, known: Collection[str]) -> None:
@@ -139,8 +141,8 @@ def _require_known(tree: Element, known: Collection[str]) -> None:
 
 
 def _group(name: str, fields: Mapping[str, str]) -> str:
-    return f"<{name}>{''.join(element(*one) for one in fields.items())}</{name}>" if fields else ""
+    return f"<{name}>{''.join(element(*field) for field in fields.items())}</{name}>" if fields else ""
 
 
-def _invalid(message: str) -> InvalidArgument:
+def _argument_error(message: str) -> InvalidArgument:
     return InvalidArgument("s3.invalid_argument", message)

@@ -27,12 +27,12 @@ from dwd.objects.s3protocol.encoding import encode
 
 DOCUMENT_BYTES_MAX = 128 * KIB
 _ABSENT = (NotFound, PermissionDenied)
-"""Whoever may not list a bucket is not told that a key is missing."""
+"""A missing key raises PermissionDenied for callers who may not list the bucket."""
 
 
 async def handle_get(exchange: Exchange) -> Reply:
     """GET /bucket?website: GetBucketWebsite."""
-    return xml_reply(website_document(_website(exchange, await exchange.kept_document(KIND))))
+    return xml_reply(website_document(_require_website(exchange, await exchange.kept_document(KIND))))
 
 
 async def handle_put(exchange: Exchange) -> Reply:
@@ -46,24 +46,28 @@ async def handle_delete(exchange: Exchange) -> Reply:
 
 
 async def handle_page(exchange: Exchange) -> Reply:
-    """GET and HEAD of anything below the website domain."""
+    """Serves a GET or HEAD under the website domain."""
     head = exchange.head
     if head.method not in {"GET", "HEAD"}:
         raise InvalidArgument("s3.method_not_allowed", "A website can only be read.", allow="GET, HEAD")
     _ = await exchange.objects.bucket(exchange.caller, head.bucket, action=None, deadline=exchange.deadline())
-    site = _website(exchange, exchange.objects.known_document(head.bucket, KIND))
+    site = _require_website(exchange, exchange.objects.known_document(head.bucket, KIND))
     if site.redirect_all:
         return _redirect(exchange, site.redirect_all, encode(head.key, keep="/"))
-    if routed := _routed(exchange, site):
+    if routed := _apply_routing_rules(exchange, site):
         return routed
     is_folder = not head.key or head.key.endswith("/")
     try:
         reply = await _read(exchange, head.key + site.index if is_folder else head.key, head.headers, head.method)
     except DwError as error:
-        if isinstance(error, _ABSENT) and not is_folder and await _try(exchange, f"{head.key}/{site.index}", "HEAD"):
+        if (
+            isinstance(error, _ABSENT)
+            and not is_folder
+            and await _try_read(exchange, f"{head.key}/{site.index}", "HEAD")
+        ):
             folder = f"{object_path('', head.key)}/"
             return Reply(status=302, headers={"Location": _add_query(folder, head.raw_query)})
-        return await _instead_of(exchange, site, error)
+        return await _handle_error(exchange, site, error)
     if location := reply.headers.get(REDIRECT):
         if reply.stream is not None:
             await reply.stream.aclose()
@@ -71,32 +75,34 @@ async def handle_page(exchange: Exchange) -> Reply:
     return reply
 
 
-async def _instead_of(exchange: Exchange, site: Website, error: DwError) -> Reply:
-    """Raises the error unless the website has a redirect or a page for it."""
+async def _handle_error(exchange: Exchange, site: Website, error: DwError) -> Reply:
+    """Returns the website's redirect or error page for `error`, or raises the error if there is none."""
     status = s3_error(error).status
-    if routed := _routed(exchange, site, status):
+    if routed := _apply_routing_rules(exchange, site, status):
         return routed
     if not (
-        site.error and isinstance(error, _ABSENT) and (page := await _try(exchange, site.error, exchange.head.method))
+        site.error
+        and isinstance(error, _ABSENT)
+        and (page := await _try_read(exchange, site.error, exchange.head.method))
     ):
         raise error
     return replace(
-        page, status=status, headers={one: text for one, text in page.headers.items() if one.startswith("Content-")}
+        page, status=status, headers={name: text for name, text in page.headers.items() if name.startswith("Content-")}
     )
 
 
-def _routed(exchange: Exchange, site: Website, status: int = 0) -> Reply | None:
+def _apply_routing_rules(exchange: Exchange, site: Website, status: int = 0) -> Reply | None:
     key = exchange.head.key
-    rule = next((one for one in site.rules if one.applies(key, status)), None)
+    rule = next((rule for rule in site.rules if rule.applies(key, status)), None)
     return _redirect(exchange, rule.redirect, rule.target(key)) if rule else None
 
 
-def _redirect(exchange: Exchange, to: Mapping[str, str], target: str) -> Reply:
-    scheme = to.get("Protocol") or ("https" if exchange.has_tls else "http")
-    if not HOST.fullmatch(host := to.get("HostName") or exchange.head.headers["host"]):
+def _redirect(exchange: Exchange, redirect: Mapping[str, str], target: str) -> Reply:
+    scheme = redirect.get("Protocol") or ("https" if exchange.has_tls else "http")
+    if not HOST.fullmatch(host := redirect.get("HostName") or exchange.head.headers["host"]):
         raise InvalidArgument("s3.invalid_request", "The Host header is not valid.")
     location = _add_query(f"{scheme}://{host}/{target}", exchange.head.raw_query)
-    return Reply(status=int(to.get("HttpRedirectCode", 301)), headers={"Location": location})
+    return Reply(status=int(redirect.get("HttpRedirectCode", 301)), headers={"Location": location})
 
 
 def _add_query(url: str, query: str) -> str:
@@ -108,7 +114,7 @@ def _add_query(url: str, query: str) -> str:
     return f"{start}{'&' if '?' in start else '?'}{escaped}{mark}{fragment}"
 
 
-async def _try(exchange: Exchange, key: str, method: str) -> Reply | None:
+async def _try_read(exchange: Exchange, key: str, method: str) -> Reply | None:
     with suppress(NotFound, PermissionDenied, InvalidArgument):
         return await _read(exchange, key, {}, method)
     return None
@@ -120,7 +126,7 @@ async def _read(exchange: Exchange, key: str, headers: Mapping[str, str], method
         return await (object_head.handle if method == "HEAD" else object_get.handle)(inner)
 
 
-def _website(exchange: Exchange, stored: bytes) -> Website:
+def _require_website(exchange: Exchange, stored: bytes) -> Website:
     if not stored:
         message = "The specified bucket does not have a website configuration"
         raise NotFound("s3.no_website", message, bucket=exchange.head.bucket)
