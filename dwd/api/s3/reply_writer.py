@@ -99,7 +99,7 @@ async def _write_part(
 
 
 async def _write_span(
-    request: web.BaseRequest, answer: ResponseWriter, span: list[Buffer], record: AccessRecord, idle_seconds: float
+    request: web.BaseRequest, writer: ResponseWriter, span: list[Buffer], record: AccessRecord, idle_seconds: float
 ) -> None:
     """Writes the pieces and empties their list. Waits, and needs a timer, only when the connection is full."""
     detach_views(span)  # a slow client must not keep the fragments that arrived together with its own
@@ -108,7 +108,7 @@ async def _write_span(
         count, step = 1, PACED_TLS_BYTES
         span[:] = [memoryview(piece)[start : start + step] for piece in span for start in range(0, len(piece), step)]
     while True:
-        size = answer.write(span[:count])
+        size = writer.write(span[:count])
         del span[:count]
         if request.protocol.writing_paused:
             await _wait_for_client(request, idle_seconds)
@@ -190,9 +190,9 @@ class IdleTimeout:
 
     def _schedule_check(self) -> None:
         # The first check is delayed too: most replies finish before it, and cost no more than this timer.
-        self._next = asyncio.get_running_loop().call_later(self._seconds / 2, self._look)
+        self._next = asyncio.get_running_loop().call_later(self._seconds / 2, self._check_progress)
 
-    def _look(self) -> None:
+    def _check_progress(self) -> None:
         acknowledged = self._taken()
         self._idle_checks = self._idle_checks + 1 if acknowledged == self._last_taken else 0
         self._last_taken = acknowledged
