@@ -36,7 +36,7 @@ _SETTINGS_SCANNED_MAX = 16
 
 @frozen
 class Topology:
-    """Everything placement and membership look at, from one transaction."""
+    """The state that placement and membership need, read in one transaction."""
 
     cluster: ClusterRow | None
     nodes: tuple[NodeRow, ...]
@@ -47,17 +47,17 @@ class Topology:
     removed: tuple[RemovedNodeRow, ...] = ()
     staged_layout: StagedLayoutRow | None = None
     authority_rows: tuple[AuthorityRow, ...] = ()
-    """The authorities beside the one that signs."""
+    """The trusted certificate authorities other than the signing one."""
 
     def authorities(self) -> tuple[bytes, ...]:
-        """Certificates (PEM) of all that are trusted, the one that signs first."""
+        """Returns the PEM certificates of all trusted authorities, the signing one first."""
         if self.cluster is None:
             return ()
         return (self.cluster.authority_certificate, *(row.certificate for row in self.authority_rows))
 
     @property
     def layout(self) -> LayoutRow | None:
-        """The newest."""
+        """The newest layout."""
         return self.layouts[-1] if self.layouts else None
 
     def layout_of(self, epoch: LayoutEpoch) -> LayoutRow | None:
@@ -70,7 +70,7 @@ class Topology:
         return next((row for row in self.devices if row.device == device), None)
 
     def setting(self, name: str) -> str:
-        """Returns an empty string if it is not set. The rows are sorted by name, and each bucket may have some."""
+        """Returns a setting's value, or an empty string. Every bucket may add settings, so a long list is bisected."""
         rows = self.settings
         if len(rows) > _SETTINGS_SCANNED_MAX:
             index = bisect_left(rows, name, key=attrgetter("name"))
@@ -102,14 +102,14 @@ class BucketDocument:
 
 @frozen
 class BucketDocumentsAnswer:
-    """By kind."""
+    """A bucket's documents, sorted by kind."""
 
     documents: tuple[BucketDocument, ...]
 
 
 @frozen
 class GetBucketDocuments(Query[BucketDocumentsAnswer]):
-    """None for a bucket that does not exist."""
+    """Asks for a bucket's configuration documents. The result is empty if the bucket does not exist."""
 
     bucket: str
 
@@ -122,7 +122,7 @@ class BucketsAnswer:
 
 @frozen
 class ListBuckets(Query[BucketsAnswer]):
-    """By name after `after`; of one owner unless `owner` is empty."""
+    """Lists buckets in name order, starting after `after`. A non-empty `owner` filters them."""
 
     owner: str = ""
     after: str = ""
@@ -136,7 +136,7 @@ class NamedKeysAnswer:
 
 @frozen
 class ListNamedKeys(Query[NamedKeysAnswer]):
-    """All, by name: there are few."""
+    """Lists all named encryption keys in name order. There are too few to need paging."""
 
 
 @frozen
@@ -178,7 +178,7 @@ class ListUsers(Query[UsersAnswer]):
 
 @frozen
 class AccessKeyAnswer:
-    """Both None: unknown."""
+    """An access key and its user. Both are None if the key is unknown."""
 
     key: AccessKeyRow | None
     user: UserRow | None
@@ -196,7 +196,7 @@ class AccessKeysAnswer:
 
 @frozen
 class ListAccessKeys(Query[AccessKeysAnswer]):
-    """A user's, by creation."""
+    """Lists a user's access keys, oldest first."""
 
     user: str
 
@@ -205,12 +205,12 @@ class ListAccessKeys(Query[AccessKeysAnswer]):
 class OperatorsAnswer:
     operators: tuple[OperatorRow, ...]
     known: bool
-    """False: control is of a version that has no operators yet."""
+    """False if the control group's active version does not support operators yet."""
 
 
 @frozen
 class ListOperators(Query[OperatorsAnswer]):
-    """All, by name: there are few."""
+    """Lists all operators in name order. There are too few to need paging."""
 
 
 @frozen
@@ -231,7 +231,7 @@ class ApiTokensAnswer:
 
 @frozen
 class ListApiTokens(Query[ApiTokensAnswer]):
-    """By id after `after`."""
+    """Lists API tokens in ID order, starting after `after`."""
 
     after: str = ""
     limit: int = 1_000
@@ -244,7 +244,7 @@ class RemotesAnswer:
 
 @frozen
 class ListRemotes(Query[RemotesAnswer]):
-    """All, by name: there are few."""
+    """Lists all remotes in name order. There are too few to need paging."""
 
 
 @frozen
@@ -257,7 +257,7 @@ class GetJoinToken(Query[JoinTokenAnswer]):
     token: str
 
 
-# Questions about jobs.
+# Queries about jobs.
 
 NEWEST = JobId(0)
 
@@ -280,10 +280,10 @@ class JobsAnswer:
 
 @frozen
 class ListJobs(Query[JobsAnswer]):
-    """Newest first, those before `before` (0: from the newest on); only live ones unless `over`."""
+    """Lists jobs older than `before` (0 means no bound), newest first. `over` includes finished jobs."""
 
     before: JobId = NEWEST
     limit: int = 100
     over: bool = False
     kind: str = ""
-    """Only this one, unless empty."""
+    """If set, only jobs of this kind are listed."""

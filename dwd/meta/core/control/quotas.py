@@ -1,4 +1,4 @@
-"""How much buckets and users may store: from control group version 8 on.
+"""Stores the quotas of buckets and users, from control group version 8 on.
 
     quotas   holder, name | bytes, objects
 
@@ -21,7 +21,7 @@ _TABLES = {Holder.BUCKET: "buckets", Holder.USER: "users"}
 
 
 def upgrade(tx: Tx) -> None:
-    """Make the table; shards have none."""
+    """Creates the table, in the control group only."""
     if is_control(tx):
         tx.run(
             "CREATE TABLE quotas (holder INTEGER NOT NULL, name TEXT NOT NULL, bytes INTEGER NOT NULL,"
@@ -34,29 +34,29 @@ def are_kept(reader: Reader) -> bool:
 
 
 def set_quota(control: Control, command: SetQuota, at: At) -> Receipt:
-    wanted = command.quota
-    if not (0 <= wanted.bytes <= INTEGER_MAX and 0 <= wanted.objects <= INTEGER_MAX):
+    new_quota = command.quota
+    if not (0 <= new_quota.bytes <= INTEGER_MAX and 0 <= new_quota.objects <= INTEGER_MAX):
         raise InvalidArgument("meta.quota", "a quota is no negative number, nor a larger one than 2^63 - 1")
-    found = control.tx.row(f"SELECT 1 FROM {_TABLES[command.holder]} WHERE name = ?", (command.name,))
-    if found is None:
+    holder_row = control.tx.row(f"SELECT 1 FROM {_TABLES[command.holder]} WHERE name = ?", (command.name,))
+    if holder_row is None:
         code = "objects.no_such_bucket" if command.holder is Holder.BUCKET else "meta.no_such_user"
         raise NotFound(code, f"there is no {command.holder.name.lower()} {command.name}")
     before = (federal_quota if command.all_regions else quota)(control.tx, command.holder, command.name)
     if command.replaces not in {None, before}:
         raise Conflict("meta.quota_changed", "the quota was changed meanwhile")
     if command.all_regions:
-        return _set_federal(control, command, at)
-    if wanted == NO_QUOTA:
+        return _set_federation_quota(control, command, at)
+    if new_quota == NO_QUOTA:
         forget(control, command.holder, command.name)
     else:
-        values = (command.holder, command.name, wanted.bytes, wanted.objects)
+        values = (command.holder, command.name, new_quota.bytes, new_quota.objects)
         control.tx.run("INSERT OR REPLACE INTO quotas VALUES (?, ?, ?, ?)", values)
     control.touched.add(Part.QUOTAS)
     return Receipt(index=at.index, stamp=at.stamp, existed=before != NO_QUOTA)
 
 
 def quota(reader: Reader, holder: Holder, name: str) -> Quota:
-    """NO_QUOTA where there is none."""
+    """Returns the holder's quota in this region, or NO_QUOTA."""
     if not are_kept(reader):
         return NO_QUOTA
     row = reader.row("SELECT bytes, objects FROM quotas WHERE holder = ? AND name = ?", (holder, name))
@@ -64,32 +64,32 @@ def quota(reader: Reader, holder: Holder, name: str) -> Quota:
 
 
 def forget(control: Control, holder: Holder, name: str) -> None:
-    """There is no such quota any more."""
+    """Deletes the holder's quota in this region."""
     if are_kept(control.tx):
         control.tx.run("DELETE FROM quotas WHERE holder = ? AND name = ?", (holder, name))
 
 
 def federal_quota(reader: Reader, holder: Holder, name: str) -> Quota:
-    """Returns the quota over all regions, or NO_QUOTA. Of two that were set at once the later holds."""
-    said = _account(reader, holder, name).notes.values(accounts.QUOTA) if accounts.are_shared(reader) else ()
-    if not said:
+    """Returns the quota over all regions, or NO_QUOTA. The later of two concurrent changes wins."""
+    values = _find_account(reader, holder, name).notes.values(accounts.QUOTA) if accounts.are_shared(reader) else ()
+    if not values:
         return NO_QUOTA
-    size, objects = (min(int(number), INTEGER_MAX) for number in said[-1].split())
+    size, objects = (min(int(number), INTEGER_MAX) for number in values[-1].split())
     return Quota(bytes=size, objects=objects)
 
 
-def _set_federal(control: Control, command: SetQuota, at: At) -> Receipt:
+def _set_federation_quota(control: Control, command: SetQuota, at: At) -> Receipt:
     if not accounts.are_shared(control.tx):
         raise InvalidArgument(
             "geo.no_federation", "this cluster shares no accounts with other regions", hint="leave out --all-regions"
         )
-    account, wanted = _account(control.tx, command.holder, command.name), command.quota
-    said = None if wanted == NO_QUOTA else f"{wanted.bytes} {wanted.objects}"
-    accounts.edit(control, account, {accounts.QUOTA: said}, at)
+    account, new_quota = _find_account(control.tx, command.holder, command.name), command.quota
+    value = None if new_quota == NO_QUOTA else f"{new_quota.bytes} {new_quota.objects}"
+    accounts.edit(control, account, {accounts.QUOTA: value}, at)
     return Receipt(index=at.index, stamp=at.stamp, existed=bool(account.notes.values(accounts.QUOTA)))
 
 
-def _account(reader: Reader, holder: Holder, name: str) -> Account:
+def _find_account(reader: Reader, holder: Holder, name: str) -> Account:
     if holder is Holder.USER:
         return accounts.find(reader, AccountKind.USER, name)
     return accounts.find(reader, AccountKind.BUCKET, name, accounts.identity_of(reader, name))

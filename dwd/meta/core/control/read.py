@@ -1,4 +1,4 @@
-"""Answers about control."""
+"""Answers the control group's queries from its tables."""
 
 from __future__ import annotations
 
@@ -50,14 +50,14 @@ from dwd.meta.core.tx import Reader, Row
 
 PAGE_MAX = 1_000
 JOBS_PAGE_MAX = 100
-_COLUMNS = (
+_SELECT_JOBS = (
     "SELECT job, kind, arguments, plan, plan_hash, state, step, done, total, blocker, cursor, result, error_code,"
     " error, runner, epoch, lease_until, attempts, asked_by, created, updated FROM jobs"
 )
 
 
 def answer(reader: Reader, query: Query[object]) -> object:  # noqa: C901, PLR0911, PLR0912 - a table
-    """Raises VersionRefused for a query that is not one of the control group."""
+    """Runs a query. Raises VersionRefused if the control group does not support it."""
     match query:
         case queries.GetTopology():
             return topology(reader)
@@ -129,12 +129,12 @@ def topology(reader: Reader) -> queries.Topology:
             RemovedNodeRow(node=NodeId(node), name=name, removed=Stamp(removed))
             for node, name, removed in reader.rows("SELECT node, name, removed FROM removed_nodes ORDER BY node")
         ),
-        staged_layout=_staged_layout(reader),
+        staged_layout=_read_staged_layout(reader),
         authority_rows=authorities.rows(reader),
     )
 
 
-def _staged_layout(reader: Reader) -> StagedLayoutRow | None:
+def _read_staged_layout(reader: Reader) -> StagedLayoutRow | None:
     row = reader.row("SELECT epoch, layout, staged FROM staged_layout")
     return None if row is None else StagedLayoutRow(epoch=LayoutEpoch(row[0]), layout=row[1], staged=Stamp(row[2]))
 
@@ -192,14 +192,14 @@ _BUCKETS = (
     "SELECT name, owner, profile, state, epoch, created, compression, encryption, named_key, sealed_key,"
     " tier, criticality, allow_fallback, {} FROM buckets"
 )
-_KEPT = "(SELECT {} FROM bucket_documents WHERE bucket = name AND kind = '{}')"
+_DOCUMENT_COLUMN = "(SELECT {} FROM bucket_documents WHERE bucket = name AND kind = '{}')"
 _PLAIN_BUCKETS = _BUCKETS.format("NULL, NULL, NULL")
-_KEPT_BUCKETS = _BUCKETS.format(
+_BUCKETS_WITH_DOCUMENTS = _BUCKETS.format(
     ", ".join(
         (
-            _KEPT.format("document", documents.VERSIONING),
-            _KEPT.format("document", documents.OBJECT_LOCK),
-            _KEPT.format("changed", documents.RULES),
+            _DOCUMENT_COLUMN.format("document", documents.VERSIONING),
+            _DOCUMENT_COLUMN.format("document", documents.OBJECT_LOCK),
+            _DOCUMENT_COLUMN.format("changed", documents.RULES),
         )
     )
 )
@@ -207,8 +207,8 @@ _VERSIONING = {None: Versioning.OFF, documents.ENABLED: Versioning.ENABLED, docu
 
 
 def _buckets(reader: Reader) -> LiteralString:
-    """The statement that the active version of the control group has rows for."""
-    return _KEPT_BUCKETS if documents.are_kept(reader) else _PLAIN_BUCKETS
+    """Returns the SELECT statement for buckets that fits the control group's active version."""
+    return _BUCKETS_WITH_DOCUMENTS if documents.are_kept(reader) else _PLAIN_BUCKETS
 
 
 def _bucket(row: Row) -> BucketRow:
@@ -236,7 +236,7 @@ def bucket(reader: Reader, name: str) -> BucketRow | None:
 
 
 def deleting_buckets(reader: Reader) -> tuple[BucketRow, ...]:
-    """Those whose deletion somebody began: few, however many buckets there are."""
+    """Returns the buckets that are being deleted. There are few, however many buckets exist."""
     rows = reader.rows(
         _buckets(reader) + " WHERE state = ? ORDER BY name",
         (BucketState.DELETING,),
@@ -255,13 +255,13 @@ def buckets(reader: Reader, query: queries.ListBuckets) -> queries.BucketsAnswer
     return queries.BucketsAnswer(buckets=tuple(_bucket(row) for row in rows[:limit]), more=len(rows) > limit)
 
 
-def _user(row: Row) -> UserRow:
+def _decode_user(row: Row) -> UserRow:
     return UserRow(name=row[0], admin=bool(row[1]), standing=Standing(row[2]), created=Stamp(row[3]))
 
 
 def user(reader: Reader, name: str) -> UserRow | None:
     row = reader.row("SELECT name, admin, standing, created FROM users WHERE name = ?", (name,))
-    return None if row is None else _user(row)
+    return None if row is None else _decode_user(row)
 
 
 def users(reader: Reader, query: queries.ListUsers) -> queries.UsersAnswer:
@@ -272,13 +272,13 @@ def users(reader: Reader, query: queries.ListUsers) -> queries.UsersAnswer:
             (query.after, limit + 1),
         )
     )
-    return queries.UsersAnswer(users=tuple(_user(row) for row in rows[:limit]), more=len(rows) > limit)
+    return queries.UsersAnswer(users=tuple(_decode_user(row) for row in rows[:limit]), more=len(rows) > limit)
 
 
 _KEY = "SELECT access_key, user, sealed_secret, standing, created FROM access_keys"
 
 
-def _key(row: Row) -> AccessKeyRow:
+def _decode_key(row: Row) -> AccessKeyRow:
     return AccessKeyRow(
         access_key=row[0], user=row[1], sealed_secret=row[2], standing=Standing(row[3]), created=Stamp(row[4])
     )
@@ -288,23 +288,23 @@ def access_key(reader: Reader, key: str) -> queries.AccessKeyAnswer:
     row = reader.row(_KEY + " WHERE access_key = ?", (key,))
     if row is None:
         return queries.AccessKeyAnswer(key=None, user=None)
-    return queries.AccessKeyAnswer(key=_key(row), user=user(reader, row[1]))
+    return queries.AccessKeyAnswer(key=_decode_key(row), user=user(reader, row[1]))
 
 
 def access_keys(reader: Reader, name: str) -> queries.AccessKeysAnswer:
     rows = reader.rows(_KEY + " WHERE user = ? ORDER BY created, access_key", (name,))
-    return queries.AccessKeysAnswer(keys=tuple(_key(row) for row in rows))
+    return queries.AccessKeysAnswer(keys=tuple(_decode_key(row) for row in rows))
 
 
 def key_with_limits(reader: Reader, name: str) -> tuple[queries.AccessKeyAnswer, Attributes, Attributes]:
-    found = access_key(reader, name)
-    of_user = iam.attributes(reader, Entity.USER, found.key.user) if found.key else {}
-    return found, iam.attributes(reader, Entity.KEY, name), of_user
+    key_and_user = access_key(reader, name)
+    user_attributes = iam.attributes(reader, Entity.USER, key_and_user.key.user) if key_and_user.key else {}
+    return key_and_user, iam.attributes(reader, Entity.KEY, name), user_attributes
 
 
 def oldest_access_key(reader: Reader) -> AccessKeyRow | None:
     row = reader.row(_KEY + " WHERE standing = ? AND user != ? ORDER BY created LIMIT 1", (Standing.ENABLED, STS_USER))
-    return None if row is None else _key(row)
+    return None if row is None else _decode_key(row)
 
 
 def admin_keys(reader: Reader, limit: int) -> tuple[queries.AccessKeyAnswer, ...]:
@@ -321,36 +321,37 @@ def join_token(reader: Reader, token: str) -> queries.JoinTokenAnswer:
     row = reader.row("SELECT token, digest, expires_unix_ms, used_by FROM join_tokens WHERE token = ?", (token,))
     if row is None:
         return queries.JoinTokenAnswer(token=None)
-    found = JoinTokenRow(
+    token_row = JoinTokenRow(
         token=row[0], digest=row[1], expires_unix_ms=row[2], used_by=None if row[3] is None else NodeId(row[3])
     )
-    return queries.JoinTokenAnswer(token=found)
+    return queries.JoinTokenAnswer(token=token_row)
 
 
 def job(reader: Reader, wanted: JobId) -> JobAnswer:
-    row = reader.row(_COLUMNS + " WHERE job = ?", (wanted,))
-    return JobAnswer(job=None if row is None else _job(row))
+    row = reader.row(_SELECT_JOBS + " WHERE job = ?", (wanted,))
+    return JobAnswer(job=None if row is None else _decode_job(row))
 
 
 def jobs(reader: Reader, query: ListJobs) -> JobsAnswer:
     limit = max(1, min(query.limit, JOBS_PAGE_MAX))
     rows = list(
         reader.rows(
-            _COLUMNS + " WHERE (?1 = 0 OR job < ?1) AND (?2 OR state NOT IN (?3, ?4, ?5)) AND (?6 = '' OR kind = ?6)"
+            _SELECT_JOBS
+            + " WHERE (?1 = 0 OR job < ?1) AND (?2 OR state NOT IN (?3, ?4, ?5)) AND (?6 = '' OR kind = ?6)"
             " ORDER BY job DESC LIMIT ?7",
             (query.before, int(query.over), *OVER, query.kind, limit + 1),
         )
     )
-    return JobsAnswer(jobs=tuple(_job(row) for row in rows[:limit]), more=len(rows) > limit)
+    return JobsAnswer(jobs=tuple(_decode_job(row) for row in rows[:limit]), more=len(rows) > limit)
 
 
 def live_jobs(reader: Reader) -> tuple[JobRow, ...]:
-    """Oldest first."""
-    rows = reader.rows(_COLUMNS + " WHERE state NOT IN (?, ?, ?) ORDER BY job", OVER)
-    return tuple(_job(row) for row in rows)
+    """Returns the unfinished jobs, oldest first."""
+    rows = reader.rows(_SELECT_JOBS + " WHERE state NOT IN (?, ?, ?) ORDER BY job", OVER)
+    return tuple(_decode_job(row) for row in rows)
 
 
-def _job(row: Row) -> JobRow:
+def _decode_job(row: Row) -> JobRow:
     return JobRow(
         job=JobId(row[0]),
         kind=row[1],

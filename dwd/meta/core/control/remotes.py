@@ -1,4 +1,4 @@
-"""Other S3 servers: what import, mirrors and backups go by.
+"""Stores remotes: the external S3 servers that imports, mirrors and backups use.
 
     remotes   name | endpoint, region, virtual_host, authority, source, profile, access_key, sealed_keys, changed, by
 
@@ -47,18 +47,18 @@ CREATE TABLE remotes (
 
 
 def upgrade(tx: Tx) -> None:
-    """Make the table; shards have none."""
+    """Creates the table, in the control group only."""
     if is_control(tx):
         tx.run(_TABLE)
 
 
 def are_known(reader: Reader) -> bool:
-    """Whether the active version of the control group knows remotes."""
+    """Returns whether the control group's active version supports remotes."""
     return has_version(reader, VERSION)
 
 
 def apply(control: Control, command: RemoteCommand, at: At) -> Receipt:
-    """Raises the DwError the command earned, before its first write."""
+    """Sets or removes a remote. Any DwError is raised before the first write."""
     match command:
         case SetRemote():
             receipt = set_remote(control, command, at)
@@ -105,19 +105,19 @@ def set_remote(control: Control, command: SetRemote, at: At) -> Receipt:
 def remove_remote(control: Control, command: RemoveRemote, at: At) -> Receipt:
     if control.tx.row("SELECT 1 FROM remotes WHERE name = ?", (command.name,)) is None:
         raise NotFound("meta.no_such_remote", f"there is no remote {command.name[:64]!r}")
-    user = next((job for job, names in _live(control.tx) if command.name in names), None)
-    if user is not None:
+    blocking_job = next((job for job, names in _list_remotes_in_use(control.tx) if command.name in names), None)
+    if blocking_job is not None:
         raise Conflict(
             "meta.remote_in_use",
-            f"job {job_name(user)} uses remote {command.name}",
-            hint=f"end it first: `dwctl job cancel {job_name(user)}`",
+            f"job {job_name(blocking_job)} uses remote {command.name}",
+            hint=f"end it first: `dwctl job cancel {job_name(blocking_job)}`",
         )
     control.tx.run("DELETE FROM remotes WHERE name = ?", (command.name,))
     return Receipt(index=at.index, stamp=at.stamp, existed=True)
 
 
 def remotes(reader: Reader) -> RemotesAnswer:
-    """All, by name."""
+    """Returns all remotes in name order."""
     if not are_known(reader):
         return RemotesAnswer(remotes=())
     rows = reader.rows(
@@ -144,10 +144,10 @@ def remotes(reader: Reader) -> RemotesAnswer:
     )
 
 
-def _live(reader: Reader) -> list[tuple[JobId, set[str]]]:
-    """Jobs that are not over, and the remotes they name."""
+def _list_remotes_in_use(reader: Reader) -> list[tuple[JobId, set[str]]]:
+    """Returns each unfinished job with the names of the remotes that it uses."""
     rows = reader.rows("SELECT job, arguments FROM jobs WHERE state NOT IN (?, ?, ?) ORDER BY job", OVER)
     return [
-        (JobId(job), {one.value for one in decode_arguments(arguments) if one.name == ARGUMENT})
+        (JobId(job), {argument.value for argument in decode_arguments(arguments) if argument.name == ARGUMENT})
         for job, arguments in rows
     ]

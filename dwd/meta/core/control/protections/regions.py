@@ -1,4 +1,6 @@
-"""Shares protections between regions. Each name has an account, with one note for each protection.
+"""Replicates labels, retentions, holds and framework switches between regions.
+
+Each bucket name has an account (a CRDT map), with one note (an entry) for each protection:
 
     label:DIGEST, retention:CLASS, hold:CLASS:NAME   a classification with that one entry
     exception:CLASS                                  the seconds of the cluster's retention that the bucket stays below
@@ -62,7 +64,7 @@ def names(reader: Reader) -> list[str]:
 
 
 def begin(control: Control, at: At) -> None:
-    """Shares all that the cluster has when it becomes a region."""
+    """Adds all existing protections to their accounts when the cluster becomes a region."""
     for name in (ALL_BUCKETS, *stored.names(control.tx)) if are_shared(control.tx) else ():
         share(control, name, UNCLASSIFIED, stored.read(control.tx, name) or UNCLASSIFIED, at)
     for (key,) in list(control.tx.rows("SELECT name FROM settings WHERE value = 'on' ORDER BY 1")):
@@ -71,13 +73,13 @@ def begin(control: Control, at: At) -> None:
 
 
 def share(control: Control, name: str, before: Classification, after: Classification, at: At) -> None:
-    """Notes a change that was made in this region."""
+    """Records a local change of classification in the accounts, so that it reaches other regions."""
     tx = control.tx
     if not are_shared(tx) or before == after == UNCLASSIFIED:
         return
     account = account_of(tx, name)
-    changes = _changes(tx, name, account.notes, before, after)
-    bucket, whole = _bucket_of(tx, name), stored.document(tx, name).decode(DOCUMENT_ENCODING)
+    changes = _diff_notes(tx, name, account.notes, before, after)
+    bucket, whole = _find_bucket_account(tx, name), stored.document(tx, name).decode(DOCUMENT_ENCODING)
     if not changes and before == after and (not bucket.identity or bucket.notes.values(_WHOLE) == (whole,)):
         return
     dot = accounts.upcoming_dot(tx, at)
@@ -87,9 +89,9 @@ def share(control: Control, name: str, before: Classification, after: Classifica
 
 
 def share_documents(control: Control, bucket: str, kinds: Iterable[str], at: At) -> None:
-    """Notes documents that a bucket got because of its protections."""
+    """Replicates the documents that were set on a bucket because of its protections."""
     changes = {DOCUMENT + kind: stored.document(control.tx, bucket, kind).decode(DOCUMENT_ENCODING) for kind in kinds}
-    if changes and (account := _bucket_of(control.tx, bucket)).identity:
+    if changes and (account := _find_bucket_account(control.tx, bucket)).identity:
         accounts.edit(control, account, changes, at)
 
 
@@ -99,14 +101,14 @@ def share_framework(control: Control, name: str, framework: Framework, at: At, *
 
 
 def show_account(control: Control, old: Account, new: Account, at: At) -> None:
-    """Makes the rows say what an account says after a merge."""
+    """Updates the local framework settings and classifications to match an account after a merge."""
     name = new.name.removeprefix(PROTECTIONS)
     for framework in Framework:
-        had, has = (bool(one.notes.values(_FRAMEWORK + framework)) for one in (old, new))
+        was_noted, is_noted = (bool(account.notes.values(_FRAMEWORK + framework)) for account in (old, new))
         is_on = _is_on(control.tx, name, framework)
-        if has != is_on and (has or had):
-            _switch(control, name, framework, at, on=has)
-        elif has and not had:  # it was enabled here below version 19, and the other region has not seen that
+        if is_noted != is_on and (is_noted or was_noted):
+            _switch_framework(control, name, framework, at, on=is_noted)
+        elif is_noted and not was_noted:  # it was enabled here below version 19, and the other region has not seen that
             share_framework(control, name, framework, at, on=True)
     before = stored.of_cluster(control.tx)
     show(control, name, at)
@@ -116,9 +118,14 @@ def show_account(control: Control, old: Account, new: Account, at: At) -> None:
 
 
 def show(control: Control, name: str, at: At, *, record: bool = True) -> None:
-    """Makes the classification of a name what the accounts say. With `record`, each end is an event."""
+    """Updates the stored classification of `name` to match the accounts.
+
+    With `record`, it writes an event for each protection that ends.
+    """
     tx = control.tx
-    if unreadable := [one for one in _whole_documents(tx, name) if stored.readable(one) is None]:
+    if unreadable := [
+        document for document in _find_uncovered_documents(tx, name) if stored.readable(document) is None
+    ]:
         if stored.document(tx, name) != unreadable[-1]:
             stored.write_document(control, name, CLASSIFICATION, unreadable[-1], at)
         return
@@ -127,65 +134,75 @@ def show(control: Control, name: str, at: At, *, record: bool = True) -> None:
         # The note of the object lock could replace one that has a default retention, and has not arrived yet.
         share_documents(control, name, [VERSIONING], at)
     # The region that placed a hold for all buckets may not know these labels. They stay for as long as it does.
-    held = {one.data_class for one in after.holds if one.everywhere and one not in before.holds}
-    if labels := entries(Classification(labels=tuple(one for one in after.labels if one.data_class in held))):
-        again = {key: encode_classification(entry).decode() for key, entry in labels.items()}
-        accounts.edit(control, account_of(tx, name), again, at)
+    held_classes = {hold.data_class for hold in after.holds if hold.everywhere and hold not in before.holds}
+    if labels := entries(
+        Classification(labels=tuple(label for label in after.labels if label.data_class in held_classes))
+    ):
+        label_notes = {key: encode_classification(entry).decode() for key, entry in labels.items()}
+        accounts.edit(control, account_of(tx, name), label_notes, at)
     stored.record_ends(control, name, ended(before, after) if record else (), at, by=ANOTHER_REGION)
 
 
 def unshown(reader: Reader, name: str) -> Account | None:
-    """Returns the account if the rows lack something of it: it has arrived while control was below version 19."""
+    """Returns the account if it is not fully applied, because it arrived before control group version 19."""
     account = account_of(reader, name)
-    off = any(account.notes.values(_FRAMEWORK + one) and not _is_on(reader, name, one) for one in Framework)
-    return account if off or stored.read(reader, name) != _wanted(reader, name) else None
+    lacks_framework = any(
+        account.notes.values(_FRAMEWORK + framework) and not _is_on(reader, name, framework) for framework in Framework
+    )
+    return account if lacks_framework or stored.read(reader, name) != _wanted(reader, name) else None
 
 
-def _changes(
+def _diff_notes(
     reader: Reader, name: str, notes: Notes, before: Classification, after: Classification
 ) -> dict[str, str | None]:
-    """Returns the edit of the notes.
+    """Returns the changes to the notes that turn `before` into `after`. None removes a note.
 
     A copy of the cluster's hold gets no note, so that it ends with that hold. A new hold or retention notes the labels
     of its class again, so that a concurrent removal of a label does not leave it without objects.
     """
     cluster = UNCLASSIFIED if name == ALL_BUCKETS else stored.of_cluster(reader)
     old, new, noted = entries(before), entries(after), {note.name for note in notes.kept}
-    earlier = entries(_readable(_whole_documents(reader, name)))
+    earlier = entries(_merge_readable(_find_uncovered_documents(reader, name)))
     copies = entries(Classification(holds=cluster.holds))
     changes: dict[str, str | None] = dict.fromkeys(sorted((old.keys() - new.keys()) & noted))
-    kept = {one.data_class for one in after.holds if one not in before.holds}
-    kept |= {one.data_class for one in after.retentions if one.seconds > before.seconds_of(one.data_class)}
+    newly_protected = {hold.data_class for hold in after.holds if hold not in before.holds}
+    newly_protected |= {
+        retention.data_class
+        for retention in after.retentions
+        if retention.seconds > before.seconds_of(retention.data_class)
+    }
     for key, entry in new.items():
         is_copy = copies.get(key) == entry and key not in earlier
-        if not is_copy and (key not in noted or entry != old.get(key) or entry.possible() & kept):
+        if not is_copy and (key not in noted or entry != old.get(key) or entry.possible() & newly_protected):
             changes[key] = encode_classification(entry).decode()
-    below = {
-        _EXCEPTION + one.data_class: str(one.seconds)
-        for one in cluster.retentions
-        if one.data_class in after.possible() and after.seconds_of(one.data_class) < one.seconds
+    exceptions = {
+        _EXCEPTION + retention.data_class: str(retention.seconds)
+        for retention in cluster.retentions
+        if retention.data_class in after.possible() and after.seconds_of(retention.data_class) < retention.seconds
     }
-    changes |= dict.fromkeys(sorted(key for key in noted - below.keys() if key.startswith(_EXCEPTION)))
-    return changes | {key: seconds for key, seconds in below.items() if seconds not in notes.values(key)}
+    changes |= dict.fromkeys(sorted(key for key in noted - exceptions.keys() if key.startswith(_EXCEPTION)))
+    return changes | {key: seconds for key, seconds in exceptions.items() if seconds not in notes.values(key)}
 
 
 def _wanted(reader: Reader, name: str) -> Classification:
+    """Computes the classification of `name` from its accounts and the cluster-wide protections."""
     notes = account_of(reader, name).notes
     noted = (note.value.encode() for note in notes.kept if note.name.startswith((LABEL, RETENTION, HOLD)))
-    own = _readable((*noted, *_whole_documents(reader, name)))
+    own = _merge_readable((*noted, *_find_uncovered_documents(reader, name)))
     cluster, classes = stored.of_cluster(reader), own.possible()
     retentions = tuple(
-        one
-        for one in cluster.retentions
-        if one.data_class in classes and str(one.seconds) not in notes.values(_EXCEPTION + one.data_class)
+        retention
+        for retention in cluster.retentions
+        if retention.data_class in classes
+        and str(retention.seconds) not in notes.values(_EXCEPTION + retention.data_class)
     )
-    holds = tuple(one for one in cluster.holds if one.data_class in classes)
+    holds = tuple(hold for hold in cluster.holds if hold.data_class in classes)
     return united(own, Classification(retentions=retentions, holds=holds))
 
 
-def _whole_documents(reader: Reader, name: str) -> Iterator[bytes]:
-    """Yields the documents in the bucket's account that the name's account may not stand for."""
-    notes = _bucket_of(reader, name).notes
+def _find_uncovered_documents(reader: Reader, name: str) -> Iterator[bytes]:
+    """Yields the classification documents in the bucket's account that the individual notes may not cover yet."""
+    notes = _find_bucket_account(reader, name).notes
     seen = account_of(reader, name).notes.seen
     marks = (note for note in notes.kept if note.name == ITEMISED and note.value.isdecimal())
     itemised = {note.dot for note in marks if covers(seen, Stamp(int(note.value)))}
@@ -194,28 +211,28 @@ def _whole_documents(reader: Reader, name: str) -> Iterator[bytes]:
             yield note.value.encode(DOCUMENT_ENCODING)
 
 
-def _readable(documents: Iterable[bytes]) -> Classification:
+def _merge_readable(documents: Iterable[bytes]) -> Classification:
     return united(*filter(None, map(stored.readable, documents)))
 
 
-def _bucket_of(reader: Reader, name: str) -> Account:
-    """Its identity is 0 where no bucket has the name, or none is shared."""
+def _find_bucket_account(reader: Reader, name: str) -> Account:
+    """Returns the bucket's own account. Its identity is 0 if the bucket does not exist or is not replicated."""
     identity = accounts.identity_of(reader, name)
     return accounts.find(reader, AccountKind.BUCKET, name, identity)
 
 
-def _key(name: str, framework: Framework) -> str:
+def _make_setting_key(name: str, framework: Framework) -> str:
     return ENABLED[framework].key(bucket="" if name == ALL_BUCKETS else name)
 
 
 def _is_on(reader: Reader, name: str, framework: Framework) -> bool:
-    return settings.stored_text(reader, _key(name, framework)) == "on"
+    return settings.stored_text(reader, _make_setting_key(name, framework)) == "on"
 
 
-def _switch(control: Control, name: str, framework: Framework, at: At, *, on: bool) -> None:
-    """The change enters the history of the settings, so it is not taken for one by hand."""
+def _switch_framework(control: Control, name: str, framework: Framework, at: At, *, on: bool) -> None:
+    """Turns a framework on or off. The change enters the settings history, so it is not mistaken for a manual one."""
     change = ChangeSettings(
-        edits=(SettingEdit(key=_key(name, framework), value="on" if on else ""),), by=ANOTHER_REGION
+        edits=(SettingEdit(key=_make_setting_key(name, framework), value="on" if on else ""),), by=ANOTHER_REGION
     )
     _ = table.write(control, list(of_cluster.change_settings(control.tx, change)), at, None)
     _ = settings.write_version(control, change, at)

@@ -1,4 +1,4 @@
-"""Reads and writes the classification of a name: from control group version 19 on.
+"""Reads and writes classifications. From control group version 19 on, they are stored as follows:
 
     a bucket                    its document "classification"
     a bucket that was deleted   the record classes/NAME
@@ -32,12 +32,12 @@ from dwd.meta.core.control.state import Control, Part
 from dwd.meta.core.tx import At, Reader
 
 ENDED = "protection.ended"
-"""The kind of the event."""
+"""The kind of event that is recorded when a protection ends."""
 FOLDER = f"{RECORD_KIND}/"
 
 
 def readable(document: bytes) -> Classification | None:
-    """Returns None for a document that cannot be decoded."""
+    """Decodes a classification, or returns None if it is corrupt."""
     try:
         return decode_classification(document)
     except Corrupt:
@@ -45,14 +45,17 @@ def readable(document: bytes) -> Classification | None:
 
 
 def read(reader: Reader, name: str) -> Classification | None:
-    """Returns None where it cannot be decoded. That is left as it is, so requests go on failing closed."""
-    own, kept = readable(document(reader, name)), readable(_record(reader, name))
-    return None if own is None or kept is None else united(own, kept)
+    """Returns the classification of `name`, or None if it is corrupt.
+
+    A corrupt classification is left in place, so that requests keep failing closed.
+    """
+    from_document, from_record = readable(document(reader, name)), readable(_read_record(reader, name))
+    return None if from_document is None or from_record is None else united(from_document, from_record)
 
 
 def of_cluster(reader: Reader) -> Classification:
     """Returns the retentions and holds for all buckets."""
-    return readable(_record(reader, ALL_BUCKETS)) or UNCLASSIFIED
+    return readable(_read_record(reader, ALL_BUCKETS)) or UNCLASSIFIED
 
 
 def names(reader: Reader) -> list[str]:
@@ -68,9 +71,10 @@ def document(reader: Reader, bucket: str, kind: str = CLASSIFICATION) -> bytes:
 
 
 def write(control: Control, name: str, value: Classification, at: At) -> list[str]:
-    """Keeps it where it belongs. A bucket that keeps anything gets versions and object lock.
+    """Stores the classification in the bucket's document, or in a record if there is no such bucket.
 
-    Returns the kinds of those two documents, as far as they were set.
+    It enables versioning and object lock if the classification retains objects and the bucket has no lock yet. Returns
+    the kinds of those two documents if it set them.
     """
     exists = control.tx.row("SELECT 1 FROM buckets WHERE name = ?", (name,)) is not None
     _write_record(control, name, b"" if exists else encode_classification(value), at)
@@ -86,7 +90,7 @@ def write(control: Control, name: str, value: Classification, at: At) -> list[st
 
 
 def write_document(control: Control, bucket: str, kind: str, text: bytes, at: At) -> None:
-    """Gives the bucket a new epoch too, as a fenced document does."""
+    """Sets a bucket document, or deletes it if `text` is empty, and advances the bucket's epoch."""
     tx = control.tx
     if text:
         tx.run("INSERT OR REPLACE INTO bucket_documents VALUES (?, ?, ?, ?)", (bucket, kind, text, at.stamp))
@@ -99,17 +103,19 @@ def write_document(control: Control, bucket: str, kind: str, text: bytes, at: At
 def record_ends(control: Control, name: str, ends: Iterable[str], at: At, *, by: str = "") -> None:
     """Writes one event for each protection that has ended."""
     place, about = ("all buckets", ()) if name == ALL_BUCKETS else (f"bucket {name}", (subjects.bucket(name),))
-    events = [RecordEvent(kind=ENDED, text=f"The {one} ended for {place}", about=about, by=by) for one in ends]
+    events = [
+        RecordEvent(kind=ENDED, text=f"The {protection} ended for {place}", about=about, by=by) for protection in ends
+    ]
     _ = table.write(control, events, at, None)
 
 
-def _record(reader: Reader, name: str) -> bytes:
+def _read_record(reader: Reader, name: str) -> bytes:
     row = reader.row("SELECT body FROM records WHERE path = ?", (FOLDER + name,))
     return b"" if row is None else bytes(row[0])
 
 
 def _write_record(control: Control, name: str, body: bytes, at: At) -> None:
-    if body == _record(control.tx, name):
+    if body == _read_record(control.tx, name):
         return
     if body:
         control.tx.run("INSERT OR REPLACE INTO records VALUES (?, ?, ?, x'')", (FOLDER + name, at.index, body))

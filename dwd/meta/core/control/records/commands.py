@@ -1,4 +1,4 @@
-"""Commands and questions about records."""
+"""Commands and queries for records."""
 
 from __future__ import annotations
 
@@ -24,8 +24,10 @@ class RecordRow:
 
 @frozen
 class SetRecord:
-    """Keeps a record; an empty body removes it. `expected` is the revision that it must have, and `sealed` None leaves
-    its secret as it is. Refused: Conflict meta.record_changed; InvalidArgument; Busy.
+    """Stores a record, or deletes it if `body` is empty.
+
+    `expected` is the revision that it must have. If `sealed` is None, its secret stays unchanged. Fails with Conflict
+    meta.record_changed, InvalidArgument or Busy.
     """
 
     path: str
@@ -36,8 +38,9 @@ class SetRecord:
 
 @frozen
 class SetRecords:
-    """Changes several records and adds events to the history, all or nothing. Refused: as any of its parts would be;
-    InvalidArgument meta.record_twice.
+    """Atomically changes several records and adds events to the history.
+
+    Fails with the error of any of its parts, or with InvalidArgument meta.record_twice.
     """
 
     records: tuple[SetRecord, ...]
@@ -52,7 +55,7 @@ class RecordsAnswer:
 
 @frozen
 class ListRecords(Query[RecordsAnswer]):
-    """Asks for a page of the records whose paths begin with `prefix`, in their order."""
+    """Asks for a page of the records whose paths begin with `prefix`, in path order."""
 
     prefix: str
     after: str = ""

@@ -1,4 +1,4 @@
-"""Keeps records: from control group version 13 on.
+"""Stores records, from control group version 13 on.
 
     records   path | revision, body, sealed
 
@@ -46,14 +46,14 @@ def are_kept(reader: Reader) -> bool:
 
 
 def set_record(control: Control, command: SetRecord, at: At) -> Receipt:
-    """Raises the DwError the command earned, before its first write."""
+    """Stores or deletes one record. Any DwError is raised before the first write."""
     (existed,) = _set_all(control, (command,), at)
     return Receipt(index=at.index, stamp=at.stamp, existed=existed)
 
 
 def set_records(control: Control, command: SetRecords, at: At) -> Receipt:
-    """Raises the DwError the command earned, before its first write."""
-    if len({one.path for one in command.records}) < len(command.records):
+    """Changes several records and adds the events. Any DwError is raised before the first write."""
+    if len({record.path for record in command.records}) < len(command.records):
         raise InvalidArgument("meta.record_twice", "one command changes a record once")
     for event in command.events:
         events.check(event)
@@ -65,23 +65,23 @@ def set_records(control: Control, command: SetRecords, at: At) -> Receipt:
 
 def page(reader: Reader, query: ListRecords) -> RecordsAnswer:
     """Answers ListRecords."""
-    found: list[RecordRow] = []
+    records: list[RecordRow] = []
     limit, size = max(1, min(query.limit, PAGE_MAX)), 0
     statement = "SELECT path, revision, body, sealed FROM records WHERE path >= ? AND path != ? ORDER BY path"
     rows = reader.rows(statement, (max(query.prefix, query.after), query.after)) if are_kept(reader) else ()
     for path, revision, body, sealed in rows:
         if not path.startswith(query.prefix):
             break
-        if len(found) == limit or size > PAGE_BYTES:
-            return RecordsAnswer(records=tuple(found), more=True)
-        found.append(RecordRow(path=path, revision=revision, body=body, sealed=sealed))
+        if len(records) == limit or size > PAGE_BYTES:
+            return RecordsAnswer(records=tuple(records), more=True)
+        records.append(RecordRow(path=path, revision=revision, body=body, sealed=sealed))
         size += len(body) + len(sealed)
-    return RecordsAnswer(records=tuple(found), more=False)
+    return RecordsAnswer(records=tuple(records), more=False)
 
 
 def _set_all(control: Control, changes: Sequence[SetRecord], at: At) -> list[bool]:
-    """Judges all changes, then makes them. Returns for each whether its record existed."""
-    tx, before = control.tx, [_judge(control, change) for change in changes]
+    """Validates all changes, then applies them. Returns for each whether its record existed."""
+    tx, before = control.tx, [_validate_change(control, change) for change in changes]
     added = sum(bool(change.body) - (sealed is not None) for change, sealed in zip(changes, before, strict=True))
     if added > 0 and (tx.row("SELECT count(*) FROM records") or (0,))[0] + added > RECORDS_MAX:
         raise Busy("meta.records", f"control keeps {RECORDS_MAX} records", hint="prune old backups")
@@ -95,8 +95,8 @@ def _set_all(control: Control, changes: Sequence[SetRecord], at: At) -> list[boo
     return [sealed is not None for sealed in before]
 
 
-def _judge(control: Control, change: SetRecord) -> bytes | None:
-    """Returns the secret that the record has, or None where there is no such record."""
+def _validate_change(control: Control, change: SetRecord) -> bytes | None:
+    """Validates a change, and returns the record's current secret, or None if the record does not exist."""
     path = change.path
     check_name(path, "the name of a record")
     check_blob(change.body, change.sealed or b"")

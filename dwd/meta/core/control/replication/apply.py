@@ -41,7 +41,7 @@ def apply(control: Control, command: commands.FederationCommand, at: At) -> Rece
 
 
 def answer(reader: Reader, query: commands.FederationQuery) -> object:
-    """Answers in every version of the control group."""
+    """Runs a federation query. It works in every version of the control group."""
     match query:
         case commands.GetCharter():
             return federation_config.charter_row(reader)

@@ -25,13 +25,14 @@ class LearnCharter:
     revision: int
     charter: bytes
     replaces: int = 0
-    """Unless 0, the command applies only while this revision is here, and may then name another federation."""
+    """If nonzero, the command applies only while this revision is stored, and may then name another federation."""
 
 
 @frozen
 class VoteOnCharter:
-    """Promises a ballot for what follows `revision`, or with a `proposal` accepts that. It does nothing where a higher
-    ballot was promised, or the federation config is of another revision.
+    """A Paxos vote on the federation config that follows `revision`: a promise, or an accept if `proposal` is set.
+
+    It does nothing if a higher ballot was promised, or if the stored config has another revision.
     """
 
     revision: int
@@ -66,7 +67,7 @@ class AccountKind(IntEnum):
 
 @frozen
 class Account:
-    """All that regions share of a user, an access key or a bucket. Buckets of one name differ in `identity`."""
+    """The replicated state of a user, an access key or a bucket. `identity` distinguishes buckets of the same name."""
 
     kind: AccountKind
     name: str
@@ -84,7 +85,7 @@ class MergeAccount:
     box: bytes = field(default=b"", repr=False)
     """A secret of an access key, or a fresh key for a bucket new here, encrypted with this cluster's keyring."""
     profile: str = ""
-    """For a bucket that is new here."""
+    """The redundancy profile to use if the merge creates a bucket in this region."""
 
 
 @frozen
@@ -108,7 +109,7 @@ class MergeBuckets:
 
 @frozen
 class AccountsAnswer:
-    """Each account has a box at the same index. It holds an access key's encrypted secret, or is empty."""
+    """A page of accounts. `boxes[i]` is the encrypted secret of `accounts[i]` if that is an access key, else empty."""
 
     accounts: tuple[Account, ...]
     boxes: tuple[bytes, ...] = field(repr=False)
@@ -126,8 +127,9 @@ class ListAccounts(Query[AccountsAnswer]):
 
 @frozen
 class AccountsSummary:
-    """`digest` is equal in regions whose accounts are. `unsettled` are some buckets whose rows do not say what their
-    accounts do.
+    """A summary for comparing regions: equal accounts give an equal `digest`.
+
+    `unsettled` holds some of the buckets that this region still has to create or delete.
     """
 
     digest: bytes
@@ -142,7 +144,7 @@ class SumAccounts(Query[AccountsSummary]):
 
 @frozen
 class KeepOutlook:
-    """Keeps what this region knows of the health of all regions. Only `dwd.regions.failover` reads the bytes."""
+    """Stores this region's view of the health of all regions. Only `dwd.regions.failover` reads the bytes."""
 
     outlook: bytes
 
@@ -154,7 +156,7 @@ class OutlookRow:
 
 @frozen
 class GetOutlook(Query[OutlookRow]):
-    """Asks for what KeepOutlook kept last."""
+    """Asks for the health of the regions, as KeepOutlook last stored it."""
 
 
 FederationCommand = LearnCharter | VoteOnCharter | MergeAccount | ReviveBucket | MergeBuckets | KeepOutlook

@@ -28,8 +28,8 @@ def learn(control: Control, command: LearnCharter) -> bool:
     elif row is not None and row[:2] != (command.federation, command.own):
         raise Conflict("federation.other", "this cluster is a region of another federation")
     if row is None or row[2] < command.revision:
-        learnt = (command.federation, command.own, command.revision, command.charter)
-        control.tx.run("INSERT OR REPLACE INTO charter VALUES (1, ?, ?, ?, ?, 0, 0, x'')", learnt)
+        values = (command.federation, command.own, command.revision, command.charter)
+        control.tx.run("INSERT OR REPLACE INTO charter VALUES (1, ?, ?, ?, ?, 0, 0, x'')", values)
         control.touched.add(Part.REGIONS)
     return row is None
 
@@ -60,7 +60,7 @@ def outlook(reader: Reader) -> bytes:
 
 
 def federation_of(row: CharterRow) -> Federation | None:
-    """Returns None if the cluster is not part of a federation."""
+    """Decodes the row, or returns None if the cluster is not part of a federation."""
     if not row.revision:
         return None
     charter = decode_charter(row.charter)
@@ -69,13 +69,13 @@ def federation_of(row: CharterRow) -> Federation | None:
 
 def encode_charter(charter: FederationConfig) -> bytes:
     """Returns the federation config as JSON."""
-    return _codec().dump_json(charter)
+    return _get_codec().dump_json(charter)
 
 
 def decode_charter(encoded: bytes) -> FederationConfig:
-    """Raises VersionRefused."""
+    """Parses a federation config from JSON. Raises VersionRefused if this release cannot read it."""
     try:
-        return _codec().validate_json(encoded)
+        return _get_codec().validate_json(encoded)
     except ValidationError as error:
         raise VersionRefused(
             "federation.charter_unknown", "the federation configuration cannot be read", hint="upgrade this region"
@@ -83,5 +83,5 @@ def decode_charter(encoded: bytes) -> FederationConfig:
 
 
 @cache
-def _codec() -> TypeAdapter[FederationConfig]:
+def _get_codec() -> TypeAdapter[FederationConfig]:
     return TypeAdapter(FederationConfig)

@@ -21,20 +21,20 @@ from dwd.meta.core.tx import At
 
 NOTIFICATION = "notification"
 REGIONAL_DOCUMENTS = frozenset({NOTIFICATION, SEEDED})
-"""Documents that stay in their region. Webhooks are remotes of one region, and hear of all regions' writes there."""
+"""Documents that are not replicated. A webhook belongs to one region, which notifies it of all regions' writes."""
 Changes = dict[str, str | None]
 
 
 def begin(control: Control, own: RegionId, at: At) -> None:
     """Creates accounts for the existing users, keys and buckets when the cluster becomes a region."""
     control.tx.run("INSERT INTO account_sums VALUES (1, ?, 0, x'')", (own,))
-    for statement, created in (
-        ("SELECT name FROM users ORDER BY 1", _user_created),
-        ("SELECT access_key FROM access_keys ORDER BY 1", _key_created),
-        ("SELECT name FROM buckets ORDER BY 1", _bucket_created),
+    for statement, record_creation in (
+        ("SELECT name FROM users ORDER BY 1", _record_new_user),
+        ("SELECT access_key FROM access_keys ORDER BY 1", _record_new_key),
+        ("SELECT name FROM buckets ORDER BY 1", _record_new_bucket),
     ):
         for (name,) in list(control.tx.rows(statement)):
-            created(control, name, at)
+            record_creation(control, name, at)
     iam.begin(control, at)
     named_keys.begin(control, at)
 
@@ -48,45 +48,49 @@ def implied_by(control: Control, command: commands.ControlCommand) -> list[comma
 
 
 def track(control: Control, command: commands.ControlCommand, at: At) -> None:  # noqa: C901 - a table
-    """Notes what a command has just done."""
+    """Records the effect of a just-applied command in the replicated accounts."""
     if not accounts.are_shared(control.tx):
         return
     match command:
         case commands.CreateUser():
-            _user_created(control, command.name, at)
+            _record_new_user(control, command.name, at)
         case commands.SetUserState():
             _edit(
                 control,
                 AccountKind.USER,
                 command.name,
-                _standing(control, Entity.USER, command.name, command.standing),
+                _encode_status(control, Entity.USER, command.name, command.standing),
                 at,
             )
         case commands.DeleteUser():
             _edit(
-                control, AccountKind.USER, command.name, {BORN: None, **_state(control, Entity.USER, command.name)}, at
+                control,
+                AccountKind.USER,
+                command.name,
+                {BORN: None, **_encode_state(control, Entity.USER, command.name)},
+                at,
             )
         case commands.CreateAccessKey():
-            _key_created(control, command.access_key, at)
+            _record_new_key(control, command.access_key, at)
         case commands.SetAccessKeyState():
-            changes = _standing(control, Entity.KEY, command.access_key, command.standing)
+            changes = _encode_status(control, Entity.KEY, command.access_key, command.standing)
             _edit(control, AccountKind.KEY, command.access_key, changes, at)
         case commands.DeleteAccessKey():
             _edit(
                 control,
                 AccountKind.KEY,
                 command.access_key,
-                {USER: None, **_state(control, Entity.KEY, command.access_key)},
+                {USER: None, **_encode_state(control, Entity.KEY, command.access_key)},
                 at,
             )
         case commands.CreateBucket():
-            _bucket_created(control, command.name, at)
+            _record_new_bucket(control, command.name, at)
         case commands.SetBucketAtRest():
-            _edit(control, AccountKind.BUCKET, command.name, {AT_REST: _at_rest(control, command.name)}, at)
-        case SetBucketDocument() if _is_noted_whole(control, command):
-            _edit(control, AccountKind.BUCKET, command.bucket, _document(command.kind, command.document), at)
+            _edit(control, AccountKind.BUCKET, command.name, {AT_REST: _encode_at_rest(control, command.name)}, at)
+        case SetBucketDocument() if _is_replicated_whole(control, command):
+            _edit(control, AccountKind.BUCKET, command.bucket, _encode_document(command.kind, command.document), at)
         case commands.FinishDeleteBucket():
-            _bucket_deleted(control, command.name, at)
+            _record_bucket_deletion(control, command.name, at)
         case _:
             _track_named_keys(control, command, at)
 
@@ -102,43 +106,49 @@ def _track_named_keys(control: Control, command: commands.ControlCommand, at: At
                 named_keys.reconcile(control, change.name, at)
 
 
-def _is_noted_whole(control: Control, command: SetBucketDocument) -> bool:
+def _is_replicated_whole(control: Control, command: SetBucketDocument) -> bool:
     if command.kind == CLASSIFICATION and protections.are_shared(control.tx):
         return readable(command.document) is None
     return command.kind not in REGIONAL_DOCUMENTS
 
 
-def _user_created(control: Control, name: str, at: At) -> None:
+def _record_new_user(control: Control, name: str, at: At) -> None:
     ((admin, standing),) = control.tx.rows("SELECT admin, standing FROM users WHERE name = ?", (name,))
     _edit(
         control,
         AccountKind.USER,
         name,
-        {BORN: ADMIN if admin else USER, accounts.QUOTA: None, **_state(control, Entity.USER, name, standing)},
+        {BORN: ADMIN if admin else USER, accounts.QUOTA: None, **_encode_state(control, Entity.USER, name, standing)},
         at,
     )
 
 
-def _key_created(control: Control, name: str, at: At) -> None:
+def _record_new_key(control: Control, name: str, at: At) -> None:
     ((user, standing),) = control.tx.rows("SELECT user, standing FROM access_keys WHERE access_key = ?", (name,))
     if not accounts.find(control.tx, AccountKind.USER, user).notes.values(BORN):
-        _user_created(control, user, at)  # a deleted one, whose row stayed for the sake of its buckets
+        _record_new_user(control, user, at)  # a deleted one, whose row stayed for the sake of its buckets
     birth = min(note.dot for note in accounts.find(control.tx, AccountKind.USER, user).notes.kept if note.name == BORN)
-    _edit(control, AccountKind.KEY, name, {USER: f"{birth} {user}", **_state(control, Entity.KEY, name, standing)}, at)
+    _edit(
+        control,
+        AccountKind.KEY,
+        name,
+        {USER: f"{birth} {user}", **_encode_state(control, Entity.KEY, name, standing)},
+        at,
+    )
 
 
-def _bucket_created(control: Control, name: str, at: At) -> None:
+def _record_new_bucket(control: Control, name: str, at: At) -> None:
     ((owner,),) = control.tx.rows("SELECT owner FROM buckets WHERE name = ?", (name,))
-    changes: Changes = {LIVE: "yes", OWNER: owner, AT_REST: _at_rest(control, name)}
-    for one in documents.documents(control.tx, name).documents:
-        if one.kind not in REGIONAL_DOCUMENTS:
-            changes |= _document(one.kind, one.document)
+    changes: Changes = {LIVE: "yes", OWNER: owner, AT_REST: _encode_at_rest(control, name)}
+    for entry in documents.documents(control.tx, name).documents:
+        if entry.kind not in REGIONAL_DOCUMENTS:
+            changes |= _encode_document(entry.kind, entry.document)
     control.tx.run("INSERT INTO bucket_identities VALUES (?, ?)", (name, accounts.upcoming_dot(control.tx, at)))
     control.touched.add(Part.BUCKETS)
     _edit(control, AccountKind.BUCKET, name, changes, at)
 
 
-def _bucket_deleted(control: Control, name: str, at: At) -> None:
+def _record_bucket_deletion(control: Control, name: str, at: At) -> None:
     account = accounts.find(control.tx, AccountKind.BUCKET, name, accounts.identity_of(control.tx, name))
     control.tx.run("DELETE FROM bucket_identities WHERE name = ?", (name,))
     if account.notes.values(LIVE):
@@ -152,20 +162,20 @@ def _edit(control: Control, kind: AccountKind, name: str, changes: Changes, at: 
     accounts.edit(control, accounts.find(control.tx, kind, name, identity), changes, at)
 
 
-def _standing(control: Control, kind: Entity, name: str, standing: int) -> Changes:
+def _encode_status(control: Control, kind: Entity, name: str, standing: int) -> Changes:
     return iam.standing_note(control.tx, kind, name, disabled=standing != Standing.ENABLED)
 
 
-def _state(control: Control, kind: Entity, name: str, standing: int = Standing.ENABLED) -> Changes:
+def _encode_state(control: Control, kind: Entity, name: str, standing: int = Standing.ENABLED) -> Changes:
     """Returns the notes of a user or a key that was just created or deleted."""
     attributes = iam.notes_of(control.tx, kind, name) if iam_table.is_kept(control.tx) else {}
-    return attributes | _standing(control, kind, name, standing)
+    return attributes | _encode_status(control, kind, name, standing)
 
 
-def _document(kind: str, document: bytes) -> Changes:
+def _encode_document(kind: str, document: bytes) -> Changes:
     return {DOCUMENT + kind: document.decode(accounts.DOCUMENT_ENCODING) or None}
 
 
-def _at_rest(control: Control, bucket: str) -> str:
+def _encode_at_rest(control: Control, bucket: str) -> str:
     (row,) = control.tx.rows("SELECT compression, encryption, named_key FROM buckets WHERE name = ?", (bucket,))
     return " ".join(map(str, row))
