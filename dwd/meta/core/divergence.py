@@ -40,7 +40,7 @@ class MemberReport:
 
     @property
     def is_behind(self) -> bool:
-        """It answers, but has not reached the checkpoint yet. Its hash may still make a majority."""
+        """Whether the member responds but has not reached the checkpoint. Its hash may still make a majority."""
         return self.said is not None and not self.said.digest and not self.said.quarantined
 
 
@@ -73,23 +73,23 @@ def compare_states(members: Sequence[MemberReport], index: int) -> StateComparis
         wrong = tuple(
             DivergedReplica(node=m.node, replica=m.replica, reason=reason)
             for m in members
-            if m.said is not None and (reason := _fault(m.said, best, index))
+            if m.said is not None and (reason := _describe_fault(m.said, best, index))
         )
         return StateComparison(right=right, wrong=wrong, disputed="", complete=complete)
-    rotten = [m for m in members if m.said is not None and m.said.rot and not m.said.quarantined]
+    corrupt = [m for m in members if m.said is not None and m.said.rot and not m.said.quarantined]
     disputed = ""
-    if rotten or len(counts) > 1:
-        said = f"{len(counts)} different states at index {index}" if len(counts) > 1 else "corrupt rows"
-        disputed = f"found {said} among {len(voters)} data voters, and no majority agrees on the correct state"
+    if corrupt or len(counts) > 1:
+        finding = f"{len(counts)} different states at index {index}" if len(counts) > 1 else "corrupt rows"
+        disputed = f"found {finding} among {len(voters)} data voters, and no majority agrees on the correct state"
     return StateComparison(right=(), wrong=(), disputed=disputed, complete=complete)
 
 
-def _fault(said: StateReport, right: bytes, index: int) -> str:
+def _describe_fault(report: StateReport, majority_digest: bytes, index: int) -> str:
     """Returns why a replica is wrong, or an empty string if it is correct or already handled."""
-    if said.quarantined:
+    if report.quarantined:
         return ""
-    if said.rot:
-        return said.rot
-    if said.digest and said.digest != right:
+    if report.rot:
+        return report.rot
+    if report.digest and report.digest != majority_digest:
         return f"the state at index {index} differs from the majority"
     return ""

@@ -1,4 +1,4 @@
-"""Fences: a command sent by a step of a job says for which job, and under which lease.
+"""Fencing tokens for jobs. Each command that a job sends carries the job's ID and lease epoch.
 
 A runner that slept past its lease may wake and go on where it was, while another runs the job. Control knows each
 job's lease and refuses any other; a shard keeps the highest epoch that it saw of each job, and refuses lower ones.
@@ -13,7 +13,7 @@ from dwd.base.frozen import frozen
 from dwd.base.ids import JobId, job_name
 
 FENCED = "job.fenced"
-"""The code of every refusal: whoever meets it no longer runs the job, and must not go on."""
+"""The error code for a stale lease. A runner that gets it has lost the job, and must stop."""
 
 
 @frozen
@@ -25,6 +25,6 @@ class Fence:
 
 
 def fenced(fence: Fence, epoch: int) -> Conflict:
-    """The refusal; `epoch` is the present one, 0 when the job is over."""
+    """Returns the error for a stale lease. `epoch` is the current epoch, or 0 if the job has ended."""
     now = f"it stands at epoch {epoch}" if epoch else "it is over"
     return Conflict(FENCED, f"job {job_name(fence.job)} is no longer run under epoch {fence.epoch}: {now}")

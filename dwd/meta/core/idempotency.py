@@ -42,7 +42,7 @@ CREATE TABLE answered (
 
 @frozen
 class Once:
-    """`key` names the request, `request` says what it asks for: digests of 32 bytes, both opaque here."""
+    """An idempotency key and a fingerprint of its request. Both are opaque 32-byte digests."""
 
     key: bytes
     request: bytes
@@ -60,7 +60,7 @@ def recall(tx: Tx, once: Once, at: At) -> Outcome | None:
     """
     row = tx.row("SELECT request, answered_ms, outcome FROM answered WHERE key = ?", (once.key,))
     if row is None or row[1] <= stamp_ms(at.stamp) - KEPT_MS:
-        return _full(tx, at)
+        return _check_capacity(tx, at)
     if row[0] != once.request:
         return Conflict(
             "objects.idempotency_key_reused",
@@ -74,7 +74,7 @@ def recall(tx: Tx, once: Once, at: At) -> Outcome | None:
 
 
 def answered_before(receipt: Receipt) -> Conflict:
-    """Returns the refusal of a command whose request got this receipt before."""
+    """Returns the error that tells a retry that its request already succeeded with this receipt."""
     return Conflict(ANSWERED, "the request was carried out before", receipt=encode_outcome(receipt).hex())
 
 
@@ -97,14 +97,14 @@ def remember(tx: Tx, once: Once, outcome: Outcome, at: At) -> None:
 
 def receipt_of(error: DwError) -> Receipt | None:
     """Returns the receipt of an earlier command of the same request, or None for any other error."""
-    found = error.fields.get("receipt")
-    if error.code != ANSWERED or not isinstance(found, str):
+    receipt_hex = error.fields.get("receipt")
+    if error.code != ANSWERED or not isinstance(receipt_hex, str):
         return None
-    outcome = decode_outcome(bytes.fromhex(found))
+    outcome = decode_outcome(bytes.fromhex(receipt_hex))
     return outcome if isinstance(outcome, Receipt) else None
 
 
-def _full(tx: Tx, at: At) -> Busy | None:
+def _check_capacity(tx: Tx, at: At) -> Busy | None:
     """Returns an error if the table is full and no outcome has expired."""
     ends = tx.row("SELECT (SELECT min(number) FROM answered), (SELECT max(number) FROM answered)")
     if ends is None or ends[0] is None or ends[1] - ends[0] + 1 < KEPT_MAX:

@@ -1,4 +1,4 @@
-"""The splits and merges that are under way. All commands but the first do nothing for one that is over.
+"""Tracks the shard splits and merges in progress. Only BeginResharding has an effect without a running one.
 
 Invariants: a shard is part of at most one; a group id is given once, and names one range of keys for ever.
 """
@@ -46,98 +46,116 @@ def upgrade(tx: Tx) -> None:
 def shard_map(reader: Reader) -> ShardMap:
     (epoch,) = reader.row("SELECT epoch FROM shard_map") or (0,)
     rows = reader.rows("SELECT start, group_id FROM shard_ranges ORDER BY start")
-    found = ShardMap(epoch=ShardEpoch(epoch), ranges=tuple(ShardRange(start=at, group=group) for at, group in rows))
+    base_map = ShardMap(
+        epoch=ShardEpoch(epoch), ranges=tuple(ShardRange(start=start, group=group) for start, group in rows)
+    )
     if not has_version(reader, VERSION):
-        return found
+        return base_map
     (last,) = reader.row("SELECT group_id FROM last_group") or (0,)
-    under_way = tuple(map(_decoded, reader.rows("SELECT * FROM reshardings ORDER BY resharding")))
-    return replace(found, reshardings=under_way, last_group=last)
+    under_way = tuple(map(_decode_resharding, reader.rows("SELECT * FROM reshardings ORDER BY resharding")))
+    return replace(base_map, reshardings=under_way, last_group=last)
 
 
 def apply(control: Control, command: commands.MapCommand, at: At) -> Receipt:
-    """Raises the DwError the command earned, before its first write."""
+    """Applies a resharding command. Any DwError is raised before the first write."""
     if isinstance(command, commands.BeginResharding):
         return Receipt(index=at.index, stamp=at.stamp, count=_begin(control, command).id)
-    found = find(control.tx, command.resharding)
-    if found is not None:
+    resharding = find(control.tx, command.resharding)
+    if resharding is not None:
         match command:
             case commands.NoteResharding(born=False):
-                _keep(control, replace(found, ready=tuple(sorted({*found.ready, command.node}))))
+                _store_resharding(control, replace(resharding, ready=tuple(sorted({*resharding.ready, command.node}))))
             case commands.NoteResharding():
-                _keep(control, replace(found, born=tuple(sorted({*found.born, command.node}))))
+                _store_resharding(control, replace(resharding, born=tuple(sorted({*resharding.born, command.node}))))
             case commands.PublishResharding():
-                _publish(control, found)
+                _publish(control, resharding)
             case commands.EndResharding():
-                _end(control, found)
+                _end(control, resharding)
             case _:
                 assert_never(command)
-    return Receipt(index=at.index, stamp=at.stamp, existed=found is not None)
+    return Receipt(index=at.index, stamp=at.stamp, existed=resharding is not None)
 
 
 def find(reader: Reader, resharding: int) -> Resharding | None:
     row = reader.row("SELECT * FROM reshardings WHERE resharding = ?", (resharding,))
-    return None if row is None else _decoded(row)
+    return None if row is None else _decode_resharding(row)
 
 
 def _begin(control: Control, command: commands.BeginResharding) -> Resharding:
     present = shard_map(control.tx)
-    if begun := next((one for one in present.reshardings if one.job == command.job), None):
+    if begun := next((resharding for resharding in present.reshardings if resharding.job == command.job), None):
         return begun
     if len(command.parents) not in {1, 2} or not command.voters:
         raise InvalidArgument("shard.malformed", "one shard is split and two are merged, by voters")
-    spans = [_free_span(present, parent) for parent in command.parents]
+    spans = [_require_idle_span(present, parent) for parent in command.parents]
     start, end = spans[0][0], spans[-1][1]
     cut = command.cut if len(spans) == 1 else spans[1][0]
     if not start < cut < end or (len(spans) == 2 and spans[0][1] != cut):
         raise InvalidArgument("shard.outside", "a cut lies inside its shard, and only neighbours are merged")
     if len(spans) == 1 and len(present.ranges) + len(present.reshardings) >= SHARDS_MAX:
         raise Busy("shard.too_many", f"a cluster has at most {SHARDS_MAX} shards")
-    first = max(present.last_group, *(one.group for one in present.ranges)) + 1
+    first = max(present.last_group, *(shard.group for shard in present.ranges)) + 1
     if AUDIT_GROUP in {first, first + 1}:
         first = AUDIT_GROUP + 1
     begun = Resharding(
         id=first, job=command.job, parents=command.parents, start=start, cut=cut, end=end, voters=command.voters
     )
     control.tx.run("INSERT OR REPLACE INTO last_group VALUES (1, ?)", (begun.children[-1].group,))
-    _keep(control, begun)
+    _store_resharding(control, begun)
     return begun
 
 
-def _free_span(present: ShardMap, group: GroupId) -> tuple[bytes, bytes]:
+def _require_idle_span(present: ShardMap, group: GroupId) -> tuple[bytes, bytes]:
     span = present.require(group)
     if present.resharding_of(group) is not None:
         raise Conflict(commands.SHARD_BUSY, f"shard {group} is being split or merged", hint="see `dwctl job list`")
     return span
 
 
-def _publish(control: Control, found: Resharding) -> None:
-    """The children also inherit what operators chose for the members of the first parent."""
-    if found.published:
+def _publish(control: Control, resharding: Resharding) -> None:
+    """Replaces the parents with the children in the shard map.
+
+    The children inherit the membership settings of the first parent.
+    """
+    if resharding.published:
         return
     tx = control.tx
-    tx.run("DELETE FROM shard_ranges WHERE start >= ? AND start < ?", (found.start, found.end))
-    tx.run_many("INSERT INTO shard_ranges VALUES (?, ?)", [(one.start, one.group) for one in found.children])
+    tx.run("DELETE FROM shard_ranges WHERE start >= ? AND start < ?", (resharding.start, resharding.end))
+    tx.run_many("INSERT INTO shard_ranges VALUES (?, ?)", [(child.start, child.group) for child in resharding.children])
     tx.run("UPDATE shard_map SET epoch = epoch + 1")
     for name_of in (pins.setting_of, pins.voters_setting):
-        heirs = [(name_of(one.group), name_of(found.parents[0])) for one in found.children]
-        tx.run_many("INSERT OR REPLACE INTO settings SELECT ?, value, changed FROM settings WHERE name = ?", heirs)
-        tx.run_many("DELETE FROM settings WHERE name = ?", [(name_of(parent),) for parent in found.parents])
-    _keep(control, replace(found, published=True))
+        inherited = [(name_of(child.group), name_of(resharding.parents[0])) for child in resharding.children]
+        tx.run_many("INSERT OR REPLACE INTO settings SELECT ?, value, changed FROM settings WHERE name = ?", inherited)
+        tx.run_many("DELETE FROM settings WHERE name = ?", [(name_of(parent),) for parent in resharding.parents])
+    _store_resharding(control, replace(resharding, published=True))
 
 
-def _end(control: Control, found: Resharding) -> None:
-    control.tx.run("DELETE FROM reshardings WHERE resharding = ?", (found.id,))
+def _end(control: Control, resharding: Resharding) -> None:
+    control.tx.run("DELETE FROM reshardings WHERE resharding = ?", (resharding.id,))
     control.touched.add(Part.TOPOLOGY)
 
 
-def _keep(control: Control, one: Resharding) -> None:
-    parents, voters, ready, born = map(json.dumps, (one.parents, one.voters, one.ready, one.born))
-    row = (one.id, one.job, parents, one.start, one.cut, one.end, voters, ready, born, int(one.published))
+def _store_resharding(control: Control, resharding: Resharding) -> None:
+    parents, voters, ready, born = map(
+        json.dumps, (resharding.parents, resharding.voters, resharding.ready, resharding.born)
+    )
+    row = (
+        resharding.id,
+        resharding.job,
+        parents,
+        resharding.start,
+        resharding.cut,
+        resharding.end,
+        voters,
+        ready,
+        born,
+        int(resharding.published),
+    )
     control.tx.run("INSERT OR REPLACE INTO reshardings VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?)", row)
     control.touched.add(Part.TOPOLOGY)
 
 
-def _decoded(row: Row) -> Resharding:
+def _decode_resharding(row: Row) -> Resharding:
     parents, voters, ready, born = (tuple(json.loads(text)) for text in (row[2], *row[6:9]))
     return Resharding(
         id=row[0],

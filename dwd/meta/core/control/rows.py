@@ -1,4 +1,4 @@
-"""Rows of the control group as values."""
+"""Immutable types for the rows of the control group's tables."""
 
 from __future__ import annotations
 
@@ -22,23 +22,23 @@ class DeviceState(IntEnum):
     ACTIVE = 0
     """Holds data and takes new fragments."""
     FAILED = 1
-    """I/O errors or a missing directory; its node is there. Never written to."""
+    """Has I/O errors or a missing directory, although its node is up. It is never written to."""
     LOST = 2
-    """Given up: what it held is rebuilt elsewhere."""
+    """Is permanently lost. Its data is rebuilt elsewhere."""
     RETIRED = 3
     """Emptied on purpose."""
     DRAINING = 4
-    """ACTIVE, and to be emptied: it is read, takes no new fragments and stands in no new layout."""
+    """Works, but is being emptied. It serves reads, takes no new fragments and is left out of new layouts."""
     READ_ONLY = 5
-    """Its file system takes no writes any more: it is read, and what it holds is moved elsewhere."""
+    """Its file system rejects writes. It serves reads while its data is moved elsewhere."""
 
 
 class NodeStanding(IntEnum):
-    """What an operator wants of a node; whether it answers is its liveness."""
+    """A node's administrative state, set by operators. `Liveness` says whether the node responds."""
 
     ACTIVE = 0
     DRAINING = 1
-    """Takes nothing new: what it holds, data and votes, moves to others. Its gateway serves on."""
+    """Its data and Raft votes are moving to other nodes, and it takes no new ones. Its gateway keeps serving."""
     DRAINED = 2
     """Holds nothing that anybody needs, and may be removed."""
 
@@ -50,19 +50,19 @@ class BucketState(IntEnum):
 
 
 class Encryption(IntEnum):
-    """What a bucket asks of new objects whose request says nothing of it."""
+    """A bucket's default encryption, for requests that specify none."""
 
     OFF = 0
-    """Blocks as they are; inline bytes are encrypted in any case."""
+    """Blocks are not encrypted. Inline data always is."""
     ON = 1
-    """Under a data key of the object, wrapped by the bucket's."""
+    """Each object is encrypted with its own data key, which the bucket's key wraps."""
     NAMED_KEY = 2
-    """Wrapped by a named key of the cluster."""
+    """A named key of the cluster wraps the data key."""
 
 
 @frozen
 class AtRest:
-    """How the objects of a bucket lie on devices."""
+    """A bucket's compression and encryption settings."""
 
     compression: int = 0
     """A zstd level; 0 is off."""
@@ -71,27 +71,27 @@ class AtRest:
 
 
 PLAIN = AtRest()
-"""Blocks as they are."""
+"""No compression and no encryption."""
 
 
 class Standing(IntEnum):
-    """Of users and access keys."""
+    """Whether a user or a credential is enabled."""
 
     ENABLED = 0
     DISABLED = 1
 
 
 class Role(IntEnum):
-    """What an operator may do; which methods that is stands in `dwd.api.plugins.access`."""
+    """An operator's role. `dwd.api.plugins.access` defines which methods each role may call."""
 
     AUDITOR = 0
-    """Reads everything but what objects hold, and changes nothing."""
+    """May read everything except object data, and change nothing."""
     BACKUP = 1
     """Reads everything, objects too, and changes nothing."""
     OPERATOR = 2
-    """Runs the cluster; has no say over users, keys, operators and the authority."""
+    """Runs the cluster, but cannot manage users, keys, operators or the certificate authority."""
     ADMIN = 3
-    """Everything."""
+    """May do everything."""
 
 
 @frozen
@@ -125,14 +125,14 @@ class NodeRow:
     liveness_since: Stamp
     joined: Stamp
     version_newest: int = 1
-    """Of commands, that its binary knows."""
+    """The newest command version that the node's binary supports."""
     standing: NodeStanding = NodeStanding.ACTIVE
     standing_since: Stamp = ZERO_STAMP
 
 
 @frozen
 class RemovedNodeRow:
-    """A node that was removed: its certificate is refused wherever this is known, its id never joins again."""
+    """A removed node. Nodes that know this row reject its certificate, and its ID can never rejoin."""
 
     node: NodeId
     name: str
@@ -144,7 +144,7 @@ class DeviceRow:
     device: DeviceId
     node: NodeId
     weight: int
-    """GiB of capacity, or what the operator said."""
+    """The placement weight: the capacity in GiB, unless an operator set it."""
     capacity_bytes: int
     state: DeviceState
     state_since: Stamp
@@ -154,13 +154,14 @@ class DeviceRow:
     zone: str = ""
     """Overrides the node's zone when not empty."""
     draining: bool = False
-    """To be emptied, whatever becomes of it meanwhile: a device that fails and returns goes on draining."""
+    """The device is to be emptied. This is separate from `state`, so that draining resumes after a failure."""
 
 
 @frozen
 class LayoutRow:
-    """`layout` is opaque here (dwd.blocks.core). All layouts that some block row may still name are kept, and of those
-    that none names (`retired`) the newest.
+    """A version of the map from blocks to devices. `layout` is opaque here.
+
+    Every layout that a block row may reference is kept. Of the unreferenced (`retired`) ones, only the newest remain.
     """
 
     epoch: LayoutEpoch
@@ -171,7 +172,7 @@ class LayoutRow:
 
 @frozen
 class StagedLayoutRow:
-    """A layout that waits for an operator."""
+    """A proposed layout that waits for an operator to apply it."""
 
     epoch: LayoutEpoch
     layout: bytes
@@ -195,9 +196,9 @@ class BucketRow:
     allow_fallback: bool = False
     versioning: Versioning = Versioning.OFF
     object_lock: bytes = b""
-    """Its document of object lock, opaque here; empty while it has none."""
+    """The object lock configuration, which is opaque here. It is empty if there is none."""
     rules: Stamp = ZERO_STAMP
-    """When its document of rules changed last; 0 while it has none."""
+    """When the bucket's rules document last changed, or 0 if it has none."""
 
     @property
     def policy(self) -> Policy:
@@ -226,7 +227,7 @@ class AccessKeyRow:
 
 @frozen
 class NamedKeyRow:
-    """A key that objects may be encrypted with by name."""
+    """An encryption key that buckets and requests select by name, like a KMS key."""
 
     name: str
     standing: Standing
@@ -248,7 +249,7 @@ class BoxKind(IntEnum):
 
 @frozen
 class SealedBox:
-    """`name`: of the access key, bucket, named key, remote or record; empty for the authority's."""
+    """An encrypted secret. `name` identifies its owner within `kind`, and is empty for the certificate authority."""
 
     kind: BoxKind
     name: str
@@ -265,7 +266,7 @@ class BoxChange:
 
 @frozen
 class SealedRing:
-    """The keyring in a box that only this node opens."""
+    """The cluster keyring, encrypted so that only `node` can read it."""
 
     node: NodeId
     box: bytes = field(repr=False)
@@ -273,8 +274,10 @@ class SealedRing:
 
 @frozen
 class OperatorRow:
-    """Who may call the admin service. `key` is SHA-256 of the public key, empty while it is not known, as
-    `expires_unix_ms` is 0 then. `added_by` is who asked for the certificate.
+    """A user of the admin service.
+
+    `key` is the SHA-256 of the public key. While that is unknown, `key` is empty and `expires_unix_ms` is 0. `added_by`
+    is who requested the certificate.
     """
 
     name: str
@@ -290,7 +293,7 @@ class OperatorRow:
 @frozen
 class JoinTokenRow:
     token: str
-    """The token's id; the secret half is only in the operator's hands, as a digest here."""
+    """The token's ID. Only a digest of its secret is stored."""
     digest: bytes
     expires_unix_ms: int
     used_by: NodeId | None
@@ -316,24 +319,24 @@ class ClusterRow:
 
 
 class AuthorityState(IntEnum):
-    """What an authority beside the one that signs is there for."""
+    """The role of a non-signing certificate authority during a rotation."""
 
     NEW = 0
     """It signs once every node trusts it."""
     OLD = 1
-    """It signed before; it goes once no certificate of it is in use."""
+    """It used to sign, and is removed once none of its certificates is in use."""
 
 
 @frozen
 class AuthorityRow:
-    """An authority that is trusted beside the one that signs (which stands in the row of the cluster)."""
+    """A trusted certificate authority that does not sign. The signing one is in `ClusterRow`."""
 
     name: str
     """The name that `dwd.net.pki.trust` gives it."""
     certificate: bytes
     """PEM; public."""
     sealed_key: bytes = field(repr=False)
-    """Empty of an old one."""
+    """The encrypted private key. It is empty for an OLD authority."""
     state: AuthorityState
     since: Stamp
 
@@ -346,7 +349,7 @@ class SettingRow:
 
 
 def shard_key(bucket: str, key: str) -> bytes:
-    """Where (bucket, key) lies in the order of shards: bucket names hold no NUL, so buckets never interleave."""
+    """Returns the sort key that maps an object to a shard. Bucket names have no NUL, so buckets never interleave."""
     return bucket.encode() + b"\0" + key.encode()
 
 
@@ -354,8 +357,9 @@ def shard_key(bucket: str, key: str) -> bytes:
 
 
 class TokenRole(IntEnum):
-    """What the bearer of a token may do. The first four are those of operators (`dwd.meta.core.control.rows.Role`),
-    the others are for applications: they reach objects, and nothing else.
+    """What the bearer of a token may do.
+
+    The first four match the operator roles (`Role`). The others are for applications, and only give access to objects.
     """
 
     AUDITOR = 0
@@ -369,7 +373,7 @@ class TokenRole(IntEnum):
 
 
 class ScopeAccess(IntEnum):
-    """What a scope allows, of what the role of its token allows."""
+    """Narrows what the token's role allows within one scope."""
 
     READ_WRITE = 0
     READ = 1
@@ -387,16 +391,16 @@ class TokenScope:
 
 @frozen
 class ApiTokenRow:
-    """A token of the REST API. `token` is its id; the secret is in the bearer's hands only, `digest` its SHA-256."""
+    """A REST API token. `token` is its ID. The secret is not stored, only its SHA-256 in `digest`."""
 
     token: str
     name: str
-    """What it is for, in its maker's words."""
+    """Its creator's description of its purpose."""
     role: TokenRole
     user: str
-    """The user as whom a reader or writer acts; empty of operators' tokens."""
+    """The user as whom a reader or writer acts; empty for operator roles."""
     scopes: tuple[TokenScope, ...]
-    """None: wherever the user may act."""
+    """If empty, the token has access wherever its user does."""
     digest: bytes = field(repr=False)
     expires_unix_ms: int
     standing: Standing
@@ -409,7 +413,7 @@ class ApiTokenRow:
 
 
 class KeySource(IntEnum):
-    """Who has the keys that requests to a remote are signed with."""
+    """Where the credentials for a remote come from."""
 
     STORED = 0
     """The control group stores them, encrypted."""
@@ -421,7 +425,7 @@ class KeySource(IntEnum):
 
 @frozen
 class RemoteRow:
-    """`endpoint` is empty for AWS. `authority` (PEM) signed the server's certificate, where the system's do not do."""
+    """An external S3 server. `endpoint` is empty for AWS. `authority` is a custom CA certificate (PEM), if needed."""
 
     name: str
     endpoint: str
@@ -431,7 +435,7 @@ class RemoteRow:
     source: KeySource
     profile: str
     access_key: str
-    """The half that is no secret; empty unless the keys are stored."""
+    """The access key ID. It is empty unless the credentials are stored."""
     sealed_keys: bytes = field(repr=False)
     changed: Stamp
     changed_by: str

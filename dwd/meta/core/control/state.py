@@ -1,4 +1,4 @@
-"""What the commands of the control group share: the transaction, and which parts of the view a batch changed."""
+"""State shared by the control group's commands: the transaction, and the cached parts that a batch changed."""
 
 from __future__ import annotations
 

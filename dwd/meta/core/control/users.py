@@ -1,4 +1,4 @@
-"""Users, access keys, join tokens."""
+"""Applies the commands for users, access keys and join tokens."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Applies MergeAccount and MergeBuckets: merges the notes of two regions, and updates the rows to match.
+"""Merges another region's replicated state (accounts) into ours, and updates the user, key and bucket rows.
 
 Accounts may arrive in any order. A key is disabled until its user arrives. A bucket owner who has not arrived, or was
 deleted elsewhere, is a disabled user. Deleting a bucket involves its shards, so `dwd.regions.accounts` does that.
@@ -68,9 +68,9 @@ def merge_account(control: Control, command: MergeAccount, at: At) -> None:
         case AccountKind.USER if new.name.startswith(named_keys.PREFIX) and named_keys.are_shared(control.tx):
             named_keys.reconcile(control, new.name.removeprefix(named_keys.PREFIX), at, new_box=command.box)
         case AccountKind.USER:
-            _show_user(control, old, new, at)
+            _update_user_row(control, old, new, at)
         case AccountKind.KEY:
-            _show_key(control, new, _secret_of_latest(control, old, new, command), at)
+            _update_key_row(control, new, _resolve_key_conflict(control, old, new, command), at)
         case AccountKind.BUCKET:
             _make_bucket(control, new, command, at)
             if accounts.identity_of(control.tx, new.name) == new.identity:
@@ -80,15 +80,15 @@ def merge_account(control: Control, command: MergeAccount, at: At) -> None:
 def _check(account: Account) -> None:
     check_name(account.name, "the name of an account")
     is_bucket = account.kind is AccountKind.BUCKET
-    whole = not is_bucket or bool(account.notes.values(OWNER) and account.notes.values(AT_REST))
+    is_valid = not is_bucket or bool(account.notes.values(OWNER) and account.notes.values(AT_REST))
     for note in account.notes.kept:
         form = _FORMS.get(note.name, _ANY_DOCUMENT if note.name.startswith(DOCUMENT) else None)
-        whole = whole and (form is None or form.fullmatch(note.value) is not None)
-    if not whole or is_bucket != (account.identity > 0):
+        is_valid = is_valid and (form is None or form.fullmatch(note.value) is not None)
+    if not is_valid or is_bucket != (account.identity > 0):
         raise InvalidArgument("geo.malformed", f"the account of {account.name} cannot be read")
 
 
-def _show_user(control: Control, old: Account, user: Account, at: At) -> None:
+def _update_user_row(control: Control, old: Account, user: Account, at: At) -> None:
     tx, births = control.tx, user.notes.values(BORN)
     if any(note.name == BORN and note not in user.notes.kept for note in old.notes.kept):
         api_tokens.delete_tokens_of(control, user.name)  # even if the name has been reused
@@ -102,35 +102,41 @@ def _show_user(control: Control, old: Account, user: Account, at: At) -> None:
     else:
         tx.run("DELETE FROM users WHERE name = ?", (user.name,))
     for (key,) in list(tx.rows("SELECT access_key FROM access_keys WHERE user = ?", (user.name,))):
-        _show_key(control, accounts.find(tx, AccountKind.KEY, key), b"", at)
+        _update_key_row(control, accounts.find(tx, AccountKind.KEY, key), b"", at)
     control.touched |= {Part.USERS, Part.QUOTAS}
 
 
-def _secret_of_latest(control: Control, old: Account, new: Account, command: MergeAccount) -> bytes:
-    """Two regions can import the same id at once. The later key replaces the other, with its secret and its user."""
+def _resolve_key_conflict(control: Control, old: Account, new: Account, command: MergeAccount) -> bytes:
+    """Returns the received secret, or empty bytes if its key lost a conflict.
+
+    Two regions can import the same key ID at once. The later key replaces the other, with its secret and its user.
+    """
     if not iam_table.is_kept(control.tx):
         return command.box
     before, after, theirs = (
-        [one for one in each.notes.kept if one.name == USER][-1:] for each in (old, new, command.account)
+        [note for note in account.notes.kept if note.name == USER][-1:] for account in (old, new, command.account)
     )
     if before != after:
         control.tx.run("DELETE FROM access_keys WHERE access_key = ?", (new.name,))
     return command.box if theirs == after else b""
 
 
-def _show_key(control: Control, key: Account, box: bytes, at: At) -> None:
-    """A key belongs to one incarnation of its user. A later user with the same name does not get it."""
+def _update_key_row(control: Control, key: Account, box: bytes, at: At) -> None:
+    """Updates an access key's row to match its account.
+
+    A key belongs to one incarnation of its user. A later user with the same name does not get it.
+    """
     tx = control.tx
     control.touched.add(Part.USERS)
     birth, _, name = (key.notes.values(USER) or ("0 ",))[-1].partition(" ")
     user = accounts.find(tx, AccountKind.USER, name).notes
-    lives = any((note.name, note.dot) == (BORN, int(birth)) for note in user.kept)
-    if not name or (not lives and covers(user.seen, Stamp(int(birth)))):
+    user_exists = any((note.name, note.dot) == (BORN, int(birth)) for note in user.kept)
+    if not name or (not user_exists and covers(user.seen, Stamp(int(birth)))):
         tx.run("DELETE FROM access_keys WHERE access_key = ?", (key.name,))
         iam_table.write(control, Entity.KEY, key.name, {})
         return
     iam.show(control, key)  # a key that arrived before the table existed must not be enabled without its limits
-    standing = Standing.ENABLED if lives and not iam.is_disabled(tx, key.notes) else Standing.DISABLED
+    standing = Standing.ENABLED if user_exists and not iam.is_disabled(tx, key.notes) else Standing.DISABLED
     tx.run("UPDATE access_keys SET standing = ? WHERE access_key = ?", (standing, key.name))
     if not tx.changed() and box:
         tx.run("INSERT INTO access_keys VALUES (?, ?, ?, ?, ?)", (key.name, name, box, standing, at.stamp))
@@ -142,9 +148,10 @@ def _make_bucket(control: Control, bucket: Account, command: MergeAccount, at: A
     if not (bucket.notes.values(LIVE) and command.box) or accounts.identity_of(tx, bucket.name):
         return
     tx.run("INSERT OR IGNORE INTO users VALUES (?, 0, ?, ?)", (owner, Standing.DISABLED, at.stamp))
-    made = (bucket.name, owner, command.profile, BucketState.ACTIVE, at.index, at.stamp, command.box)
+    values = (bucket.name, owner, command.profile, BucketState.ACTIVE, at.index, at.stamp, command.box)
     tx.run(
-        "INSERT INTO buckets VALUES (?, ?, ?, ?, ?, ?, 0, 0, '', ?, ?, ?, 0)", (*made, Tier.CLUSTER, Criticality.NORMAL)
+        "INSERT INTO buckets VALUES (?, ?, ?, ?, ?, ?, 0, 0, '', ?, ?, ?, 0)",
+        (*values, Tier.CLUSTER, Criticality.NORMAL),
     )
     tx.run("INSERT INTO bucket_identities VALUES (?, ?)", (bucket.name, bucket.identity))
     accounts.mark_unsettled(control, bucket)
@@ -152,7 +159,9 @@ def _make_bucket(control: Control, bucket: Account, command: MergeAccount, at: A
 
 
 def show_bucket(control: Control, bucket: Account, at: At) -> None:
-    """Of concurrent documents the latest holds. Object lock wins over a concurrent suspension of versions.
+    """Updates a bucket's documents and settings to match its account.
+
+    The latest of concurrent documents wins. Object lock wins over a concurrent suspension of versioning.
 
     From version 19 on, classifications are merged entry by entry.
     """
@@ -162,15 +171,15 @@ def show_bucket(control: Control, bucket: Account, at: At) -> None:
         for note in bucket.notes.kept
         if note.name.startswith(DOCUMENT)
     }
-    held = {one.kind: one.document for one in documents.documents(tx, name).documents}
+    current = {entry.kind: entry.document for entry in documents.documents(tx, name).documents}
     by_entries = protections.are_shared(tx)
-    if OBJECT_LOCK in wanted or (by_entries and OBJECT_LOCK in held):
+    if OBJECT_LOCK in wanted or (by_entries and OBJECT_LOCK in current):
         wanted[VERSIONING] = ENABLED
-    for one in (wanted, held) if by_entries else ():
-        one.pop(CLASSIFICATION, None)
-    for kind in sorted(held.keys() - wanted.keys() - REGIONAL_DOCUMENTS - {VERSIONING, OBJECT_LOCK}):
+    for by_kind in (wanted, current) if by_entries else ():
+        by_kind.pop(CLASSIFICATION, None)
+    for kind in sorted(current.keys() - wanted.keys() - REGIONAL_DOCUMENTS - {VERSIONING, OBJECT_LOCK}):
         tx.run("DELETE FROM bucket_documents WHERE bucket = ? AND kind = ?", (name, kind))
-    for kind, document in sorted(wanted.items() - held.items()):
+    for kind, document in sorted(wanted.items() - current.items()):
         tx.run("INSERT OR REPLACE INTO bucket_documents VALUES (?, ?, ?, ?)", (name, kind, document, at.stamp))
     compression, encryption, named_key = bucket.notes.values(AT_REST)[-1].split(" ", 2)
     tx.run(
@@ -194,7 +203,9 @@ def merge_buckets(control: Control, command: MergeBuckets, at: At) -> None:
     Raises the command's errors before the first write.
     """
     tx, name = control.tx, command.name
-    ending, staying = (accounts.find(tx, AccountKind.BUCKET, name, one) for one in (command.identity, command.into))
+    ending, staying = (
+        accounts.find(tx, AccountKind.BUCKET, name, identity) for identity in (command.identity, command.into)
+    )
     if ending == staying or not (ending.notes.values(OWNER) and staying.notes.values(OWNER)):
         raise Conflict("geo.no_clash", f"this region does not know two such buckets named {name}")
     is_here = accounts.identity_of(tx, name) == command.identity
@@ -207,7 +218,7 @@ def merge_buckets(control: Control, command: MergeBuckets, at: At) -> None:
         accounts.edit(control, ending, {LIVE: None, MERGED_INTO: str(command.into)}, at)
     else:
         accounts.mark_unsettled(control, ending)
-    changes = _taken_over(ending.notes, staying.notes)
+    changes = _collect_inherited_settings(ending.notes, staying.notes)
     if staying.notes.values(MERGED_INTO):
         changes |= {LIVE: "yes", MERGED_INTO: None}
     if changes:
@@ -225,7 +236,7 @@ def merge_buckets(control: Control, command: MergeBuckets, at: At) -> None:
         control.touched |= {Part.USERS, Part.BUCKETS, Part.QUOTAS}
 
 
-def _taken_over(ending: Notes, staying: Notes) -> dict[str, str | None]:
+def _collect_inherited_settings(ending: Notes, staying: Notes) -> dict[str, str | None]:
     """Returns the settings that can never be removed, where the staying bucket lacks them. Enabled versioning wins."""
     changes: dict[str, str | None] = {}
     for note in (_VERSIONING, _OBJECT_LOCK):

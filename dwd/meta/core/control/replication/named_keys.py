@@ -61,7 +61,7 @@ def begin(control: Control, at: At) -> None:
 
 
 def share_state(control: Control, name: str, standing: Standing, at: At) -> None:
-    """Notes that the key was enabled or disabled in this region."""
+    """Records in the account that the key was enabled or disabled in this region."""
     if are_shared(control.tx):
         account = find_account(control.tx, name)
         changes: dict[str, str | None] = {DISABLED: "yes"}

@@ -1,4 +1,4 @@
-"""The command that changes settings, and the question about their history."""
+"""The command that changes settings, and the query for their history."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from dwd.meta.core.query import Query
 
 @frozen
 class SettingEdit:
-    """The text that a key is to have; an empty one removes the key."""
+    """A new value for a key. An empty value removes the key."""
 
     key: str
     value: str
@@ -17,15 +17,16 @@ class SettingEdit:
 
 @frozen
 class ChangeSettings:
-    """Makes all edits or none, and keeps them as the next version. Receipt.count: the version afterwards.
-    Refused: Conflict meta.settings_changed; NotFound (a node or bucket); InvalidArgument; Busy.
+    """Applies the edits atomically, as the next settings version. Receipt.count is the resulting version.
+
+    Fails with Conflict meta.settings_changed, NotFound (for a node or bucket), InvalidArgument or Busy.
     """
 
     edits: tuple[SettingEdit, ...]
     by: str
     reason: str = ""
     expected: int | None = None
-    """The version that the settings must have now. None: whichever they have."""
+    """The version that the settings must have now. None skips the check."""
 
 
 @frozen
@@ -43,7 +44,7 @@ class SettingChangeRow:
 
 @frozen
 class SettingsHistory:
-    """The newest version, 0 before the first change; and the changes that are kept, the newest first."""
+    """The current version (0 before the first change) and the retained changes, newest first."""
 
     version: int
     changes: tuple[SettingChangeRow, ...] = ()

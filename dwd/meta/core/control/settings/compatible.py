@@ -1,4 +1,4 @@
-"""Changes settings in a cluster that is being upgraded, where control keeps no history of them yet."""
+"""Changes settings during an upgrade, when the control group may not have a settings history yet."""
 
 from __future__ import annotations
 

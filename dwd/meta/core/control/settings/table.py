@@ -1,4 +1,4 @@
-"""Keeps every change of settings as a version: from control group version 15 on.
+"""Stores settings and their versioned history, from control group version 15 on.
 
     setting_changes   version, key | before, after, changed, by, reason
 
@@ -25,7 +25,7 @@ from dwd.meta.core.tx import At, Reader, Tx, has_table, has_version
 VERSION = 15
 SETTINGS_MAX = 10_000
 CHANGES_KEPT = 1_000
-"""Rows. So few fit into one answer, however long their texts are."""
+"""The number of history rows retained. They fit in one response, even with the longest values."""
 EDITS_MAX = CHANGES_KEPT // 2
 _TABLE = """
 CREATE TABLE setting_changes (
@@ -48,12 +48,15 @@ def upgrade(tx: Tx) -> None:
 
 
 def change_settings(control: Control, command: ChangeSettings, at: At) -> Receipt:
-    """Raises the DwError the command earned, before its first write. Edits that change nothing make no version."""
+    """Validates and applies the edits. Edits that change nothing create no version.
+
+    Any DwError is raised before the first write.
+    """
     tx, wanted = control.tx, {edit.key: edit.value for edit in command.edits}
     check_text(command.by, command.reason, *wanted.values())
     if len(wanted) > EDITS_MAX:
         raise InvalidArgument("meta.settings_edits", f"one change has at most {EDITS_MAX} values", hint="make several")
-    version = _newest(tx)
+    version = _read_newest_version(tx)
     if command.expected not in {None, version}:
         raise Conflict("meta.settings_changed", f"the settings stand at version {version}", version=version)
     for key, value in wanted.items():
@@ -65,8 +68,8 @@ def change_settings(control: Control, command: ChangeSettings, at: At) -> Receip
 
 
 def write_version(control: Control, command: ChangeSettings, at: At) -> int:
-    """Makes the edits without judging them, and returns the version afterwards."""
-    tx, wanted, version = control.tx, {edit.key: edit.value for edit in command.edits}, _newest(control.tx)
+    """Applies the edits without validation, and returns the resulting version."""
+    tx, wanted, version = control.tx, {edit.key: edit.value for edit in command.edits}, _read_newest_version(control.tx)
     changes = [(key, before, after) for key, after in wanted.items() if (before := stored_text(tx, key)) != after]
     if not changes:
         return version
@@ -88,10 +91,12 @@ def history(reader: Reader, query: GetSettingsHistory) -> SettingsHistory:
         return SettingsHistory(version=0)
     rows = () if query.version_only else reader.rows("SELECT * FROM setting_changes ORDER BY version DESC, key")
     changes = tuple(
-        SettingChangeRow(version=version, key=key, before=before, after=after, changed=Stamp(at), by=by, reason=reason)
-        for version, key, before, after, at, by, reason in rows
+        SettingChangeRow(
+            version=version, key=key, before=before, after=after, changed=Stamp(changed), by=by, reason=reason
+        )
+        for version, key, before, after, changed, by, reason in rows
     )
-    return SettingsHistory(version=_newest(reader), changes=changes)
+    return SettingsHistory(version=_read_newest_version(reader), changes=changes)
 
 
 def forget(control: Control, scope: Scope) -> None:
@@ -106,13 +111,13 @@ def forget(control: Control, scope: Scope) -> None:
 
 
 def stored_text(reader: Reader, key: str) -> str:
-    """Returns the text under a key; it is empty where nothing is set."""
+    """Returns a setting's stored value, or an empty string if it is not set."""
     row = reader.row("SELECT value FROM settings WHERE name = ?", (key,))
     return "" if row is None else str(row[0])
 
 
 def store_text(control: Control, key: str, text: str, at: At) -> None:
-    """Keeps the text under a key; an empty one removes the key."""
+    """Stores a setting's value. An empty value removes the key."""
     if text:
         control.tx.run("INSERT OR REPLACE INTO settings VALUES (?, ?, ?)", (key, text, at.stamp))
     else:
@@ -126,7 +131,7 @@ def require_room(reader: Reader, more: int) -> None:
         raise Busy("meta.settings", f"there may be {SETTINGS_MAX} settings")
 
 
-def _newest(reader: Reader) -> int:
+def _read_newest_version(reader: Reader) -> int:
     return int((reader.row("SELECT coalesce(max(version), 0) FROM setting_changes") or (0,))[0])
 
 

@@ -9,7 +9,7 @@ from dwd.meta.core.query import Query
 
 MINUTE = 60
 QUARTER = 900
-"""These are the widths of rows. Every time zone begins its days at a full quarter of an hour."""
+"""The time spans of rows, in seconds. In every time zone, days begin on a quarter hour."""
 
 
 class Dimension(IntEnum):
@@ -29,7 +29,7 @@ class TallyCause:
 
 @frozen
 class TallyCell:
-    """What one sender counted of one series in the minute from `start`.
+    """One sender's counts for one series, in the minute that begins at `start`.
 
     Requests and drills are counted in `total` and `bad`, and add up. Time is counted in `seen` and `hit`, whose bit n
     stands for second n. So a second counts once, however many nodes saw it.
@@ -77,7 +77,7 @@ class TallySum:
 
 @frozen
 class SeriesSums:
-    """`since` is the first minute of which anything is kept, or 0. `sums` has one element for each span."""
+    """One series' sums, one for each requested span. `since` is the first minute with stored data, or 0."""
 
     since: int
     sums: tuple[TallySum, ...]
@@ -98,7 +98,7 @@ class SumTallies(Query[TallySumsAnswer]):
 
 @frozen
 class TallyRow:
-    """A quarter of an hour. `first_bad` and `last_bad` are the starts of minutes, or 0 where nothing was bad."""
+    """The counts of a quarter hour. `first_bad` and `last_bad` are starts of minutes, or 0 if nothing was bad."""
 
     start: int
     total: int
@@ -109,7 +109,7 @@ class TallyRow:
 
 @frozen
 class TallyRowsAnswer:
-    """`rows` are in the order of time, and `causes` the largest first. Neither includes maintenance."""
+    """A series' rows in time order, and its causes, largest first. Neither includes maintenance."""
 
     rows: tuple[TallyRow, ...] = ()
     causes: tuple[TallyCause, ...] = ()
@@ -117,7 +117,7 @@ class TallyRowsAnswer:
 
 @frozen
 class ListTallies(Query[TallyRowsAnswer]):
-    """Asks for the quarters of one series, and for so many `causes` of each dimension."""
+    """Asks for the quarter-hour rows of one series, and the top `causes` causes in each dimension."""
 
     series: str
     start: int

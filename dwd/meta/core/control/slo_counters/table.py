@@ -43,7 +43,7 @@ CAUSES_MAX = 2_000
 SERIES_MAX = 64
 STREAMS_MAX = 10_000
 COUNT_MAX = 1 << 40
-"""No sum of such counts overflows."""
+"""The bound on each count, so that sums cannot overflow."""
 _TABLES = (
     """
     CREATE TABLE tallies (
@@ -119,13 +119,13 @@ def add_tallies(tx: Tx, command: AddTallies, at: At) -> Receipt:
 
 def _check(command: AddTallies) -> None:
     check_name(command.stream, "the name of a stream")
-    sound = 0 < command.sequence < COUNT_MAX
+    is_valid = 0 < command.sequence < COUNT_MAX
     for cell in command.cells:
         for name in (cell.series, *(cause.name for cause in cell.causes)):
             check_name(name, "the name of a series or a cause")
-        sound &= 0 < cell.start < COUNT_MAX and cell.start % MINUTE == 0 and 0 <= cell.bad <= cell.total < COUNT_MAX
-        sound &= 0 <= cell.seen < 1 << MINUTE and cell.hit & ~cell.seen == 0
-    if not sound:
+        is_valid &= 0 < cell.start < COUNT_MAX and cell.start % MINUTE == 0 and 0 <= cell.bad <= cell.total < COUNT_MAX
+        is_valid &= 0 <= cell.seen < 1 << MINUTE and cell.hit & ~cell.seen == 0
+    if not is_valid:
         raise InvalidArgument("meta.tallies", "a batch of tallies holds counts that cannot be")
 
 
@@ -137,7 +137,7 @@ def _add(tx: Tx, cell: TallyCell) -> None:
     tx.run("DELETE FROM tallies WHERE series = ? AND width = ? AND start < ?", too_old)
     newly_bad = _merge(tx, cell, QUARTER)
     if newly_bad and not cell.excluded:
-        _blame(tx, cell, newly_bad)
+        _record_causes(tx, cell, newly_bad)
 
 
 def _merge(tx: Tx, cell: TallyCell, width: int) -> int:
@@ -150,31 +150,38 @@ def _merge(tx: Tx, cell: TallyCell, width: int) -> int:
         key,
     )
     total, bad, seen, hit, first, first_bad, last_bad = old or (0, 0, b"", b"", cell.start, 0, 0)
-    seen, newly_seen = _joined(seen, cell.seen << (cell.start - start))
-    hit, newly_hit = _joined(hit, cell.hit << (cell.start - start))
+    seen, newly_seen = _merge_bitmaps(seen, cell.seen << (cell.start - start))
+    hit, newly_hit = _merge_bitmaps(hit, cell.hit << (cell.start - start))
     newly_bad = cell.bad + newly_hit
     if newly_bad:
         first_bad, last_bad = min(first_bad or cell.start, cell.start), max(last_bad, cell.start)
     counts = (total + cell.total + newly_seen, bad + newly_bad, seen, hit, min(first, cell.start), first_bad, last_bad)
     tx.run("INSERT OR REPLACE INTO tallies VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)", (*key, *counts))
     if old is None and width == QUARTER:
-        _forget_quarters(tx, cell.series)
+        _trim_quarters(tx, cell.series)
     return newly_bad
 
 
-def _joined(stored: bytes, more: int) -> tuple[bytes, int]:
+def _merge_bitmaps(stored: bytes, more: int) -> tuple[bytes, int]:
     """Returns the union of two sets of seconds, and how many of them are new."""
     before = int.from_bytes(stored, "little")
     after = before | more
     return after.to_bytes((after.bit_length() + 7) // 8, "little"), after.bit_count() - before.bit_count()
 
 
-def _blame(tx: Tx, cell: TallyCell, newly_bad: int) -> None:
-    """Caps each cause at the increase of the bad count, because another node may have reported the same seconds."""
+def _record_causes(tx: Tx, cell: TallyCell, newly_bad: int) -> None:
+    """Adds the cell's causes to their quarter hour.
+
+    Each is capped at the increase of the bad count, because another node may have reported the same seconds.
+    """
     start = cell.start // QUARTER * QUARTER
     tx.run_many(
         "INSERT INTO tally_causes VALUES (?, ?, ?, ?, ?) ON CONFLICT DO UPDATE SET bad = bad + excluded.bad",
-        [(cell.series, start, one.dimension, one.name, min(one.bad, newly_bad)) for one in cell.causes if one.bad > 0],
+        [
+            (cell.series, start, cause.dimension, cause.name, min(cause.bad, newly_bad))
+            for cause in cell.causes
+            if cause.bad > 0
+        ],
     )
     count = (tx.row("SELECT count(*) FROM tally_causes WHERE series = ?", (cell.series,)) or (0,))[0]
     if count > CAUSES_MAX:
@@ -185,7 +192,7 @@ def _blame(tx: Tx, cell: TallyCell, newly_bad: int) -> None:
         )
 
 
-def _forget_quarters(tx: Tx, series: str) -> None:
+def _trim_quarters(tx: Tx, series: str) -> None:
     statement = "SELECT start FROM tallies WHERE series = ? AND width = ? ORDER BY start DESC LIMIT 1 OFFSET ?"
     if (last := tx.row(statement, (series, QUARTER, QUARTERS_MAX))) is not None:
         tx.run("DELETE FROM tallies WHERE series = ? AND width = ? AND start <= ?", (series, QUARTER, last[0]))
@@ -195,21 +202,23 @@ def _forget_quarters(tx: Tx, series: str) -> None:
 def _make_room(tx: Tx) -> None:
     """Drops the series that have been silent longest, so that one more fits."""
     statement = "SELECT series FROM tallies GROUP BY series ORDER BY max(start) DESC, series LIMIT -1 OFFSET ?"
-    for gone in list(tx.rows(statement, (SERIES_MAX - 1,))):
-        tx.run("DELETE FROM tallies WHERE series = ?", gone)
-        tx.run("DELETE FROM tally_causes WHERE series = ?", gone)
+    for evicted in list(tx.rows(statement, (SERIES_MAX - 1,))):
+        tx.run("DELETE FROM tallies WHERE series = ?", evicted)
+        tx.run("DELETE FROM tally_causes WHERE series = ?", evicted)
 
 
 def answer(reader: Reader, query: SumTallies | ListTallies) -> TallySumsAnswer | TallyRowsAnswer:
     """Answers queries about SLO counters. Before their tables exist, it answers as if nothing was counted."""
-    kept = has_version(reader, VERSION)
+    has_tables = has_version(reader, VERSION)
     if isinstance(query, ListTallies):
-        return _rows(reader, query) if kept else TallyRowsAnswer()
+        return _list_quarters(reader, query) if has_tables else TallyRowsAnswer()
     nothing = SeriesSums(since=0, sums=(TallySum(),) * len(query.spans))
-    return TallySumsAnswer(series=tuple(_sums(reader, one, query.spans) if kept else nothing for one in query.series))
+    return TallySumsAnswer(
+        series=tuple(_sum_series(reader, name, query.spans) if has_tables else nothing for name in query.series)
+    )
 
 
-def _sums(reader: Reader, series: str, spans: tuple[TallySpan, ...]) -> SeriesSums:
+def _sum_series(reader: Reader, series: str, spans: tuple[TallySpan, ...]) -> SeriesSums:
     first = reader.row("SELECT first FROM tallies WHERE series = ? AND width = ? ORDER BY start", (series, QUARTER))
     return SeriesSums(since=first[0] if first else 0, sums=tuple(_sum(reader, series, span) for span in spans))
 
@@ -222,11 +231,11 @@ def _sum(reader: Reader, series: str, span: TallySpan) -> TallySum:
     return TallySum(total=total - excluded, bad=bad - excluded_bad, excluded_total=excluded, excluded_bad=excluded_bad)
 
 
-def _rows(reader: Reader, query: ListTallies) -> TallyRowsAnswer:
-    found = reader.rows(_ROWS, (query.series, QUARTER, query.start, query.end))
+def _list_quarters(reader: Reader, query: ListTallies) -> TallyRowsAnswer:
+    stored_rows = reader.rows(_ROWS, (query.series, QUARTER, query.start, query.end))
     rows = tuple(
         TallyRow(start=start, total=total, bad=bad, first_bad=first_bad, last_bad=last_bad)
-        for start, total, bad, first_bad, last_bad in found
+        for start, total, bad, first_bad, last_bad in stored_rows
     )
     causes = tuple(
         TallyCause(dimension=dimension, name=name, bad=bad)
