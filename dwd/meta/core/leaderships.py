@@ -1,4 +1,4 @@
-"""Which leaderships to hand over so that every node leads about as many groups as the others.
+"""Plans Raft leadership transfers so that every node leads about the same number of groups.
 
 Invariants:
 * a move goes to a voter that is as fit to lead as the present leader, of the same priority and never a witness: the
@@ -23,9 +23,9 @@ from dwd.base.frozen import frozen
 from dwd.base.ids import GroupId, NodeId, group_kind
 
 GAP = 2
-"""Between two nodes, in groups led, from which on one hands over to the other: at 1 it would go to and fro."""
+"""The smallest difference in groups led that causes a transfer. With 1, leadership would move back and forth."""
 RELIEF = 0.8
-"""A hand-over for load leaves both nodes below this share of what the busier one leads now."""
+"""A transfer for load must leave both nodes at or below this fraction of the busier node's current load."""
 
 
 @frozen
@@ -38,7 +38,7 @@ class LedGroup:
 
 @frozen
 class Leading:
-    """What a node says of itself. `reluctant`: its disk is slow or its clock wrong, it gives away what it leads."""
+    """The groups that a node leads. A `reluctant` node has a slow disk or a wrong clock, and gives them away."""
 
     groups: tuple[LedGroup, ...]
     reluctant: bool = False
@@ -59,8 +59,10 @@ def plan_moves(
     loads: Mapping[GroupId, float] | None = None,
     moves_max: int,
 ) -> tuple[Move, ...]:
-    """At most `moves_max` moves, each group once. `takers`: nodes that may lead; `resting`: groups left alone now.
-    `loads` holds the operations a second of busy groups.
+    """Plans transfers until there are `moves_max`, moving each group at most once. The last chain may exceed the limit.
+
+    `takers` are the nodes that may lead, and `resting` the groups that must not move now. `loads` holds the operations
+    per second of busy groups.
     """
     balance = _Balance(led, takers=takers, resting=resting, loads=loads or {})
     moves: list[Move] = []
@@ -101,13 +103,13 @@ class _Balance:
         self._load[move.target] += self._loads.get(move.group, 0.0)
 
     def next_chain(self) -> list[Move]:
-        """From a node that leads too much to one that leads too little; empty when there is none."""
+        """Returns a chain of transfers from a node that leads too many groups to one with too few, if any."""
         fewest = min((self._count[node] for node in self._takers), default=0)
         searched: set[NodeId] = set()
         for source in sorted(self._count, key=lambda n: (n in self._takers, -self._count[n], n)):
             if source in self._takers and self._count[source] - fewest < GAP:
                 break
-            if source not in searched and (chain := self._chain_from(source, searched)):
+            if source not in searched and (chain := self._find_chain(source, searched)):
                 return chain
         return []
 
@@ -117,11 +119,11 @@ class _Balance:
             for group in sorted(self._movable[source].keys() & self._loads.keys()):
                 fit = self._takers.intersection(self._movable[source][group])
                 for target in sorted(fit, key=lambda n: (self._load[n], self._count[n], n)):
-                    if moves := self._relief(Move(group=group, source=source, target=target)):
+                    if moves := self._plan_relief(Move(group=group, source=source, target=target)):
                         return moves
         return []
 
-    def _relief(self, move: Move) -> list[Move]:
+    def _plan_relief(self, move: Move) -> list[Move]:
         source, target, shifted = move.source, move.target, self._loads[move.group]
         moves = [move]
         if self._count[target] >= self._count[source]:
@@ -136,42 +138,46 @@ class _Balance:
         after = max(self._load[source] - shifted, self._load[target] + shifted)
         return moves if after <= RELIEF * self._load[source] else []
 
-    def _chain_from(self, source: NodeId, searched: set[NodeId]) -> list[Move]:
-        """The shortest to the node with the least that is far enough below; whoever may not lead is above everybody.
+    def _find_chain(self, source: NodeId, searched: set[NodeId]) -> list[Move]:
+        """Returns the shortest chain to the reachable node that leads the fewest groups.
 
-        Where there is none, all nodes that were reached join `searched`. No later search gets anywhere through them,
-        for it starts from a node that leads no more than this one.
+        That node must lead at least GAP fewer than the source, unless the source may not lead. If there is no chain,
+        the visited nodes are added to `searched`. Later searches can skip them, because their sources lead no more
+        groups than this one.
         """
-        found: dict[NodeId, Move | None] = {source: None}
+        reached_by: dict[NodeId, Move | None] = {source: None}
         queue = deque([source])
         ends: list[NodeId] = []
         while queue:
-            at = queue.popleft()
-            for group, fit in sorted(self._movable[at].items(), key=lambda one: _order(one[0])):
+            node = queue.popleft()
+            for group, fit in sorted(self._movable[node].items(), key=lambda entry: _rank_group(entry[0])):
                 for target in fit:
-                    if target in found or target in searched or target not in self._takers:
+                    if target in reached_by or target in searched or target not in self._takers:
                         continue
-                    found[target] = Move(group=group, source=at, target=target)
+                    reached_by[target] = Move(group=group, source=node, target=target)
                     queue.append(target)
                     if source not in self._takers or self._count[source] - self._count[target] >= GAP:
                         ends.append(target)
         if not ends:
-            searched.update(found)
+            searched.update(reached_by)
             return []
         fewest = min(self._count[end] for end in ends)
-        paths = (_path(found, end) for end in sorted(ends) if self._count[end] == fewest)
+        paths = (_trace_path(reached_by, end) for end in sorted(ends) if self._count[end] == fewest)
         return min(paths, key=len)
 
 
-def _order(group: GroupId) -> tuple[bool, GroupId]:
-    """Shards move last. Their hand-over holds up clients, and a new cluster's clients call the node that leads them."""
+def _rank_group(group: GroupId) -> tuple[bool, GroupId]:
+    """Returns a sort key that puts shards last.
+
+    Transferring a shard delays clients, and a new cluster's clients call the node that leads its shards.
+    """
     return group_kind(group) == "shard", group
 
 
-def _path(found: Mapping[NodeId, Move | None], end: NodeId) -> list[Move]:
+def _trace_path(reached_by: Mapping[NodeId, Move | None], end: NodeId) -> list[Move]:
     moves: list[Move] = []
-    move = found[end]
+    move = reached_by[end]
     while move is not None:
         moves.append(move)
-        move = found[move.source]
+        move = reached_by[move.source]
     return moves[::-1]

@@ -20,7 +20,7 @@ LOTS = 1 << 32
 
 @dataclass(slots=True, kw_only=True)
 class LoadSketch:
-    """A key is its bucket, a NUL and its name. `seconds` is processor time."""
+    """A mergeable summary of operations. Each key is a bucket, a NUL and an object name. `seconds` is CPU time."""
 
     operations: int = 0
     bytes: int = 0
@@ -30,10 +30,10 @@ class LoadSketch:
     floor: int = 0
     sample: list[tuple[int, str]] = field(default_factory=list)
     bar: int = LOTS
-    """Only a lot below this enters the sample."""
+    """A key enters the sample only if its random number is below this threshold."""
 
     def note(self, key: str, lot: int) -> None:
-        """Counts one operation on a key. Lots must be spread evenly below LOTS."""
+        """Counts one operation on a key. `lot` must be uniformly distributed below LOTS."""
         self.operations += 1
         counted = self.hot.get(key)
         if counted is not None:

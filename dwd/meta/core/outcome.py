@@ -1,4 +1,4 @@
-"""What a command came to: a Receipt or the error it earned, and both as bytes, for the session table and the wire.
+"""Encodes a command's outcome, a Receipt or an error, for the session table and the wire.
 
 receipt  [0][index u64][stamp u64][existed u8][size i64][count i64][more u8]
 error    [1][dwd.base.wire]
@@ -16,7 +16,7 @@ from dwd.meta.core.receipt import BatchReceipt, Receipt
 
 Outcome = Receipt | DwError
 FATAL = (InvariantViolation, Corrupt, StorageFailed, VersionRefused)
-"""Errors that say something of this replica, not of the command."""
+"""Errors that indicate a fault of this replica rather than of the command."""
 
 _RECEIPT = struct.Struct(">BQQ?qq?")
 _RECEIPT_TAG = 0
@@ -35,7 +35,7 @@ def encode_outcome(outcome: Outcome) -> bytes:
 
 
 def decode_outcome(encoded: bytes) -> Outcome:
-    """Raises Corrupt."""
+    """Decodes a receipt or an error. Raises Corrupt if the bytes are malformed."""
     if len(encoded) == _RECEIPT.size and encoded[0] == _RECEIPT_TAG:
         _, index, stamp, existed, size, count, more = _RECEIPT.unpack(encoded)
         return Receipt(index=LogIndex(index), stamp=Stamp(stamp), existed=existed, size=size, count=count, more=more)

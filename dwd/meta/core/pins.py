@@ -1,4 +1,4 @@
-"""Members that an operator chose: `pinned` instead of what the cluster thinks best, until the operator lets go.
+"""Pins: Raft memberships that an operator chose. A pin overrides automatic placement until it is removed.
 
 A pin names the nodes of one group with what each is to be there. It is a setting of the control group: it outlives
 whoever leads, is changed by compare-and-swap, and is what the membership worker works towards. Operators and worker
@@ -25,23 +25,23 @@ PREFIX = "raft.members."
 
 @frozen
 class Pin:
-    """Who is to be what in `group`."""
+    """The role that an operator assigned to each member of `group`."""
 
     group: GroupId
     roles: Mapping[NodeId, MemberRole]
 
     def of(self, role: MemberRole) -> tuple[NodeId, ...]:
-        """In order of id."""
+        """Returns the nodes with this role, sorted by ID."""
         return tuple(sorted(node for node, given in self.roles.items() if given is role))
 
 
 def voters_setting(group: GroupId) -> str:
-    """Return the name of the setting that says whether the cluster gives a shard witnesses."""
+    """Returns the name of the setting that says whether the cluster gives a shard witnesses."""
     return f"raft.voters.{group}"
 
 
 def setting_of(group: GroupId) -> str:
-    """The name of the setting that holds the group's pin."""
+    """Returns the name of the setting that holds the group's pin."""
     return f"{PREFIX}{group}"
 
 
@@ -51,7 +51,7 @@ def encode_pin(pin: Pin) -> str:
 
 
 def decode_pin(group: GroupId, text: str) -> Pin | None:
-    """None for an empty text: not pinned. Raises Corrupt."""
+    """Parses a pin, or returns None if the text is empty. Raises Corrupt."""
     if not text:
         return None
     roles: dict[NodeId, MemberRole] = {}
@@ -66,7 +66,7 @@ def decode_pin(group: GroupId, text: str) -> Pin | None:
 
 
 def as_it_is(group: GroupId, present: Configuration) -> Pin:
-    """A pin of the members there are: where an operator's first change begins."""
+    """Returns a pin of the current members, as the starting point for an operator's first change."""
     staying = (member for member in present.members if member.replica not in present.leaving)
     return Pin(group=group, roles={member.node: member.role for member in staying})
 
@@ -75,10 +75,13 @@ def as_it_is(group: GroupId, present: Configuration) -> Pin:
 
 
 def add(pin: Pin, node: NodeId, role: MemberRole, *, name: str) -> Pin:
-    """Raises AlreadyExists for a member, unless it is a learner of the control group that gets another role."""
+    """Returns the pin with the node added.
+
+    Raises AlreadyExists for a member, unless it is a learner of the control group that gets another role.
+    """
     present = pin.roles.get(node)
-    listens = pin.group == CONTROL_GROUP and present is MemberRole.LEARNER
-    if present is not None and not (listens and role is not MemberRole.LEARNER):
+    is_control_learner = pin.group == CONTROL_GROUP and present is MemberRole.LEARNER
+    if present is not None and not (is_control_learner and role is not MemberRole.LEARNER):
         raise AlreadyExists(
             "raft.member_exists",
             f"node {name} is already a {present.name.lower()} of group {pin.group}",
@@ -88,22 +91,25 @@ def add(pin: Pin, node: NodeId, role: MemberRole, *, name: str) -> Pin:
 
 
 def promote(pin: Pin, node: NodeId, *, name: str) -> Pin:
-    """To voter. Raises NotFound, AlreadyExists."""
-    if _role(pin, node, name) is MemberRole.VOTER:
+    """Returns the pin with the node as a voter. Raises NotFound or AlreadyExists."""
+    if _require_role(pin, node, name) is MemberRole.VOTER:
         raise AlreadyExists("raft.voter_exists", f"node {name} is already a voter of group {pin.group}")
     return Pin(group=pin.group, roles={**pin.roles, node: MemberRole.VOTER})
 
 
 def demote(pin: Pin, node: NodeId, *, name: str) -> Pin:
-    """To learner. Raises NotFound, AlreadyExists."""
-    if _role(pin, node, name) is MemberRole.LEARNER:
+    """Returns the pin with the node as a learner. Raises NotFound or AlreadyExists."""
+    if _require_role(pin, node, name) is MemberRole.LEARNER:
         raise AlreadyExists("raft.learner_exists", f"node {name} is already a learner of group {pin.group}")
     return Pin(group=pin.group, roles={**pin.roles, node: MemberRole.LEARNER})
 
 
 def remove(pin: Pin, node: NodeId, *, name: str) -> Pin:
-    """Raises NotFound; SafetyRefused for control, of which every node has a copy."""
-    _role(pin, node, name)
+    """Returns the pin without the node.
+
+    Raises NotFound for a non-member, and SafetyRefused for the control group, which every node must replicate.
+    """
+    _require_role(pin, node, name)
     if pin.group == CONTROL_GROUP:
         raise SafetyRefused(
             "raft.control_everywhere",
@@ -113,7 +119,7 @@ def remove(pin: Pin, node: NodeId, *, name: str) -> Pin:
     return Pin(group=pin.group, roles={n: role for n, role in pin.roles.items() if n != node})
 
 
-def _role(pin: Pin, node: NodeId, name: str) -> MemberRole:
+def _require_role(pin: Pin, node: NodeId, name: str) -> MemberRole:
     role = pin.roles.get(node)
     if role is None:
         raise NotFound(
@@ -125,8 +131,10 @@ def _role(pin: Pin, node: NodeId, name: str) -> MemberRole:
 
 
 def judge(before: Configuration, after: Pin, *, reachable: frozenset[NodeId], force: bool) -> tuple[str, ...]:
-    """Remarks for the operator. Raises SafetyRefused when the members after would leave the group without a quorum,
-    InvalidArgument when they make no sense, and, unless `force`, SafetyRefused when fewer losses would be survived.
+    """Checks that a membership change is safe, and returns warnings for the operator.
+
+    Raises SafetyRefused if the group would lack a data voter or a reachable quorum. Without `force`, it also raises it
+    if the group would tolerate fewer failures.
     """
     voters = (*after.of(MemberRole.VOTER), *after.of(MemberRole.WITNESS))
     if not after.of(MemberRole.VOTER):
@@ -146,13 +154,16 @@ def judge(before: Configuration, after: Pin, *, reachable: frozenset[NodeId], fo
             ),
             hint="bring the voters back online; if they are permanently lost, see `dwctl cluster recover plan`",
         )
-    had, have = _losses(len(before.voters())), _losses(len(voters))
-    if have < had and not force:
+    old_tolerance, new_tolerance = (
+        _count_tolerated_failures(len(before.voters())),
+        _count_tolerated_failures(len(voters)),
+    )
+    if new_tolerance < old_tolerance and not force:
         raise SafetyRefused(
             "raft.fewer_losses",
             (
                 f"group {after.group} would have {counted(len(voters), 'voter')}, and the failures it tolerates "
-                f"would drop from {had} to {have}"
+                f"would drop from {old_tolerance} to {new_tolerance}"
             ),
             hint="add a voter first, or pass --force",
         )
@@ -161,14 +172,14 @@ def judge(before: Configuration, after: Pin, *, reachable: frozenset[NodeId], fo
     return ()
 
 
-def _losses(voters: int) -> int:
+def _count_tolerated_failures(voters: int) -> int:
     return (voters - 1) // 2
 
 
 def role_named(name: str) -> MemberRole:
-    """Raises InvalidArgument."""
-    found = next((role for role in MemberRole if role.name.lower() == name), None)
-    if found is None:
+    """Parses a lowercase role name. Raises InvalidArgument if it is unknown."""
+    named_role = next((role for role in MemberRole if role.name.lower() == name), None)
+    if named_role is None:
         known = ", ".join(role.name.lower() for role in MemberRole)
         raise InvalidArgument("raft.no_role", f"{name[:40]!r} is not a valid role", hint=f"use one of: {known}")
-    return found
+    return named_role

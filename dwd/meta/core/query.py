@@ -12,7 +12,7 @@ AnswerT_co = TypeVar("AnswerT_co", covariant=True)
 
 @frozen
 class Query(Generic[AnswerT_co]):
-    """A question to one group's database, answered from a single read transaction."""
+    """A query of one group's database, answered from a single read transaction."""
 
 
 @frozen
@@ -22,6 +22,6 @@ class ShardQuery(Query[AnswerT_co]):
 
 @frozen
 class StaleQuery(Query[AnswerT_co]):
-    """A replica that has applied `index_min` answers this at once, and wakes nobody. None asks for the newest state."""
+    """A query that any replica answers locally once it has applied `index_min`. None asks for the newest state."""
 
     index_min: LogIndex | None = None

@@ -1,4 +1,4 @@
-"""What a command leaves for whoever proposed it. One flat type, so that remembered results stay small and uniform."""
+"""The result of a successful command. It is one flat type, so that stored results stay small and uniform."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from dwd.base.ids import LogIndex, Stamp
 
 @frozen
 class Receipt:
-    """A command that took effect at `index` with `stamp`. What the other fields mean stands at each command."""
+    """Confirms that a command took effect at `index` and `stamp`. Each command defines the other fields."""
 
     index: LogIndex
     stamp: Stamp
@@ -20,7 +20,7 @@ class Receipt:
 
 @frozen
 class BatchReceipt(Receipt):
-    """Answers a batch of commands. Only the encoded outcomes, packed by `dwd.base.byte_lists`, have a meaning."""
+    """The result of a batch of commands. Only `outcomes`, packed by `dwd.base.byte_lists`, is meaningful."""
 
     index: LogIndex = LogIndex(0)
     stamp: Stamp = Stamp(0)

@@ -1,17 +1,16 @@
-"""Client sessions: a command sent twice takes effect once.
+"""Client sessions, which make a command take effect once even if it is sent twice.
 
-A session keeps the outcomes of its commands from `lowest` (the client has all answers below it) on. Kept in memory
-and, one row a session, in the database; rows of the sessions that a batch used are written once a batch. Results as
-bytes: `[count u32]` then `[sequence u64][length u32][outcome]...` in order of sequence.
+A session stores the outcomes of its commands from sequence number `lowest` on. The client has received all earlier
+ones. Sessions live in memory and in one database row each, which is written once per batch. Results are encoded as
+`[count u32]`, then `[sequence u64][length u32][outcome]...` in sequence order.
 
-A registration that was long on its way must not bring a forgotten session back, empty: what it did would be done again.
-So a registration names a log position its client knew when it chose the id, and one that may be older than the last
-forgetting is refused (`register`). The thesis makes the position of the registration the id; random ids stay apart
-also when the tables of two groups become one.
+A delayed registration must not recreate an evicted session, because its commands could then run again. So a
+registration carries a log index that the client knew when it chose the ID. `register` rejects it if that precedes the
+last eviction. The thesis uses the registration's index as the ID, but random IDs stay distinct when two groups merge.
 
 Source: Ongaro's thesis, section 6.3.
-Invariants: the rows depend on the entries alone, never on how they were cut into batches; a session once forgotten is
-never known again.
+
+Invariants: the rows depend only on the log entries, never on how they were batched. An evicted session never returns.
 """
 
 from __future__ import annotations
@@ -25,12 +24,12 @@ from dwd.meta.core.tx import Row, Tx
 
 SESSIONS_MAX = 4_096
 SESSION_IDLE_ENTRIES = 10_000_000
-"""A session that sent nothing while so many entries were applied is forgotten when another registers."""
+"""A session that was idle for this many log entries is evicted when another registers."""
 WINDOW_MAX = 4_096
-"""Unacknowledged commands of a session; the proposer's own limit is below."""
+"""The most unacknowledged commands in a session. The proposer's own limit is lower."""
 
 FORGETTING = 0
-"""Instead of a session's id: the row whose `used` is the index of the last entry that had a session forgotten."""
+"""A reserved session ID. The `used` column of its row holds the log index of the last eviction."""
 
 _COUNT = struct.Struct(">I")
 _HEAD = struct.Struct(">QI")
@@ -46,13 +45,13 @@ class _Session:
 
 
 class Sessions:
-    """The table of one group."""
+    """The session table of one group."""
 
     def __init__(self) -> None:
         self._sessions: dict[int, _Session] = {}
         self._dirty: set[int] = set()
         self._removed: set[int] = set()
-        self._forgot = self._forgot_written = 0
+        self._last_eviction = self._last_eviction_written = 0
 
     def load(self, tx: Tx) -> None:
         self._dirty.clear()
@@ -62,15 +61,15 @@ class Sessions:
             for session, used, lowest, results in tx.rows("SELECT session, used, lowest, results FROM sessions")
         }
         forgetting = self._sessions.pop(FORGETTING, None)
-        self._forgot = self._forgot_written = 0 if forgetting is None else forgetting.used
+        self._last_eviction = self._last_eviction_written = 0 if forgetting is None else forgetting.used
 
     def register(self, session: int, index: LogIndex, *, known: int = 0) -> None:
-        """Repeatable. Evicts idle sessions and, at the limit, the least recently used.
+        """Registers a session, idempotently. Evicts idle sessions and, at the limit, the least recently used.
 
-        `known` is an index that had been applied when the id was chosen. Raises Conflict meta.session_stale when a
-        session was forgotten after it, which may have been this one; the error's `index` will do for another id.
+        `known` is an index that had been applied when the ID was chosen. Raises Conflict meta.session_stale if any
+        session, possibly this one, was evicted since. The error's `index` can serve as `known` for a new ID.
         """
-        if session not in self._sessions and known < self._forgot:
+        if session not in self._sessions and known < self._last_eviction:
             raise Conflict(
                 "meta.session_stale",
                 "the session registration is stale: sessions have been evicted since it was sent",
@@ -89,7 +88,7 @@ class Sessions:
         self._dirty.add(session)
 
     def recall(self, session: int, sequence: int, lowest: int, index: LogIndex) -> bytes | None:
-        """The remembered outcome, or None if the command must be executed now and then be given to `remember`.
+        """Returns the stored outcome. On None, the caller must execute the command and then call `remember`.
 
         Raises Conflict meta.session_expired (unknown here: nothing was executed under this sequence that still
         counts) or meta.sequence_acknowledged, Busy meta.session_window.
@@ -114,13 +113,15 @@ class Sessions:
         self._dirty.add(session)
 
     def flush(self, tx: Tx) -> None:
-        """Write what the batch changed."""
+        """Writes the sessions that the batch changed."""
         if self._removed:
             tx.run_many("DELETE FROM sessions WHERE session = ?", [(s,) for s in sorted(self._removed)])
             self._removed.clear()
-        if self._forgot != self._forgot_written:
-            tx.run("INSERT OR REPLACE INTO sessions VALUES (?, ?, 0, ?)", (FORGETTING, self._forgot, _encode({})))
-            self._forgot_written = self._forgot
+        if self._last_eviction != self._last_eviction_written:
+            tx.run(
+                "INSERT OR REPLACE INTO sessions VALUES (?, ?, 0, ?)", (FORGETTING, self._last_eviction, _encode({}))
+            )
+            self._last_eviction_written = self._last_eviction
         if self._dirty:
             rows = [(s, self._sessions[s]) for s in sorted(self._dirty)]
             tx.run_many(
@@ -130,14 +131,14 @@ class Sessions:
             self._dirty.clear()
 
     def _remove(self, session: int, index: LogIndex) -> None:
-        self._forgot = index
+        self._last_eviction = index
         del self._sessions[session]
         self._dirty.discard(session)
         self._removed.add(session)
 
 
 def absorb(tx: Tx, rows: Iterable[Row]) -> None:
-    """Adds the sessions of another shard. One that both have from an ancestor remembers what it did in either."""
+    """Merges in another shard's sessions. A session that both shards inherited keeps the outcomes of both."""
     for session, used, lowest, results in rows:
         own = tx.row("SELECT used, lowest, results FROM sessions WHERE session = ?", (session,)) or (0, 0, _encode({}))
         both = _encode(_decode(own[2]) | _decode(results))
@@ -157,12 +158,12 @@ def _decode(encoded: bytes) -> dict[int, bytes]:
     results: dict[int, bytes] = {}
     try:
         (count,) = _COUNT.unpack_from(encoded)
-        at = _COUNT.size
+        offset = _COUNT.size
         for _ in range(count):
-            sequence, length = _HEAD.unpack_from(encoded, at)
-            at += _HEAD.size
-            results[sequence] = encoded[at : at + length]
-            at += length
+            sequence, length = _HEAD.unpack_from(encoded, offset)
+            offset += _HEAD.size
+            results[sequence] = encoded[offset : offset + length]
+            offset += length
     except struct.error as error:
         raise Corrupt("meta.session_malformed", "a session's results cannot be read") from error
     return results

@@ -40,7 +40,7 @@ def scope_of(reader: Reader) -> Scope:
 def rows(reader: Reader) -> tuple[LedgerRow, ...]:
     if not has_version(reader, VERSION):
         return ()
-    return tuple(map(_decoded, reader.rows("SELECT * FROM migrations ORDER BY number")))
+    return tuple(map(_decode_row, reader.rows("SELECT * FROM migrations ORDER BY number")))
 
 
 def read(reader: Reader) -> Ledger:
@@ -69,7 +69,7 @@ def answer(reader: Reader, query: GetLedger | CountRows) -> Ledger | RowCount:
     return RowCount(rows=sum(next(reader.rows(f"SELECT count(*) FROM {identifier(table)}"))[0] for table in present))
 
 
-def _decoded(row: Row) -> LedgerRow:
+def _decode_row(row: Row) -> LedgerRow:
     return LedgerRow(
         number=row[0],
         name=row[1],

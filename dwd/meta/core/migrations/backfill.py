@@ -32,7 +32,7 @@ MEND = "mend or delete that row and finalise again, or roll the upgrade back"  #
 
 @frozen
 class _Batch:
-    """The rows behind a cursor. The `condition` holds for those of them that are not done, with `bindings`."""
+    """The next rows after a cursor. The SQL `condition`, with `bindings`, selects those not yet migrated."""
 
     rows: int
     first: Row
@@ -44,32 +44,32 @@ class _Batch:
 
 def migrate_rows(tx: Tx, migrations: Sequence[Migration], command: MigrateRows, at: At) -> Receipt:
     """Migrates one batch, or raises DwError. `migrations` are those of the active version."""
-    migration, walk, row = _judge(tx, migrations, command)
+    migration, walk, row = _validate_command(tx, migrations, command)
     if row.is_done(backward=command.backward):
         return Receipt(index=at.index, stamp=at.stamp)
-    turns = row.backward != command.backward
-    if turns:
+    reverses = row.backward != command.backward
+    if reverses:
         row = replace(row, backward=command.backward, stage=MigrationStage.WALKING, rows=0, cursor="")
-    walks = row.stage is MigrationStage.WALKING
-    batch = _batch(tx, walk, row.cursor, command.limit * (1 if walks else LOOKS_A_ROW))
-    count = batch.rows if walks else 0
+    is_backfilling = row.stage is MigrationStage.WALKING
+    batch = _find_batch(tx, walk, row.cursor, command.limit * (1 if is_backfilling else LOOKS_A_ROW))
+    count = batch.rows if is_backfilling else 0
     row = replace(
         row,
         duration_ms=stamp_ms(at.stamp) - row.started_unix_ms,
         stage=MigrationStage(row.stage + (not batch.end)),
         rows=row.rows + count,
-        cursor=_encoded(batch.end) if batch.end else "",
+        cursor=_encode_cursor(batch.end) if batch.end else "",
     )
     try:
         with tx.tentatively():
             applied_table.keep(tx, row)  # first, as triggers look there for the direction
-            if walks:
+            if is_backfilling:
                 _change(tx, walk, batch)
             else:
                 _verify(tx, migration, walk, batch)
     except StatementFailed as error:
         where = "at the row" if batch.rows == 1 else f"in the {batch.rows} rows from"
-        message = f"{migration.description} fails {where} {_shown(batch.first)} of {walk.table}: {error.message}"
+        message = f"{migration.description} fails {where} {_format_key(batch.first)} of {walk.table}: {error.message}"
         raise Conflict(commands.FAILED, message, hint=MEND) from error
     return Receipt(index=at.index, stamp=at.stamp, count=count, more=row.stage is not MigrationStage.DONE)
 
@@ -77,20 +77,22 @@ def migrate_rows(tx: Tx, migrations: Sequence[Migration], command: MigrateRows, 
 def due(migrations: Sequence[Migration], rows: Sequence[LedgerRow], *, backward: bool) -> list[Migration]:
     """Returns the migrations that a group with these rows must still backfill, in execution order."""
     unfinished = {row.number for row in rows if not row.is_done(backward=backward)}
-    found = [one for one in migrations if one.number in unfinished and one.walk_of(backward=backward)]
-    return found[::-1] if backward else found
+    pending = [step for step in migrations if step.number in unfinished and step.walk_of(backward=backward)]
+    return pending[::-1] if backward else pending
 
 
 def unfinished(migration: Migration) -> Conflict:
     return Conflict(commands.UNFINISHED, f"{migration.description} comes first", hint="see `dwctl upgrade migrations`")
 
 
-def _judge(tx: Tx, migrations: Sequence[Migration], command: MigrateRows) -> tuple[Migration, Walk, LedgerRow]:
+def _validate_command(
+    tx: Tx, migrations: Sequence[Migration], command: MigrateRows
+) -> tuple[Migration, Walk, LedgerRow]:
     if not 0 < command.limit <= commands.BATCH_ROWS_MAX:
         raise InvalidArgument("meta.limit", f"a limit of 1 to {commands.BATCH_ROWS_MAX} rows")
     rows = applied_table.rows(tx)
-    row = next((one for one in rows if one.number == command.number), None)
-    migration = next((one for one in migrations if one.number == command.number), None)
+    row = next((applied for applied in rows if applied.number == command.number), None)
+    migration = next((known for known in migrations if known.number == command.number), None)
     if row is None or migration is None or (walk := migration.walk_of(backward=command.backward)) is None:
         raise NotFound("migration.unknown", f"the active version has no such walk of a migration {command.number}")
     waiting = due(migrations, rows, backward=command.backward)
@@ -101,9 +103,9 @@ def _judge(tx: Tx, migrations: Sequence[Migration], command: MigrateRows) -> tup
     return migration, walk, row
 
 
-def _batch(tx: Tx, walk: Walk, cursor: str, limit: int) -> _Batch:
-    """Only the keys at its ends leave SQLite, as handing a row out costs more than passing over it."""
-    after, columns, marks = _decoded(cursor), _columns(walk), placeholders(len(walk.key))
+def _find_batch(tx: Tx, walk: Walk, cursor: str, limit: int) -> _Batch:
+    """Finds the next batch. It reads only the first and last keys, because skipping rows is cheaper."""
+    after, columns, marks = _decode_cursor(cursor), _join_key_columns(walk), placeholders(len(walk.key))
     behind = f"({columns}) > ({marks})" if after else "TRUE"
     rest = f"FROM {identifier(walk.table)} WHERE {behind}"
     at_offset = f"SELECT {columns} {rest} ORDER BY {columns} LIMIT 1 OFFSET ?"
@@ -126,28 +128,28 @@ def _change(tx: Tx, walk: Walk, batch: _Batch) -> None:
 
 
 def _verify(tx: Tx, migration: Migration, walk: Walk, batch: _Batch) -> None:
-    columns = _columns(walk)
+    columns = _join_key_columns(walk)
     statement = f"SELECT {columns} FROM {identifier(walk.table)} WHERE {batch.condition} ORDER BY {columns} LIMIT 1"
     # nosemgrep: sql-from-values - declared as a literal
     if wrong := tx.row(statement, batch.bindings):
-        message = f"{migration.description} has left the row {_shown(wrong)} of {walk.table} in the wrong form"
+        message = f"{migration.description} has left the row {_format_key(wrong)} of {walk.table} in the wrong form"
         raise Conflict(commands.UNVERIFIED, message, hint=MEND)
 
 
-def _columns(walk: Walk) -> LiteralString:
+def _join_key_columns(walk: Walk) -> LiteralString:
     return ", ".join(f"{identifier(walk.table)}.{identifier(column)}" for column in walk.key)
 
 
-def _encoded(key: Row) -> str:
-    """A cursor is a JSON list. A blob stands in it as a list of one text, in hex."""
+def _encode_cursor(key: Row) -> str:
+    """Encodes a key as a JSON list. A blob becomes a nested list with one hex string."""
     return json.dumps([[part.hex()] if isinstance(part, bytes) else part for part in key], separators=(",", ":"))
 
 
-def _decoded(cursor: str) -> Row:
+def _decode_cursor(cursor: str) -> Row:
     return tuple(bytes.fromhex(part[0]) if isinstance(part, list) else part for part in json.loads(cursor or "[]"))
 
 
-def _shown(key: Row) -> str:
-    """Sessions keep refusals, so this may not depend on which characters this Python deems printable."""
+def _format_key(key: Row) -> str:
+    """Formats a key as ASCII. Sessions store errors, so the text must not depend on Python's Unicode tables."""
     parts = [ascii(part).removeprefix("b") for part in key]
     return f"({', '.join(parts)[:KEY_CHARACTERS_SHOWN]})"

@@ -1,4 +1,4 @@
-"""Commands and questions about migrations. Every kind of group has them."""
+"""Commands and queries for migrations. Every kind of group has them."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from dwd.meta.core.query import Query
 VERSION = 18
 """From this version on groups keep a migration history, and their tables change by migrations alone."""
 BY_FOUNDING = "dwd init"
-"""Who has applied the migrations of a cluster that never had an earlier version."""
+"""The requester recorded for migrations that were applied when the cluster was created."""
 BATCH_ROWS_MAX = 10_000
 FAILED = "migration.failed"
 UNVERIFIED = "migration.unverified"
@@ -28,8 +28,9 @@ class MigrationStage(IntEnum):
 
 @frozen
 class SetVersion:
-    """The group's active version becomes this one: the present one plus one. A binary that does not know the version
-    stops here, and so does one whose migrations have another `checksum`.
+    """Raises the group's active version by one, to `version`.
+
+    A binary stops at this entry if it does not know the version, or if its migrations have another `checksum`.
 
     Refused: Conflict VERSION_ACTIVE, UNFINISHED, FAILED, UNVERIFIED; InvalidArgument meta.version_skipped.
     """
@@ -43,7 +44,7 @@ class SetVersion:
 
 @frozen
 class LowerVersion:
-    """The group's active version becomes this one: the present one minus one.
+    """Lowers the group's active version by one, to `version`.
 
     Refused: Conflict VERSION_ACTIVE, UNFINISHED, IRREVERSIBLE, FAILED; InvalidArgument meta.version_skipped.
     """
@@ -53,8 +54,9 @@ class LowerVersion:
 
 @frozen
 class MigrateRows:
-    """Takes a backfill one batch further. It starts over if the direction has changed. The receipt has the `count`
-    of rows that were walked, and says whether `more` is left.
+    """Runs one batch of a backfill, which restarts if the direction has changed.
+
+    The receipt has the `count` of rows processed, and says whether `more` remain.
 
     Refused: Conflict UNFINISHED, FAILED, UNVERIFIED; NotFound; InvalidArgument; Busy while a shard trims.
     """
@@ -77,11 +79,11 @@ class LedgerRow:
     by: str
     started_unix_ms: int
     duration_ms: int = 0
-    """From its first entry to its latest, by the clock of the log. A migration of one entry has 0."""
+    """The time between its first and latest log entries. It is 0 for a migration of one entry."""
     backward: bool = False
     stage: MigrationStage = MigrationStage.DONE
     rows: int = 0
-    """How many rows were walked in the present direction."""
+    """The number of rows backfilled in the current direction."""
     cursor: str = ""
     """The key of the last row that the present stage has passed."""
 
@@ -93,7 +95,7 @@ class LedgerRow:
 class Ledger:
     version: int
     index: LogIndex
-    """Where in its log the group stood."""
+    """The group's applied log index at the time of the read."""
     rows: tuple[LedgerRow, ...]
 
     def row(self, number: int) -> LedgerRow | None:
@@ -112,6 +114,6 @@ class RowCount:
 
 @frozen
 class CountRows(Query[RowCount]):
-    """Asks how many rows the tables have together. One that does not exist has none."""
+    """Asks for the total number of rows in the tables. A missing table counts as empty."""
 
     tables: tuple[str, ...]

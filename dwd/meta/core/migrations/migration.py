@@ -1,9 +1,10 @@
-"""How a migration of groups is declared: as SQL alone, so that its checksum covers all that it does.
+"""Declares schema migrations. They are pure SQL, so that their checksums cover everything they do.
 
-The entry that raises a group's version runs `forward` of all migrations of that version. Their walks follow, in order.
-On the way back the walks come first. Then the entry that lowers the version runs every `backward`, the last one first.
+The entry that raises a group's version runs `forward` of that version's migrations. Their backfills (walks) follow in
+order. A rollback runs the reverse backfills first. The entry that lowers the version then runs every `backward`, the
+last one first.
 
-Hazard: a statement may depend on the group's rows alone. It must not ask for the time, or draw lots.
+Hazard: a statement may depend only on the group's rows. It must not use the time or random numbers.
 """
 
 from __future__ import annotations
@@ -24,7 +25,7 @@ _TOKEN = re.compile(r"""--[^\n]*|'[^']*'|"[^"]*"|\w+|\S""", re.ASCII)
 
 @frozen
 class Walk:
-    """Goes over a table in the order of its primary key, a batch with each entry. A second pass verifies every row.
+    """A backfill. It scans a table in primary key order, one batch per log entry, and then verifies every row.
 
     Clients write meanwhile, also behind the cursor. What they write has to be `done` already: by a trigger, or by
     commands that branch on the active version.
@@ -34,14 +35,14 @@ class Walk:
     key: tuple[LiteralString, ...]
     """The columns of the primary key."""
     change: LiteralString
-    """A statement. ROWS stands once in it, for the condition that a row is in the batch and not yet done."""
+    """The statement that migrates rows. It contains ROWS once, which selects the batch's pending rows."""
     done: LiteralString
-    """The condition that a row of the table needs no change."""
+    """An SQL condition that is true for a row that needs no change."""
 
 
 @frozen
 class Migration:
-    """Raises InvariantViolation where the declaration contradicts itself."""
+    """One schema change with its rollback. An inconsistent declaration raises InvariantViolation."""
 
     number: int
     name: str
@@ -49,7 +50,7 @@ class Migration:
     scopes: tuple[Scope, ...]
     forward: tuple[LiteralString, ...] = ()
     holds: LiteralString = "TRUE"
-    """The condition that `forward` did what it should."""
+    """An SQL postcondition that verifies `forward`."""
     rewrites: tuple[LiteralString, ...] = ()
     """The tables whose rows or columns `forward` changes. The group does nothing else for as long as that takes."""
     walk: Walk | None = None
@@ -67,8 +68,8 @@ class Migration:
             raise InvariantViolation(f"migration {self.number} must specify the group types it applies to")
         if (self.walk_back and not self.walk) or any(walk.change.count(ROWS) != 1 or not walk.key for walk in walks):
             raise InvariantViolation(f"a walk of migration {self.number} lacks its key, its forward or {ROWS}")
-        statements = [list(map(_tokens, part)) for part in (self.forward, (self.holds,), self.backward)]
-        walked = [(walk.table, walk.key, _tokens(walk.change), _tokens(walk.done)) for walk in walks]
+        statements = [list(map(_tokenize, part)) for part in (self.forward, (self.holds,), self.backward)]
+        walked = [(walk.table, walk.key, _tokenize(walk.change), _tokenize(walk.done)) for walk in walks]
         description = Description(
             number=self.number,
             name=self.name,
@@ -89,6 +90,6 @@ class Migration:
         return self.walk_back if backward else self.walk
 
 
-def _tokens(statement: str) -> list[str]:
-    """Leaves out comments and layout, which may change without changing the checksum."""
+def _tokenize(statement: str) -> list[str]:
+    """Splits SQL into tokens without comments or whitespace, so that those do not affect the checksum."""
     return [token for token in _TOKEN.findall(statement) if not token.startswith("--")]

@@ -1,6 +1,6 @@
 """Takes a group's tables one version up or down, in one entry, and decides which command comes next.
 
-Invariant: a step that is refused changes nothing. A group leaves a version upwards only with all its walks done.
+Invariant: a step that is refused changes nothing. A group is upgraded only after all its backfills have finished.
 """
 
 from __future__ import annotations
@@ -31,13 +31,16 @@ BY_CHARACTERS_MAX = 256
 
 
 def ascend(tx: Tx, migrations: Sequence[Migration], version: int, *, by: str, at: At) -> None:
-    """`migrations` are all that the binary knows. Raises Conflict UNFINISHED, FAILED, UNVERIFIED."""
+    """Upgrades the group to `version`. `migrations` are all that the binary knows.
+
+    Raises Conflict UNFINISHED, FAILED or UNVERIFIED.
+    """
     if waiting := backfill.due(migrations, applied_table.rows(tx), backward=False):
         raise backfill.unfinished(waiting[0])
     follows_a_walk = False  # which may yet fill a table that is empty now
     with tx.tentatively():
-        for migration in _of(tx, migrations, version):
-            _forward(tx, migration)
+        for migration in _select_migrations(tx, migrations, version):
+            _run_forward(tx, migration)
             walks = migration.walk is not None and (follows_a_walk or applied_table.has_rows(tx, migration.walk.table))
             follows_a_walk |= walks
             row = LedgerRow(
@@ -54,32 +57,32 @@ def ascend(tx: Tx, migrations: Sequence[Migration], version: int, *, by: str, at
 
 def descend(tx: Tx, migrations: Sequence[Migration], version: int) -> None:
     """Takes the group from `version` to the one before. Raises Conflict IRREVERSIBLE, UNFINISHED, FAILED."""
-    applied = _of(tx, migrations, version)
-    if final := next((one for one in applied if one.irreversible), None):
-        raise Conflict(commands.IRREVERSIBLE, f"{final.description} cannot be taken back")
+    applied = _select_migrations(tx, migrations, version)
+    if irreversible := next((step for step in applied if step.irreversible), None):
+        raise Conflict(commands.IRREVERSIBLE, f"{irreversible.description} cannot be taken back")
     if waiting := backfill.due(applied, applied_table.rows(tx), backward=True):
         raise backfill.unfinished(waiting[0])
     with tx.tentatively():
         for migration in reversed(applied):
-            _backward(tx, migration)
+            _run_backward(tx, migration)
         tx.run("UPDATE position SET version = ?", (version - 1,))
 
 
 def require_unchanged(migrations: Sequence[Migration], rows: Sequence[LedgerRow], where: str) -> None:
-    """Raises VersionRefused where a migration history has a migration that is not exactly one of these."""
-    known = {one.number: one.description.checksum for one in migrations}
+    """Raises VersionRefused if the history in `rows` has an unknown migration, or one with another checksum."""
+    known = {migration.number: migration.description.checksum for migration in migrations}
     for row in rows:
         if known.get(row.number) != row.checksum:
             raise checksum_changed(f"migration {row.number} ({row.name})", where)
 
 
-def _of(reader: Reader, migrations: Sequence[Migration], version: int) -> list[Migration]:
+def _select_migrations(reader: Reader, migrations: Sequence[Migration], version: int) -> list[Migration]:
     scope = applied_table.scope_of(reader)
-    return [one for one in migrations if one.version == version and scope in one.scopes]
+    return [migration for migration in migrations if migration.version == version and scope in migration.scopes]
 
 
-def _forward(tx: Tx, migration: Migration) -> None:
-    with _failing(tx, migration):
+def _run_forward(tx: Tx, migration: Migration) -> None:
+    with _roll_back_on_failure(tx, migration):
         for statement in migration.forward:
             tx.run(statement)  # nosemgrep: sql-from-values - declared as a literal
         # nosemgrep: sql-from-values - declared as a literal
@@ -87,8 +90,8 @@ def _forward(tx: Tx, migration: Migration) -> None:
             raise Conflict(commands.UNVERIFIED, f"{migration.description} has not done what it should")
 
 
-def _backward(tx: Tx, migration: Migration) -> None:
-    with _failing(tx, migration):
+def _run_backward(tx: Tx, migration: Migration) -> None:
+    with _roll_back_on_failure(tx, migration):
         for statement in migration.backward:
             tx.run(statement)  # nosemgrep: sql-from-values - declared as a literal
     if has_table(tx, "migrations"):  # the first migration takes the migration history with it
@@ -96,8 +99,8 @@ def _backward(tx: Tx, migration: Migration) -> None:
 
 
 @contextmanager
-def _failing(tx: Tx, migration: Migration) -> Iterator[None]:
-    """Names the migration whose statement fails."""
+def _roll_back_on_failure(tx: Tx, migration: Migration) -> Iterator[None]:
+    """Rolls back if a statement fails, and raises a Conflict that names the migration."""
     try:
         with tx.tentatively():
             yield
@@ -116,7 +119,7 @@ class Stepper:
         self._limit = self._batch_rows = batch_rows
 
     def next(self, ledger: Ledger) -> SetVersion | MigrationCommand | None:
-        """Returns None once the group is there. Raises VersionRefused for a checksum that has changed."""
+        """Returns the next command, or None at the target. Raises VersionRefused if a checksum has changed."""
         require_unchanged(self._known.migrations, ledger.rows, "the migration history of a group")
         backward = ledger.version > self._target
         if waiting := due(self._known.migrations_of(ledger.version), ledger.rows, backward=backward):
@@ -130,12 +133,12 @@ class Stepper:
         return None
 
     def passed(self, batch_rows: int | None = None) -> None:
-        """The last command took effect. Batches grow back to their size, or to this new one."""
+        """Records a success. The batch size doubles up to its maximum, which `batch_rows` replaces if given."""
         self._batch_rows = batch_rows or self._batch_rows
         self._limit = min(self._batch_rows, 2 * self._limit)
 
     def narrows(self, command: SetVersion | MigrationCommand, error: DwError) -> bool:
-        """Returns whether to try again with half the batch. So the last refusal names the very row that fails."""
+        """Halves a failed batch and returns whether to retry, so that the final error names the exact row."""
         if error.code != FAILED or not isinstance(command, MigrateRows) or command.limit == 1:
             return False
         self._limit = command.limit // 2

@@ -1,4 +1,4 @@
-"""Every question to a shard to the function that answers it."""
+"""Dispatches each shard query to its handler."""
 
 from __future__ import annotations
 
@@ -90,11 +90,11 @@ LONG = (
     FindUsedNames,
     ScanObjects,
 )
-"""Pages, sums and what reads a whole manifest may take milliseconds: answered off the loop."""
+"""Queries that may take milliseconds, such as pages, sums and whole manifests. They run off the event loop."""
 
 
 def answer(reader: Reader, query: Query[object]) -> object:  # noqa: C901, PLR0911, PLR0912 - a table
-    """Raises NotFound, InvalidArgument, Conflict as the queries say; VersionRefused for what is no shard query."""
+    """Runs a query, and raises the errors that it documents. Raises VersionRefused if shards do not support it."""
     match query:
         case queries.HeadObject():
             return read_objects.head(reader, query)
@@ -137,7 +137,7 @@ def answer(reader: Reader, query: Query[object]) -> object:  # noqa: C901, PLR09
 
 
 def _answer_workers(reader: Reader, query: Query[object]) -> object:  # noqa: C901, PLR0911, PLR0912 - a table
-    """What repair, collection, status and replication ask."""
+    """Answers the queries of repair, garbage collection, status and replication."""
     match query:
         case queries.GetUsage():
             return read_blocks.usage(reader, query)

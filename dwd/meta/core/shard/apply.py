@@ -1,4 +1,4 @@
-"""Every command of a shard to the function that carries it out; the most frequent first."""
+"""Dispatches each shard command to its handler, testing the most frequent first."""
 
 from __future__ import annotations
 
@@ -70,7 +70,7 @@ _BlockCommand = (
 
 
 def apply(shard: Shard, command: commands.ShardCommand, at: At) -> Receipt:  # noqa: C901, PLR0911, PLR0912 - a table
-    """Raises the DwError the command earned, before its first write."""
+    """Applies a command to the shard. Any DwError is raised before the first write."""
     if shard.named_by_pacts() or getattr(command, "era", None):
         command = strong.admit(shard, command)
     if isinstance(command, VersionCommand):
@@ -105,7 +105,7 @@ def apply(shard: Shard, command: commands.ShardCommand, at: At) -> Receipt:  # n
         case commands.DropStaged():
             return lists.drop_staged(shard, command, at)
         case commands.ExpireAbandoned() | commands.TrimTombstones() | commands.SealBucket() | commands.UnsealBucket():
-            return _keep_house(shard, command, at)
+            return _apply_maintenance(shard, command, at)
         case ExpireVersions():
             return expire.expire_versions(shard, command, at)
         case DeleteVersions():
@@ -162,7 +162,7 @@ def _apply_to_blocks(shard: Shard, command: _BlockCommand, at: At) -> Receipt:
             assert_never(command)
 
 
-def _keep_house(
+def _apply_maintenance(
     shard: Shard,
     command: commands.ExpireAbandoned | commands.TrimTombstones | commands.SealBucket | commands.UnsealBucket,
     at: At,

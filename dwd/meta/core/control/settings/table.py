@@ -100,7 +100,7 @@ def history(reader: Reader, query: GetSettingsHistory) -> SettingsHistory:
 
 
 def forget(control: Control, scope: Scope) -> None:
-    """Removes the own values of a node or bucket that is gone. The next bucket of its name inherits only frameworks."""
+    """Removes the overrides of a deleted node or bucket. The next bucket of that name inherits only frameworks."""
     if not has_version(control.tx, VERSION):
         return
     suffix = scope.suffix(scope.level)
