@@ -21,21 +21,21 @@ _ROW = "bucket = ? AND key = ? AND version = ?"
 
 
 def restore_version(shard: Shard, command: RestoreVersion, at: At) -> Receipt:
-    """Raises InvalidArgument."""
-    one, key = command.version, command.key.encode()
-    if one.key != command.key or command.until_unix_ms < 0 or not command.storage_class:
+    """Starts, extends or ends the temporary restore of an archived version. Raises InvalidArgument."""
+    target, key = command.version, command.key.encode()
+    if target.key != command.key or command.until_unix_ms < 0 or not command.storage_class:
         raise InvalidArgument("meta.restore", "a version is restored by its key, for a class, until a time")
     classes.check(shard.tx, command.storage_class)
-    check_facts(size=0, etag="", headers=one.headers, checksum="")
-    row = (command.bucket, key, one.version)
-    found = versions.find(shard.tx, command.bucket, key, one.version)
-    if found is None or found.marker or not one.seen:
+    check_facts(size=0, etag="", headers=target.headers, checksum="")
+    row = (command.bucket, key, target.version)
+    version = versions.find(shard.tx, command.bucket, key, target.version)
+    if version is None or version.marker or not target.seen:
         shard.tx.run(f"DELETE FROM restores WHERE {_ROW}", row)
         return Receipt(index=at.index, stamp=at.stamp)
     shard.admit_copy(command.bucket, key, command.bucket_epoch)
-    comes_back = bool(command.until_unix_ms)
+    is_restoring = bool(command.until_unix_ms)
     (until,) = shard.tx.row(f"SELECT until FROM restores WHERE {_ROW}", row) or (0,)
-    if not moves.move(shard, command.bucket, one, command.storage_class, at, shared=comes_back, again=until < 0):
+    if not moves.move(shard, command.bucket, target, command.storage_class, at, shared=is_restoring, again=until < 0):
         return Receipt(index=at.index, stamp=at.stamp)
     if command.until_unix_ms:
         shard.tx.run("INSERT OR REPLACE INTO restores VALUES (?, ?, ?, ?)", (*row, command.until_unix_ms))
@@ -45,10 +45,10 @@ def restore_version(shard: Shard, command: RestoreVersion, at: At) -> Receipt:
 
 
 def answer(reader: Reader, query: DueRestores | GetSchemeUse) -> RestoresAnswer | SchemeUse:
-    return _due_restores(reader, query) if isinstance(query, DueRestores) else _scheme_use(reader, query)
+    return _list_due_restores(reader, query) if isinstance(query, DueRestores) else _count_scheme_use(reader, query)
 
 
-def _due_restores(reader: Reader, query: DueRestores) -> RestoresAnswer:
+def _list_due_restores(reader: Reader, query: DueRestores) -> RestoresAnswer:
     if not classes.has_remote_tiers(reader):
         return RestoresAnswer(restored=(), next_unix_ms=0)
     rows = reader.rows(
@@ -56,13 +56,13 @@ def _due_restores(reader: Reader, query: DueRestores) -> RestoresAnswer:
         f" AND {bounds.own_rows(reader)} ORDER BY until, bucket, key, version LIMIT ?",
         (deferred_moves.due_above(reader), query.before_unix_ms, page_limit(query.limit)),
     )
-    found = tuple(Restored(bucket=b, key=k.decode(), version=v, until_unix_ms=until) for b, k, v, until in rows)
+    restored = tuple(Restored(bucket=b, key=k.decode(), version=v, until_unix_ms=until) for b, k, v, until in rows)
     following = reader.row("SELECT min(until) FROM restores WHERE until > ?", (query.before_unix_ms,))
-    return RestoresAnswer(restored=found, next_unix_ms=(following or (0,))[0] or 0)
+    return RestoresAnswer(restored=restored, next_unix_ms=(following or (0,))[0] or 0)
 
 
-def _scheme_use(reader: Reader, query: GetSchemeUse) -> SchemeUse:
-    """Rows of `blocks` are counted already, those of `gc` are few."""
+def _count_scheme_use(reader: Reader, query: GetSchemeUse) -> SchemeUse:
+    """Counts the blocks that use a scheme. This is cheap: `blocks` has running totals, and `gc` is small."""
     held = reader.row("SELECT coalesce(sum(blocks), 0) FROM bucket_blocks WHERE profile = ?", (query.scheme,))
     given_up = reader.row("SELECT count(*) FROM gc WHERE profile = ?", (query.scheme,))
     return SchemeUse(blocks=(held or (0,))[0], given_up=(given_up or (0,))[0])

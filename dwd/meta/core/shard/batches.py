@@ -1,4 +1,4 @@
-"""Cuts the versions that are to be deleted into portions, one for each command."""
+"""Splits the versions to delete into batches, one for each command."""
 
 from __future__ import annotations
 
@@ -13,14 +13,14 @@ V = TypeVar("V")
 
 def batches(versions: Iterable[V], size_of: Callable[[V], int]) -> Iterator[list[V]]:
     """Yields portions whose blocks one command can give up. Long lists of blocks drain later, and weigh no more."""
-    some: list[V] = []
+    batch: list[V] = []
     weight = 0
-    for one in versions:
-        blocks = min(INLINE_BLOCKS_MAX, size_of(one) // BLOCK_BYTES) + 1
-        if some and weight + blocks > BATCH_MAX:
-            yield some
-            some, weight = [], 0
-        some.append(one)
+    for version in versions:
+        blocks = min(INLINE_BLOCKS_MAX, size_of(version) // BLOCK_BYTES) + 1
+        if batch and weight + blocks > BATCH_MAX:
+            yield batch
+            batch, weight = [], 0
+        batch.append(version)
         weight += blocks
-    if some:
-        yield some
+    if batch:
+        yield batch

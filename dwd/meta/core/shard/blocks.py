@@ -1,5 +1,6 @@
-"""Block rows: taken in with the object that names them, shared by copies, re-encoded under another profile, handed to
-the collector with the last name.
+"""Maintains a shard's reference-counted block rows.
+
+A row is added with its object, shared by copies, and queued for garbage collection with its last reference.
 
 Invariants:
 * a block id is in `blocks` or in `gc` or in neither, never in both, and never comes back;
@@ -36,7 +37,7 @@ FRAGMENTS_MAX = 256
 PLACE_COLUMNS = "block, profile, length, crc32c, layout_epoch, handoffs, missing"
 COLUMNS = f"{PLACE_COLUMNS}, plain, packing"
 OWNED_COLUMNS = f"{COLUMNS}, refs, bucket, key, wanted, name"
-"""Of `blocks` alone."""
+"""Includes the columns that only the table `blocks` has."""
 REFS, BUCKET, KEY, WANTED, NAME = 9, 10, 11, 12, 13
 _HANDOFF = struct.Struct(">HQ")
 _STAMP = struct.Struct(">Q")
@@ -45,13 +46,13 @@ _INSERT = "INSERT INTO blocks VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, 
 
 
 def stored_block(row: Row) -> StoredBlock:
-    """From OWNED_COLUMNS."""
-    found = given_up(row)
-    return found if row[WANTED] is None else replace(found, wanted=row[WANTED])
+    """Decodes a row of OWNED_COLUMNS."""
+    stored = given_up(row)
+    return stored if row[WANTED] is None else replace(stored, wanted=row[WANTED])
 
 
 def given_up(row: Row) -> StoredBlock:
-    """From COLUMNS."""
+    """Decodes a row of COLUMNS, which has no owner or wanted profile."""
     block, profile, length, crc32c, epoch, handoffs, missing, plain, packing = row[:9]
     return StoredBlock(
         block=BlockId(block),
@@ -75,12 +76,12 @@ def decode_handoffs(encoded: bytes) -> tuple[Handoff, ...]:
 
 
 def find_block(reader: Reader, block: BlockId) -> Row | None:
-    """OWNED_COLUMNS of the block of this very id."""
+    """Returns the OWNED_COLUMNS of the block with exactly this ID, without following renames."""
     return reader.row(_FIND, (placement_of(block), block))
 
 
 def find_named(reader: Reader, name: BlockId) -> Row | None:
-    """OWNED_COLUMNS of the block that objects and lists call `name`."""
+    """Returns the OWNED_COLUMNS of the block that objects reference as `name`, even if it was re-encoded."""
     row = find_block(reader, name)
     if row is None:
         renamed = reader.row("SELECT block FROM renamed WHERE name = ?", (name,))
@@ -89,7 +90,7 @@ def find_named(reader: Reader, name: BlockId) -> Row | None:
 
 
 def check_new(shard: Shard, blocks: Sequence[StoredBlock], at: At) -> None:
-    """May these blocks be named for the first time? Raises InvalidArgument, Conflict."""
+    """Checks that the blocks may be referenced for the first time. Raises InvalidArgument or Conflict."""
     if len(blocks) > 1 and len({b.block for b in blocks}) != len(blocks):
         raise InvalidArgument("meta.block_twice", "a block is named twice")
     oldest = stamp_ms(at.stamp) - FIRST_NAMED_MS_MAX
@@ -108,7 +109,7 @@ def check_new(shard: Shard, blocks: Sequence[StoredBlock], at: At) -> None:
 
 
 def _check_fence(shard: Shard, epoch: LayoutEpoch) -> None:
-    """A layout that retires must not be named again: nobody could say where the block is."""
+    """Rejects a new reference to a retiring layout, because the block could later not be located."""
     fence = shard.layout_fence()
     if epoch < fence:
         raise Conflict("meta.layout_fenced", f"layout {epoch} is retiring; store it anew", fence=fence)  # stored text
@@ -129,32 +130,32 @@ def check_shape(stored: StoredBlock) -> None:
 
 
 def add(shard: Shard, blocks: Sequence[StoredBlock], bucket: str, key: bytes, storage_class: str = "") -> None:
-    """Write rows with one reference. They passed `check_new`, their class `classes.check`."""
+    """Inserts block rows with one reference each. Call `check_new` and `classes.check` first."""
     if storage_class:
         classes.note(shard.tx, (b.block for b in blocks), storage_class, due=shard.has_remote_tiers())
     shard.tx.run_many(
         _INSERT,
-        [_row(b, 1, bucket, key, None) for b in blocks],
+        [_encode_row(b, 1, bucket, key, None) for b in blocks],
     )
     for b in blocks:
-        _count_in(shard, b, bucket)
+        _add_to_counters(shard, b, bucket)
 
 
 def add_for_member(shard: Shard, stored: StoredBlock, left: members.MemberRow) -> None:
     """Writes the row of a block that takes over the name, references and class of a member. It passed `check_new`."""
     name, stored = left.member.block, replace(stored, plain=left.member.plain, packing=left.member.packing)
-    shard.tx.run(_INSERT, _row(stored, left.refs, left.bucket, left.key, name))
+    shard.tx.run(_INSERT, _encode_row(stored, left.refs, left.bucket, left.key, name))
     shard.tx.run("INSERT INTO renamed VALUES (?, ?)", (name, stored.block))
     classes.note(shard.tx, (stored.block,), left.storage_class, due=True)
-    _count_in(shard, stored, left.bucket)
+    _add_to_counters(shard, stored, left.bucket)
 
 
 def name_of(shard: Shard, block: BlockId) -> BlockId:
-    """Returns what extents call the block: the id that it had first."""
-    return BlockId(_named(shard, block)[NAME] or block)
+    """Returns the block's original ID, by which extents reference it."""
+    return BlockId(_require_block(shard, block)[NAME] or block)
 
 
-def _named(shard: Shard, name: BlockId) -> Row:
+def _require_block(shard: Shard, name: BlockId) -> Row:
     row = find_named(shard.tx, name)
     if row is None:
         raise InvariantViolation("an object references a missing block", block=name.hex())
@@ -179,7 +180,7 @@ def collect(shard: Shard, row: Row, at: At) -> None:
 
 
 def forget(shard: Shard, row: Row) -> None:
-    """Removes a row and all that is counted of it. Its fragments stay."""
+    """Deletes a block's row and subtracts it from all counters. Its fragments stay on the devices."""
     shard.tx.run("DELETE FROM blocks WHERE place = ? AND block = ?", (placement_of(BlockId(row[0])), row[0]))
     if row[NAME] is not None:
         shard.tx.run("DELETE FROM renamed WHERE name = ?", (row[NAME],))
@@ -194,7 +195,7 @@ def forget(shard: Shard, row: Row) -> None:
         shard.count("degraded", -1)
 
 
-def _count_in(shard: Shard, stored: StoredBlock, bucket: str) -> None:
+def _add_to_counters(shard: Shard, stored: StoredBlock, bucket: str) -> None:
     shard.use_layout(stored.layout_epoch, 1)
     shard.use(bucket, packed=stored.plain_length, stored=stored.length)
     shard.count("blocks", 1)
@@ -203,7 +204,7 @@ def _count_in(shard: Shard, stored: StoredBlock, bucket: str) -> None:
         shard.count("degraded", 1)
 
 
-def _row(stored: StoredBlock, refs: int, bucket: str, key: bytes, name: bytes | None) -> tuple[Value, ...]:
+def _encode_row(stored: StoredBlock, refs: int, bucket: str, key: bytes, name: bytes | None) -> tuple[Value, ...]:
     return (
         placement_of(stored.block),
         stored.block,
@@ -224,19 +225,22 @@ def _row(stored: StoredBlock, refs: int, bucket: str, key: bytes, name: bytes | 
 
 
 def _find_own(shard: Shard, block: BlockId) -> Row | None:
-    """A shard that trims has rows of its sibling's blocks. To replace one would have the sibling's bytes deleted."""
+    """Returns the block's row only if its key belongs to this shard.
+
+    After a split, a shard still has its sibling's rows. Replacing one would delete the sibling's data.
+    """
     row = find_block(shard.tx, block)
     return row if row and shard.bounds().holds(row[BUCKET], row[KEY]) else None
 
 
 def replace_block(shard: Shard, command: ReplaceBlock, at: At) -> Receipt:
     old, new = command.old, command.new
-    if _identity(old)[1:] != _identity(new)[1:] or old.block == new.block:
+    if _get_identity(old)[1:] != _get_identity(new)[1:] or old.block == new.block:
         raise InvalidArgument("meta.block_identity", "a block is replaced by the same bytes under another id")
     row = _find_own(shard, old.block)
     if row is None:
-        there = find_block(shard.tx, new.block)
-        if there is not None and stored_block(there) == new:
+        new_row = find_block(shard.tx, new.block)
+        if new_row is not None and stored_block(new_row) == new:
             return Receipt(index=at.index, stamp=at.stamp, existed=True)
         raise NotFound("meta.no_such_block", f"block {old.block.hex()} is not there any more")
     if stored_block(row) != old:
@@ -246,8 +250,8 @@ def replace_block(shard: Shard, command: ReplaceBlock, at: At) -> Receipt:
     if shard.keeps_classes():
         classes.pass_on(shard.tx, old.block, new.block)
     collect(shard, row, at)
-    shard.tx.run(_INSERT, _row(new, row[REFS], row[BUCKET], row[KEY], name))
-    _count_in(shard, new, str(row[BUCKET]))
+    shard.tx.run(_INSERT, _encode_row(new, row[REFS], row[BUCKET], row[KEY], name))
+    _add_to_counters(shard, new, str(row[BUCKET]))
     shard.tx.run("INSERT OR REPLACE INTO renamed VALUES (?, ?)", (name, new.block))
     return Receipt(index=at.index, stamp=at.stamp)
 
@@ -255,8 +259,8 @@ def replace_block(shard: Shard, command: ReplaceBlock, at: At) -> Receipt:
 def update_block(shard: Shard, command: UpdateBlock, at: At) -> Receipt:
     old, new = command.old, command.new
     check_shape(new)
-    _check_made(command.made, at)
-    if _identity(old) != _identity(new):
+    _check_fragment_age(command.made, at)
+    if _get_identity(old) != _get_identity(new):
         raise InvalidArgument("meta.block_identity", "repair changes where a block is, never what it is")
     row = _find_own(shard, old.block)
     if row is None:
@@ -291,22 +295,22 @@ def update_block(shard: Shard, command: UpdateBlock, at: At) -> Receipt:
 def update_blocks(shard: Shard, command: UpdateBlocks, at: At) -> Receipt:
     if len(command.updates) > BLOCKS_PER_ROW_MAX:
         raise InvalidArgument("meta.limit", f"at most {BLOCKS_PER_ROW_MAX} blocks")
-    made = 0
+    applied = 0
     for update in command.updates:
         try:
             _ = update_block(shard, update, at)
-        except (Conflict, InvalidArgument, NotFound):  # it judges before it writes
+        except (Conflict, InvalidArgument, NotFound):  # it validates before it writes
             break
-        made += 1
-    return Receipt(index=at.index, stamp=at.stamp, count=made)
+        applied += 1
+    return Receipt(index=at.index, stamp=at.stamp, count=applied)
 
 
-def _identity(stored: StoredBlock) -> tuple[object, ...]:
+def _get_identity(stored: StoredBlock) -> tuple[object, ...]:
     return stored.block, stored.length, stored.crc32c, stored.plain, stored.packing
 
 
 def advance_blocks(shard: Shard, command: AdvanceBlocks, at: At) -> Receipt:
-    """Each row by itself: one that changed meanwhile is left as it is."""
+    """Moves blocks to a newer layout epoch. It skips rows that have changed or need repair."""
     if len(command.blocks) > BLOCKS_PER_ROW_MAX:
         raise InvalidArgument("meta.limit", f"at most {BLOCKS_PER_ROW_MAX} blocks")
     _check_fence(shard, command.layout_epoch)
@@ -325,8 +329,8 @@ def advance_blocks(shard: Shard, command: AdvanceBlocks, at: At) -> Receipt:
     return Receipt(index=at.index, stamp=at.stamp, count=advanced)
 
 
-def _check_made(made: Stamp, at: At) -> None:
-    """Whoever removes strays trusts that copies as old as this are named by now or never."""
+def _check_fragment_age(made: Stamp, at: At) -> None:
+    """Rejects fragments that were written so long ago that orphan collection may delete them."""
     if made and stamp_ms(made) < stamp_ms(at.stamp) - FIRST_NAMED_MS_MAX:
         raise Conflict("meta.repair_too_old", "the fragments were written too long ago; write them anew")  # stored text
 

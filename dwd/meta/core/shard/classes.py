@@ -1,4 +1,4 @@
-"""For which storage class blocks are stored: from version 8 on.
+"""Stores the storage class of each block, from shard version 8 on.
 
     block_classes   block | class, due
 
@@ -16,14 +16,14 @@ from dwd.base.ids import BlockId
 from dwd.meta.core.tx import Reader, Tx, has_table, has_version
 
 VERSION = 8
-"""The version of a shard from which on it knows classes of blocks."""
+"""The first shard version that has storage classes."""
 DEPOTS_VERSION = 11
 """The first version that allows blocks in remote tiers, because every node can read them there."""
 CLASS_CHARACTERS_MAX = 32
 
 
 def upgrade(tx: Tx) -> None:
-    """Make the table of a shard; control has none."""
+    """Creates the table, in shards only."""
     if not has_table(tx, "blocks"):
         return
     tx.run(
@@ -34,7 +34,7 @@ def upgrade(tx: Tx) -> None:
 
 
 def add_restores(tx: Tx) -> None:
-    """Make the table of restored versions in a shard: version DEPOTS_VERSION."""
+    """Creates a shard's table of restored versions, which DEPOTS_VERSION introduces."""
     if has_table(tx, "blocks"):
         tx.run(
             "CREATE TABLE restores (bucket TEXT NOT NULL, key BLOB NOT NULL, version INTEGER NOT NULL,"
@@ -52,7 +52,7 @@ def are_kept(reader: Reader) -> bool:
 
 
 def check(reader: Reader, storage_class: str) -> None:
-    """May blocks be stored for it? Raises Conflict, InvalidArgument."""
+    """Checks that this shard can store blocks of the class. Raises Conflict or InvalidArgument."""
     if len(storage_class) > CLASS_CHARACTERS_MAX:
         raise InvalidArgument("meta.storage_class", "a storage class has a short name")
     if storage_class and not are_kept(reader):
@@ -60,7 +60,7 @@ def check(reader: Reader, storage_class: str) -> None:
 
 
 def note(tx: Tx, blocks: Iterable[BlockId], storage_class: str, *, due: bool = False) -> None:
-    """The blocks are for this class, which passed `check`."""
+    """Records the storage class of the blocks. Call `check` first."""
     if storage_class:
         rows = [(block, storage_class, int(due)) for block in blocks]
         tx.run_many("INSERT OR REPLACE INTO block_classes VALUES (?, ?, ?)", rows)
@@ -72,7 +72,7 @@ def pass_on(tx: Tx, old: BlockId, new: BlockId) -> None:
 
 
 def class_of(reader: Reader, block: BlockId) -> str:
-    """Empty for the standard one."""
+    """Returns the block's storage class, or an empty string for the standard class."""
     row = reader.row("SELECT class FROM block_classes WHERE block = ?", (block,))
     return "" if row is None else str(row[0])
 
@@ -82,7 +82,7 @@ def forget(tx: Tx, block: BlockId) -> None:
 
 
 def settle(tx: Tx, block: BlockId, storage_class: str) -> int:
-    """1 where it was due for this class."""
+    """Marks the block's transition to this class as done. Returns 1 if it was pending, else 0."""
     tx.run("UPDATE block_classes SET due = 0 WHERE block = ? AND class = ? AND due = 1", (block, storage_class))
     return tx.changed()
 

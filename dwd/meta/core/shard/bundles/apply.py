@@ -1,4 +1,4 @@
-"""How members come into bundles: each with its own PutObject, in any order or never, and later by MoveMembers."""
+"""Adds small objects to bundles. Each joins with its own PutObject, in any order or never, or by MoveMembers."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from dwd.meta.core.tx import At
 
 
 def check_joining(shard: Shard, command: PutObject, member: BundleMember, at: At) -> bool:
-    """Returns whether the put is the first of its bundle. Raises InvalidArgument, Conflict."""
+    """Validates a put into a bundle, and returns whether it is the first. Raises InvalidArgument or Conflict."""
     if len(command.blocks) != 1 or command.staged or command.storage_class or command.inline is not None:
         raise InvalidArgument("meta.two_sources", "a member lies in one block of the standard class")
     (stored,) = command.blocks
@@ -36,7 +36,7 @@ def check_joining(shard: Shard, command: PutObject, member: BundleMember, at: At
 
 
 def join(shard: Shard, command: PutObject, member: BundleMember, at: At, *, first: bool) -> BlockId:
-    """Takes in a member that passed `check_joining`, with one reference. Returns its name."""
+    """Adds a member that passed `check_joining`, with one reference. Returns its name."""
     (stored,) = command.blocks
     if first:
         _open(shard, stored, command.bucket, command.bundle_key)
@@ -46,11 +46,11 @@ def join(shard: Shard, command: PutObject, member: BundleMember, at: At, *, firs
 
 
 def move_members(shard: Shard, command: MoveMembers, at: At) -> Receipt:
-    """Carries out MoveMembers. References and classes are those of now, not those that the proposer saw."""
+    """Applies MoveMembers, using the members' current references and classes rather than those the proposer saw."""
     stored = command.stored
     shard.admit_copy(command.bucket, command.key.encode(), command.bucket_epoch)
     _check_new(shard, stored, at)
-    moving = _still_there(shard, command)
+    moving = _find_remaining_members(shard, command)
     _check_claims(shard, command, [row for row, _ in moving])
 
     alone = len(command.members) == 1 and command.members[0].length == stored.length
@@ -66,24 +66,24 @@ def move_members(shard: Shard, command: MoveMembers, at: At) -> Receipt:
     return Receipt(index=at.index, stamp=at.stamp, count=len(moving))
 
 
-def _still_there(shard: Shard, command: MoveMembers) -> list[tuple[members.MemberRow, BundleMember]]:
+def _find_remaining_members(shard: Shard, command: MoveMembers) -> list[tuple[members.MemberRow, BundleMember]]:
     """Returns the row and the new place of each member that is left. Raises InvalidArgument, NotFound."""
-    if not len({one.block for one in command.members}) == len(command.members) <= MEMBERS_MAX:
+    if not len({member.block for member in command.members}) == len(command.members) <= MEMBERS_MAX:
         raise InvalidArgument("meta.limit", f"at most {MEMBERS_MAX} members move at a time, each once")
-    found = [(row, moved) for moved in command.members if (row := members.find(shard.tx, moved.block))]
-    if command.source != UNNAMED and sum(row.bundle == command.source for row, _ in found) < len(command.members):
+    remaining = [(row, moved) for moved in command.members if (row := members.find(shard.tx, moved.block))]
+    if command.source != UNNAMED and sum(row.bundle == command.source for row, _ in remaining) < len(command.members):
         raise NotFound("meta.no_such_block", "a member has left the bundle since it was read")
-    if not found:
+    if not remaining:
         raise NotFound("meta.no_such_block", "none of the members is there any more")
-    for row, moved in found:
+    for row, moved in remaining:
         _check_inside(moved, command.stored)
         if row.bucket != command.bucket or replace(row.member, start=moved.start) != moved:
             raise InvalidArgument("meta.block_identity", "a member keeps its bytes and its bucket when it moves")
-    return found
+    return remaining
 
 
 def _check_claims(shard: Shard, command: MoveMembers, moving: list[members.MemberRow]) -> None:
-    """Other shards find a member by the key beside its fragments, so that has to stay. Raises Busy, Conflict."""
+    """Rejects a move that changes the owner key by which other shards find a member. Raises Busy or Conflict."""
     bounds.require_trimmed(shard.tx)
     for row in moving:
         bundle = blocks.find_named(shard.tx, row.bundle) if foreign.is_claimed(shard.tx, row.member.block) else None

@@ -1,4 +1,4 @@
-"""Commands and questions about bundles."""
+"""Commands and queries for bundles."""
 
 from __future__ import annotations
 
@@ -12,12 +12,12 @@ MEMBERS_MAX = 64
 ERASURE_VERSION = 19
 """From this version on a shard knows `MoveMembers.source`, `NextDueBundle.bucket` and `FindNames`."""
 BUNDLE_CLOSED = "meta.bundle_closed"
-"""Refuses a member whose bundle was given up, or whose shard knows no bundles yet. It needs a block of its own."""
+"""The error code for a put whose bundle was released, or whose shard has no bundles yet. It needs its own block."""
 
 
 @frozen
 class MoveMembers:
-    """Says that these members lie in the new block `stored` from now on, whose fragments name `key` as their owner.
+    """Moves these members to the new block `stored`, whose fragments record `key` as their owner.
 
     Members that are gone meanwhile are left out. One that fills the block becomes an ordinary block. Receipt.count says
     how many moved. Refused: NotFound meta.no_such_block where all are gone; Conflict as for any new block.
@@ -45,7 +45,7 @@ class OwnedMember:
 
 @frozen
 class BundleRow:
-    """A bundle with its living members in order. `name` is the id that its block had first."""
+    """A bundle with its live members in offset order. `name` is the original ID of its block."""
 
     name: BlockId
     owned: OwnedBlock
@@ -63,14 +63,14 @@ class BundleAnswer:
 
 @frozen
 class FindBundle(ShardQuery[BundleAnswer]):
-    """Asks for the bundle that this block is."""
+    """Asks for the bundle that is stored in this block."""
 
     block: BlockId
 
 
 @frozen
 class NextDueBundle(ShardQuery[BundleAnswer]):
-    """Asks for the oldest bundle behind `after` that is less than half alive, or that a member is to leave."""
+    """Asks for the oldest bundle past `after` that is under half live, or has a member changing storage class."""
 
     after: BlockId
     bucket: str = ""
@@ -86,7 +86,9 @@ class NamesAnswer:
 
 @frozen
 class FindNames(ShardQuery[NamesAnswer]):
-    """Asks for the names of those of these blocks and members that exist here. Each is given by its id or its name.
+    """Asks which of these blocks and members exist here, and returns their names (original IDs).
+
+    Each may be given by its current ID or by its name.
 
     A name stays when the bytes move to another block. Raises Busy while a split is being trimmed, and InvalidArgument
     meta.limit for more than QUERY_PAGE_MAX.

@@ -1,4 +1,4 @@
-"""Rows of members, and how much of their bundles they keep alive.
+"""Stores the members of bundles, and counts the live bytes of each bundle.
 
 Invariants:
 * extents name a member as they name a block, and its name and bytes never change: moving it rewrites no object;
@@ -20,7 +20,7 @@ from dwd.meta.core.tx import At, Reader, Row, Tx
 
 FORGOTTEN_AT_ONCE = 4
 _MARK = b"\xff"
-"""Begins the name of a member. The id of a block begins with a stamp, which is never that large."""
+"""The prefix of member names. A block ID begins with a timestamp, which is never this large."""
 
 
 class MemberRow(NamedTuple):
@@ -43,41 +43,43 @@ def is_name(name: BlockId) -> bool:
 
 
 def find(reader: Reader, name: BlockId) -> MemberRow | None:
-    """Returns the member of that name. The name of a block costs no statement."""
+    """Returns the member with this name, if any. For a block ID it returns None without a query."""
     row = reader.row("SELECT * FROM members WHERE name = ?", (name,)) if is_name(name) else None
-    return None if row is None else _decoded(row)
+    return None if row is None else _decode_member(row)
 
 
 def of_bundle(reader: Reader, bundle: BlockId) -> list[MemberRow]:
     """Returns the members in the order of their bytes."""
-    return [_decoded(row) for row in reader.rows("SELECT * FROM members WHERE bundle = ? ORDER BY start", (bundle,))]
+    return [
+        _decode_member(row) for row in reader.rows("SELECT * FROM members WHERE bundle = ? ORDER BY start", (bundle,))
+    ]
 
 
 def open_bundle(shard: Shard, bundle: BlockId, length: int, bucket: str) -> None:
-    """Makes a bundle of a block that was just added. The same command has to `add` a member."""
+    """Marks a newly added block as a bundle. The same command must `add` a member."""
     shard.tx.run("INSERT INTO bundles VALUES (?, ?, 0)", (bundle, length))
     shard.use(bucket, packed=-length, stored=-length)
 
 
 def add(shard: Shard, name: BlockId, row: MemberRow) -> None:
-    """Takes a member into an open bundle."""
-    one = row.member
-    place = (one.start, one.length, one.crc32c, one.plain, one.packing)
+    """Adds a member to an open bundle."""
+    member = row.member
+    place = (member.start, member.length, member.crc32c, member.plain, member.packing)
     shard.tx.run(
         "INSERT INTO members VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
         (name, *place, row.bundle, row.refs, row.bucket, row.key, row.storage_class or None),
     )
-    shard.tx.run("UPDATE bundles SET live = live + ? WHERE bundle = ?", (one.length, row.bundle))
-    shard.use(row.bucket, packed=one.plain_length, stored=one.length)
+    shard.tx.run("UPDATE bundles SET live = live + ? WHERE bundle = ?", (member.length, row.bundle))
+    shard.use(row.bucket, packed=member.plain_length, stored=member.length)
 
 
 def change_refs(shard: Shard, name: BlockId, change: int) -> None:
-    """Counts references to a member that stays."""
+    """Adjusts a member's reference count, which must stay positive."""
     shard.tx.run("UPDATE members SET refs = refs + ? WHERE name = ?", (change, name))
 
 
 def reclass(shard: Shard, name: BlockId, storage_class: str) -> None:
-    """Notes that the member is to leave its bundle, which stays in the standard class."""
+    """Marks the member for a move to another storage class. Its bundle stays in the standard class."""
     shard.tx.run("UPDATE members SET class = ? WHERE name = ?", (storage_class or None, name))
 
 
@@ -89,16 +91,16 @@ def remove(shard: Shard, row: MemberRow, at: At) -> bool:
 
 
 def take_out(shard: Shard, row: MemberRow) -> bool:
-    """Does as `remove`, and does not remember a bundle that ends."""
-    tx, one = shard.tx, row.member
-    found = tx.row("SELECT length, live FROM bundles WHERE bundle = ?", (row.bundle,))
-    if found is None:
+    """Removes a member like `remove`, but leaves no tombstone for an emptied bundle."""
+    tx, member = shard.tx, row.member
+    sizes = tx.row("SELECT length, live FROM bundles WHERE bundle = ?", (row.bundle,))
+    if sizes is None:
         raise InvariantViolation("a member references a missing bundle", block=row.bundle.hex())
-    length, live = found
-    tx.run("DELETE FROM members WHERE name = ?", (one.block,))
-    shard.use(row.bucket, packed=-one.plain_length, stored=-one.length)
-    if live > one.length:
-        tx.run("UPDATE bundles SET live = ? WHERE bundle = ?", (live - one.length, row.bundle))
+    length, live = sizes
+    tx.run("DELETE FROM members WHERE name = ?", (member.block,))
+    shard.use(row.bucket, packed=-member.plain_length, stored=-member.length)
+    if live > member.length:
+        tx.run("UPDATE bundles SET live = ? WHERE bundle = ?", (live - member.length, row.bundle))
         return False
     shard.use(row.bucket, packed=length, stored=length)
     tx.run("DELETE FROM bundles WHERE bundle = ?", (row.bundle,))
@@ -115,7 +117,7 @@ def _spend(tx: Tx, bundle: BlockId, at: At) -> None:
     )
 
 
-def _decoded(row: Row) -> MemberRow:
+def _decode_member(row: Row) -> MemberRow:
     name, start, length, crc32c, plain, packing, bundle, refs, bucket, key, storage_class = row
     member = BundleMember(block=name, start=start, length=length, crc32c=crc32c, plain=plain, packing=packing)
     return MemberRow(member, bundle, refs, bucket, key, storage_class or "")

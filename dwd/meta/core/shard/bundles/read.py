@@ -1,4 +1,4 @@
-"""Answers about bundles."""
+"""Answers the queries for bundles."""
 
 from __future__ import annotations
 
@@ -31,21 +31,21 @@ _WITH_DEAD_BYTES = (
 
 
 def answer(reader: Reader, query: FindBundle | NextDueBundle) -> BundleAnswer:
-    """Answers with no bundle where the shard keeps none yet."""
+    """Finds the requested bundle. The result is empty if the shard's version has no bundles yet."""
     if not schema.are_kept(reader):
         return BundleAnswer(bundle=None)
     if isinstance(query, FindBundle):
-        return BundleAnswer(bundle=_bundle(reader, query.block))
+        return BundleAnswer(bundle=_read_bundle(reader, query.block))
     if query.bucket:
         bounds.require_trimmed(reader)
         row = reader.row(_WITH_DEAD_BYTES, (query.after, query.bucket))
-        return BundleAnswer(bundle=_bundle(reader, row[0]) if row else None)
+        return BundleAnswer(bundle=_read_bundle(reader, row[0]) if row else None)
     if bounds.trimming_to(reader) is not None:  # it is not known yet which members other shards use
         return BundleAnswer(bundle=None)
     if query.thorough:
         return _search_page(reader, query.after)
-    due = [row[0] for one in _DUE if (row := reader.row(f"{one} AND bundle > ? ORDER BY 1 LIMIT 1", (query.after,)))]
-    return BundleAnswer(bundle=_bundle(reader, min(due)) if due else None)
+    due = [row[0] for sql in _DUE if (row := reader.row(f"{sql} AND bundle > ? ORDER BY 1 LIMIT 1", (query.after,)))]
+    return BundleAnswer(bundle=_read_bundle(reader, min(due)) if due else None)
 
 
 def _search_page(reader: Reader, after: BlockId) -> BundleAnswer:
@@ -53,7 +53,7 @@ def _search_page(reader: Reader, after: BlockId) -> BundleAnswer:
     page = list(reader.rows(statement, (after, QUERY_PAGE_MAX)))
     for name, is_due in page:
         if is_due:
-            return BundleAnswer(bundle=_bundle(reader, name), searched_to=name)
+            return BundleAnswer(bundle=_read_bundle(reader, name), searched_to=name)
     return BundleAnswer(bundle=None, searched_to=page[-1][0] if page else b"")
 
 
@@ -70,15 +70,15 @@ def find_names(reader: Reader, query: FindNames) -> NamesAnswer:
     return NamesAnswer(names=tuple(names))
 
 
-def _bundle(reader: Reader, block: BlockId) -> BundleRow | None:
+def _read_bundle(reader: Reader, block: BlockId) -> BundleRow | None:
     row = blocks.find_named(reader, block)
     if row is None:
         return None
     name = BlockId(row[blocks.NAME] or block)
     living = tuple(
-        OwnedMember(member=one.member, key=one.key.decode(), storage_class=one.storage_class)
-        for one in members.of_bundle(reader, name)
+        OwnedMember(member=entry.member, key=entry.key.decode(), storage_class=entry.storage_class)
+        for entry in members.of_bundle(reader, name)
     )
     owned = OwnedBlock(stored=blocks.stored_block(row), bucket=row[blocks.BUCKET], key=row[blocks.KEY].decode())
-    claimed = any(foreign.is_claimed(reader, one.member.block) for one in living)
+    claimed = any(foreign.is_claimed(reader, entry.member.block) for entry in living)
     return BundleRow(name=name, owned=owned, members=living, claimed=claimed) if living else None

@@ -1,8 +1,8 @@
 """The tables of bundles, from version 14 of a shard on.
 
 `members` says where each member lies, how many extents name it, who stored it, and for which storage class it is to
-leave. `bundles` says how many bytes of a bundle are alive. `spent_bundles` has the young ones that were given up.
-All three call a bundle by the id that its block had first.
+leave. `bundles` says how many bytes of a bundle are alive. `spent_bundles` has tombstones of recently released ones.
+All three identify a bundle by the original ID of its block.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from dwd.meta.core.tx import Reader, Tx, has_table, has_version
 
 VERSION = 14
 SPARSE = "2 * live - length < 0"
-"""Which bundles are worth rewriting. With columns on both sides SQLite would not recognise its index."""
+"""Selects the bundles worth compacting. With columns on both sides, SQLite would not use the partial index."""
 _STATEMENTS = (
     (
         "CREATE TABLE members (name BLOB PRIMARY KEY, start INTEGER NOT NULL, length INTEGER NOT NULL,"
@@ -30,7 +30,7 @@ _STATEMENTS = (
 
 
 def upgrade(tx: Tx) -> None:
-    """Makes the tables of a shard; control has none."""
+    """Creates the tables, in shards only."""
     if has_table(tx, "blocks"):
         for statement in _STATEMENTS:
             tx.run(statement)

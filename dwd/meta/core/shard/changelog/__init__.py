@@ -1,1 +1,1 @@
-"""Serves backups with an ordered scan of all versions, and with a changelog that holds retain."""
+"""Provides backups with an ordered scan of all versions, and a changelog that is retained while a hold exists."""

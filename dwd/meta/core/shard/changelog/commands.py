@@ -20,8 +20,10 @@ HISTORY_LOST = "meta.history_lost"
 
 @frozen
 class SetHold:
-    """Keeps the changes of a scope from now on; an empty bucket stands for all. A hold that exists gets the new bound.
-    Refused: Conflict HISTORY_LOST where that is broken or has another scope; InvalidArgument.
+    """Starts retaining the changes under a bucket and prefix, like a replication slot. An empty bucket means all.
+
+    An existing hold only gets the new size limit. Fails with Conflict HISTORY_LOST if that hold is broken or has
+    another scope, or with InvalidArgument.
     """
 
     hold: str
@@ -52,7 +54,7 @@ HistoryCommand = SetHold | TrimHistory | ReleaseHold
 class VersionImage:
     """A version with its inline bytes, its blocks, or the `manifest` whose blocks GetBlocks returns.
 
-    In a changelog, `stamp` is that of the command which left it so, and `content` is None where that removed it.
+    In a changelog, `stamp` is that of the command that made the change, and `content` is None for a deletion.
     """
 
     bucket: str
@@ -61,7 +63,7 @@ class VersionImage:
     stamp: Stamp
     content: Content | None = None
     versioned: bool = False
-    """It is in the table `versions`."""
+    """Whether the version is stored in the table `versions`."""
     inline: bytes | None = field(default=None, repr=False)
     blocks: tuple[PlacedBlock, ...] = ()
     manifest: int = 0
@@ -101,7 +103,7 @@ class HistoryPage(ShardQuery[ImagesAnswer]):
 
 @frozen
 class HoldRow:
-    """A hold. Unless it is broken, it has every change after `since`. `oldest` and `newest` are 0 without any."""
+    """The state of a hold. Unless broken, it has every change after `since`. If empty, `oldest` and `newest` are 0."""
 
     hold: str
     bucket: str

@@ -55,10 +55,10 @@ FROM holds ORDER BY hold
 
 
 def answer(reader: Reader, query: HistoryQuery) -> ImagesAnswer | HoldsAnswer:
-    """Raises as the queries say, and Unavailable for a page while the shard's active version has no changelog."""
+    """Runs a changelog query. Page queries raise Unavailable if the shard's version has no changelog yet."""
     match query:
         case GetHolds():
-            return _holds(reader)
+            return _list_holds(reader)
         case _ if not schema.is_kept(reader):
             raise Unavailable("meta.version_needed", f"backups need version {schema.VERSION} of a shard")
         case ScanVersions():
@@ -68,12 +68,12 @@ def answer(reader: Reader, query: HistoryQuery) -> ImagesAnswer | HoldsAnswer:
             rows = list(reader.rows(_SCAN, (query.bucket, key, min(end, successor(prefix)), version, limit + 1)))
             return _page(reader, rows, limit)
         case HistoryPage():
-            return _history(reader, query)
+            return _read_history(reader, query)
         case _:
             assert_never(query)
 
 
-def _holds(reader: Reader) -> HoldsAnswer:
+def _list_holds(reader: Reader) -> HoldsAnswer:
     rows = reader.rows(_HOLDS) if schema.is_kept(reader) else ()
     holds = tuple(
         HoldRow(
@@ -92,7 +92,7 @@ def _holds(reader: Reader) -> HoldsAnswer:
     return HoldsAnswer(holds=holds, stamp=Stamp((reader.row("SELECT stamp FROM position") or (0,))[0]))
 
 
-def _history(reader: Reader, query: HistoryPage) -> ImagesAnswer:
+def _read_history(reader: Reader, query: HistoryPage) -> ImagesAnswer:
     limit = read_objects.page_limit(query.limit)
     after = (query.after, INTEGER_MAX if query.after_number is None else query.after_number)
     hold = reader.row("SELECT since FROM holds WHERE hold = ? AND broken = 0", (query.hold,))

@@ -52,12 +52,15 @@ class ChangelogWriter:
         self.touched: dict[tuple[str, bytes, int], list[_Hold]] = {}
 
     def touch(self, bucket: str, key: bytes, version: int) -> None:
-        """Notes that the present command writes, changes or removes a version."""
-        if holds := self._covering(bucket, key, version):
+        """Records that the current command writes, changes or removes a version."""
+        if holds := self._find_covering_holds(bucket, key, version):
             self.touched[bucket, key, version] = holds
 
     def inherit(self, bucket: str, key: bytes, version: int, size: int, place: Row, at: At) -> int:
-        """Returns how many holds now own the bytes of a touched version. `place` is (inline id, blocks, manifest)."""
+        """Passes a deleted version's data to the holds that cover it, and returns their number.
+
+        The version must have been touched. `place` is (inline ID, blocks, manifest).
+        """
         holds = self.touched.get((bucket, key, version), ())
         for hold in holds:
             self._append(_INHERIT, hold, ROW_BYTES + size, place, at)
@@ -99,7 +102,7 @@ class ChangelogWriter:
         hold.added_bytes += weight
         hold.room_bytes -= weight
 
-    def _covering(self, bucket: str, key: bytes, version: int) -> list[_Hold]:
+    def _find_covering_holds(self, bucket: str, key: bytes, version: int) -> list[_Hold]:
         if self._holds is None:
             statement = "SELECT hold, bucket, prefix, bytes_max - bytes_held FROM holds WHERE broken = 0 ORDER BY hold"
             self._holds = [_Hold(*row) for row in self._tx.rows(statement)] if schema.is_kept(self._tx) else []

@@ -12,7 +12,7 @@ ROWS_MAX = 16_384
 
 
 class ObjectFact(IntEnum):
-    """What a column tells of each object. Each is written as a cell of `dwd.features.sql.core.pages`."""
+    """An object attribute that a scan returns as a column, in the cell format of `dwd.features.sql.core.pages`."""
 
     KEY = 0
     PREFIX = 1
@@ -36,7 +36,7 @@ class ObjectFact(IntEnum):
 
 @frozen
 class ObjectColumns:
-    """`columns` are in the order of the facts. With `more`, the next page goes on at `first` and `below`."""
+    """A page with one column per requested attribute. With `more`, the next page starts at `first` and `below`."""
 
     rows: int
     columns: tuple[bytes, ...]
@@ -47,7 +47,7 @@ class ObjectColumns:
 
 @frozen
 class ScanObjects(ShardQuery[ObjectColumns]):
-    """Asks for the objects of a bucket whose keys lie from `first` up to, but without, `end`."""
+    """Asks for the objects of a bucket whose keys are in [first, end)."""
 
     bucket: str
     first: bytes
@@ -58,5 +58,5 @@ class ScanObjects(ShardQuery[ObjectColumns]):
     below: int = 0
     """Unless it is 0, the versions of the key `first` begin below this stamp."""
     secret: bytes = b""
-    """Objects whose key envelope begins with these two bytes tell no content type, metadata or checksum."""
+    """Objects whose key envelope begins with these two bytes reveal no content type, metadata or checksum."""
     limit: int = ROWS_MAX

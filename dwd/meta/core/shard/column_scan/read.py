@@ -1,4 +1,4 @@
-"""Answers with columns that SQLite joins by itself, so that no row becomes a Python object.
+"""Scans objects into columns that SQLite concatenates itself, so that no row becomes a Python object.
 
 The bytes FD, FE and FF never occur in UTF-8, and so they can part the cells (`dwd.features.sql.core.pages`).
 """
@@ -16,7 +16,7 @@ from dwd.meta.core.shard.resharding import bounds
 from dwd.meta.core.tx import Reader
 
 WIDE_ROWS_MAX = 2_048
-"""Headers have up to 8 KiB, and a page is made before its size is known."""
+"""The row limit for header columns. Headers take up to 8 KiB, and a page is built before its size is known."""
 _WIDE = frozenset({ObjectFact.CONTENT_TYPE, ObjectFact.METADATA, ObjectFact.TAGS, ObjectFact.HEADERS})
 
 # ?1 bucket, ?2 first, ?3 end, ?4 below, ?5 secret, ?6 the usual content type, ?7 limit
@@ -34,8 +34,9 @@ _VERSIONS = (
     " AND key >= iif(?4, CAST(?2 || x'00' AS BLOB), ?2) AND key < ?3 AND version = 0 ORDER BY key LIMIT ?7) AS page"
     f" WHERE NOT EXISTS (SELECT 1 {_OF_KEY}) ORDER BY 1, 2 DESC LIMIT ?7"
 )
-"""A key stands in `objects` alone until its bucket keeps versions. The inner limit bounds the search for such keys,
-and loses none: each row that it counts gives the page at least one row.
+"""Selects all versions, including unversioned keys, which exist only in `objects`.
+
+The inner limit bounds the search for such keys. It misses none, because each row it counts adds a row to the page.
 """
 
 _JSON = "CAST(substr(headers, 2) AS TEXT)"
@@ -87,9 +88,9 @@ def scan(reader: Reader, query: ScanObjects) -> ObjectColumns:
 
 
 def _page(reader: Reader, query: ScanObjects, limit: int) -> ObjectColumns:
-    kept = versions.are_kept(reader)
-    with_versions = query.versions and kept
-    cell_of = _CELLS_WITH_VERSIONS if kept else _CELLS
+    has_versions = versions.are_kept(reader)
+    with_versions = query.versions and has_versions
+    cell_of = _CELLS_WITH_VERSIONS if has_versions else _CELLS
     cells = [cell_of[fact] for fact in query.facts]
     ends: list[LiteralString] = ["key", "stamp"] if with_versions else ["key"]
     # SQLite works out an aggregate once, however often it is named. The last cells say where the page ends.
@@ -98,11 +99,11 @@ def _page(reader: Reader, query: ScanObjects, limit: int) -> ObjectColumns:
     own_first, own_end = bounds.keys_of(reader, query.bucket)
     first, below = (query.first, query.below) if query.first >= own_first else (own_first, 0)
     values = (query.bucket, first, min(query.end, own_end), below, query.secret or None, CONTENT_TYPE_DEFAULT, limit)
-    rows, *found = reader.row(statement, values) or (0,)
-    columns = tuple(column or b"" for column in found[len(ends) :])
+    rows, *aggregates = reader.row(statement, values) or (0,)
+    columns = tuple(column or b"" for column in aggregates[len(ends) :])
     if rows < limit:
         return ObjectColumns(rows=rows, columns=columns)
-    last = [column[column.rfind(b"\xff") + 1 :] for column in found[: len(ends)]]
+    last = [column[column.rfind(b"\xff") + 1 :] for column in aggregates[: len(ends)]]
     if with_versions:
         return ObjectColumns(rows=rows, columns=columns, more=True, first=last[0], below=int(last[1]))
     return ObjectColumns(rows=rows, columns=columns, more=True, first=last[0] + b"\0")
