@@ -12,7 +12,7 @@ V = TypeVar("V")
 
 
 def batches(versions: Iterable[V], size_of: Callable[[V], int]) -> Iterator[list[V]]:
-    """Yields portions whose blocks one command can give up. Long lists of blocks drain later, and weigh no more."""
+    """Yields batches whose blocks one command can release. Long lists are freed later, so their cost is capped."""
     batch: list[V] = []
     weight = 0
     for version in versions:

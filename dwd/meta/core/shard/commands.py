@@ -26,23 +26,24 @@ from dwd.meta.core.shard.rows import ObjectRow, OwnedBlock, Room
 from dwd.meta.core.shard.strong.commands import StrongCommand, StrongKeyedCommand
 
 INLINE_BLOCKS_MAX = 64
-"""Blocks a command may carry; an object of more stages them in a list first."""
+"""The most blocks in one command. A larger object first stages its blocks in a list."""
 PARTS_MAX = 10_000
 SEALING_BYTES_MAX = 512
 SALT_BYTES_MAX = 32
 PART_BYTES_MIN = 5 * 1024 * 1024
-"""Of every part but the last."""
+"""The minimum size of every part but the last."""
 UNSEEN = LogIndex(0)
-"""The proposer does not say what it saw: it runs an earlier release."""
+"""Marks a command from an earlier release, which does not say which state of the row it read."""
 IMPORT_VERSION = 19
 DELETE_SEEN_VERSION = 9
-"""The version of a shard from which on it knows DeleteSeen."""
+"""The first shard version that supports DeleteSeen."""
 
 
 @frozen
 class Precondition:
-    """Etags without quotes; "*" = any. Refused: Conflict objects.precondition_failed, NotFound objects.no_such_key
-    (If-Match where there is no object).
+    """The If-Match and If-None-Match conditions of a write. ETags have no quotes, and "*" matches any.
+
+    Fails with Conflict objects.precondition_failed, or NotFound objects.no_such_key if If-Match finds no object.
     """
 
     if_match: tuple[str, ...] = ()
@@ -66,11 +67,13 @@ class Imported:
 
 @frozen
 class PutObject:
-    """Make (bucket, key) this object; what it was before goes to the collector. Exactly one source of bytes:
-    `inline` (encrypted; `size` is of the plain bytes), `blocks` (<= INLINE_BLOCKS_MAX) or `staged` (a list filled by
-    StageBlocks) followed by `blocks`. Lengths must add up to `size`. Receipt.existed: there was one; .count: the name
-    of the new version.
-    Refused: precondition; Conflict meta.block_exists, meta.block_too_old; NotFound meta.no_such_list.
+    """Writes an object, and releases the data that it replaces.
+
+    The data is either `inline` (encrypted), up to INLINE_BLOCKS_MAX `blocks`, or a `staged` list followed by `blocks`.
+    Its plaintext length must equal `size`. Receipt.existed says whether the key had an object, and Receipt.count is the
+    new version ID.
+
+    Fails as in Precondition, or with Conflict meta.block_exists, meta.block_too_old, or NotFound meta.no_such_list.
     """
 
     bucket: str
@@ -91,9 +94,9 @@ class PutObject:
     versioning: Versioning = Versioning.OFF
     lock: Lock = UNLOCKED
     storage_class: str = ""
-    """For which `blocks` are stored; empty: the standard one."""
+    """The storage class of `blocks`. Empty means the standard class."""
     room: Room | None = None
-    """Refused: PermissionDenied meta.quota_exceeded. None: no quota holds."""
+    """The quota to enforce, or None. Exceeding it fails with PermissionDenied meta.quota_exceeded."""
     era: int = 0
     member: BundleMember | None = None
     bundle_key: str = ""
@@ -103,9 +106,10 @@ class PutObject:
 
 @frozen
 class StageBlocks:
-    """Append blocks to a list that a later PutObject or PutPart (same bucket and key) takes over. `position` is the
-    number of blocks staged before: it makes order certain. A list not touched for the abandonment time is collected.
-    At most BLOCKS_PER_ROW_MAX blocks. Receipt.count: blocks staged now. Refused: Conflict, NotFound (expired).
+    """Appends up to BLOCKS_PER_ROW_MAX blocks to a list that a later PutObject or PutPart of the key takes over.
+
+    `position` is the number of blocks already staged, which enforces the order. An abandoned list is garbage collected.
+    Receipt.count is the new total. Fails with Conflict, or with NotFound if the list has expired.
     """
 
     bucket: str
@@ -120,7 +124,7 @@ class StageBlocks:
 
 @frozen
 class DropStaged:
-    """Give up a staged list now (the client vanished). Receipt.existed."""
+    """Discards a staged list at once, as when the client has gone. Receipt.existed says whether it was found."""
 
     bucket: str
     key: str
@@ -129,8 +133,10 @@ class DropStaged:
 
 @frozen
 class DeleteObject:
-    """Receipt.existed: there was one (deleting nothing succeeds). Leaves a tombstone in the change feed. Where versions
-    are kept it leaves a delete marker, whose name is Receipt.count, and no version goes.
+    """Deletes an object, and leaves a tombstone in the change feed. Deleting a missing key succeeds.
+
+    With versioning it adds a delete marker instead, whose version ID is Receipt.count. Receipt.existed says whether the
+    key had an object.
     """
 
     bucket: str
@@ -144,21 +150,22 @@ class DeleteObject:
 
 @frozen
 class DeleteSeen:
-    """As DeleteObject, if the object still is what the proposer saw. Refused: Conflict meta.object_changed."""
+    """Deletes an object only if it is unchanged since it was read. Fails with Conflict meta.object_changed."""
 
     bucket: str
     key: str
     bucket_epoch: int
     versioning: Versioning
     seen: LogIndex
-    """ObjectRow.changed."""
+    """The value of ObjectRow.changed that the proposer read."""
 
 
 @frozen
 class CopyInsideShard:
-    """A new object sharing the source's blocks: of the same bucket, in this shard. `headers` None keeps the source's.
-    `source_etag` is what the proposer saw: Conflict meta.source_changed otherwise. Source and target may be the same
-    key only with new headers. Receipt.size. Refused: NotFound objects.no_such_key, InvalidArgument.
+    """Copies an object within one bucket and shard, by sharing its blocks. Receipt.size is its size.
+
+    If `headers` is None, the source's are kept. A copy onto the same key needs new headers. Fails with Conflict
+    meta.source_changed if `source_etag` no longer matches, NotFound objects.no_such_key, or InvalidArgument.
     """
 
     bucket: str
@@ -173,22 +180,23 @@ class CopyInsideShard:
     sealing: bytes = field(default=b"", repr=False)
     """The source's key envelope, rewrapped for this key."""
     source_sealing: bytes = field(default=b"", repr=False)
-    """What the proposer saw: with another one the blocks have another key."""
+    """The source's key envelope as the proposer read it. If it has changed, the blocks have another key."""
     source_version: int = CURRENT
     versioning: Versioning = Versioning.OFF
     lock: Lock = UNLOCKED
     room: Room | None = None
     """As in PutObject."""
     source_seen: LogIndex = UNSEEN
-    """ObjectRow.changed of the source as the proposer saw it: since then its blocks may have got another class. Shards
-    go by it from version 11 on.
-    """
+    """The source's ObjectRow.changed as read, to detect a change of storage class. Checked from version 11 on."""
     era: int = 0
 
 
 @frozen
 class CreateUpload:
-    """`upload` is a random id of UPLOAD_ID_CHARACTERS lower-case hex digits. Refused: AlreadyExists, Busy."""
+    """Starts a multipart upload. Fails with AlreadyExists or Busy.
+
+    `upload` is a random ID of UPLOAD_ID_CHARACTERS lowercase hex digits.
+    """
 
     bucket: str
     key: str
@@ -196,15 +204,16 @@ class CreateUpload:
     upload: str
     headers: bytes = b""
     checksum: str = ""
-    """Opaque: what the client wants computed."""
+    """The kind of checksum that the client requested. It is opaque here."""
     sealing: bytes = field(default=b"", repr=False)
-    """Of the object it becomes."""
+    """The key envelope of the resulting object."""
 
 
 @frozen
 class PutPart:
-    """Replaces the part of that number. `staged` is a random list id, always: blocks in it from StageBlocks come
-    first, then `blocks`. Refused: NotFound objects.no_such_upload.
+    """Stores or replaces a part of an upload. Fails with NotFound objects.no_such_upload.
+
+    `staged` is always a random list ID. Any blocks staged in that list precede `blocks`.
     """
 
     bucket: str
@@ -218,14 +227,14 @@ class PutPart:
     staged: int
     blocks: tuple[StoredBlock, ...] = ()
     salt: bytes = b""
-    """What makes the part's key out of the upload's; opaque here, at most SALT_BYTES_MAX."""
+    """Derives the part's key from the upload's. It is opaque here, and has at most SALT_BYTES_MAX."""
     storage_class: str = ""
     """As in PutObject."""
 
 
 @frozen
 class ChosenPart:
-    """`checksum` is compared when not empty."""
+    """A part that CompleteUpload selects. Its `checksum` is verified unless it is empty."""
 
     number: int
     etag: str
@@ -234,10 +243,11 @@ class ChosenPart:
 
 @frozen
 class CompleteUpload:
-    """Flip the object to the chosen parts; headers come from the upload. Receipt.size, .existed (there was one), .count
-    (the name of the new version). An upload that was completed with this etag answers as it did then.
-    Refused: precondition; NotFound objects.no_such_upload; InvalidArgument objects.invalid_part,
-    objects.invalid_part_order, objects.part_too_small.
+    """Creates the object from the chosen parts and the upload's headers. A retry with the same ETag succeeds again.
+
+    The receipt has the `size`, whether an object `existed`, and the new version ID in `count`. Fails as in
+    Precondition, or with NotFound objects.no_such_upload, or InvalidArgument objects.invalid_part,
+    objects.invalid_part_order or objects.part_too_small.
     """
 
     bucket: str
@@ -258,7 +268,7 @@ class CompleteUpload:
 
 @frozen
 class AbortUpload:
-    """Refused: NotFound objects.no_such_upload."""
+    """Aborts a multipart upload. Fails with NotFound objects.no_such_upload."""
 
     bucket: str
     key: str
@@ -267,8 +277,9 @@ class AbortUpload:
 
 @frozen
 class ExpireAbandoned:
-    """Up to `limit` lists untouched since `lists_before` and uploads since `uploads_before` go to the drain.
-    Receipt.count, .more.
+    """Queues for deletion up to `limit` staged lists and uploads that have been idle since the given times.
+
+    The receipt has their `count`, and says whether `more` may remain.
     """
 
     lists_before: Stamp
@@ -278,15 +289,16 @@ class ExpireAbandoned:
 
 @frozen
 class Drain:
-    """Take up to `limit` rows off what was deleted but was too large for one command. Receipt.count, .more."""
+    """Frees up to `limit` rows of deletions too large for one command. The receipt has `count` and `more`."""
 
     limit: int
 
 
 @frozen
 class TrimTombstones:
-    """Forget deletions stamped before `before`, at most `limit`: cursors older than that must start over.
-    Receipt.count, .more.
+    """Removes up to `limit` tombstones older than `before`. The receipt has `count` and `more`.
+
+    Readers of the change feed with older cursors must start over.
     """
 
     before: Stamp
@@ -295,8 +307,10 @@ class TrimTombstones:
 
 @frozen
 class AdvanceBlocks:
-    """These rows name `layout_epoch` from now on: it puts their fragments where they are already. Rows that changed
-    meanwhile, or await repair, stay as they are. Receipt.count: rows changed. Refused: Conflict meta.layout_fenced.
+    """Moves block rows to `layout_epoch`, a layout that places their fragments where they already are.
+
+    It skips rows that have changed or await repair. Receipt.count is the number moved. Fails with Conflict
+    meta.layout_fenced.
     """
 
     blocks: tuple[StoredBlock, ...]
@@ -305,9 +319,10 @@ class AdvanceBlocks:
 
 @frozen
 class ReplaceBlock:
-    """Compare-and-swap of a block for another of the same bytes, stored under another profile and so under an id of its
-    own: whoever named `old` gets `new` from now on, and `old` goes to the collector. Repeatable. Refused: NotFound
-    meta.no_such_block (deleted meanwhile), Conflict meta.block_changed, meta.block_exists, meta.block_too_old.
+    """Replaces a block by compare-and-swap with a re-encoded copy that has its own ID. It is idempotent.
+
+    References to `old` then resolve to `new`, and `old` is garbage collected. Fails with NotFound meta.no_such_block,
+    or Conflict meta.block_changed, meta.block_exists or meta.block_too_old.
     """
 
     old: StoredBlock
@@ -316,22 +331,24 @@ class ReplaceBlock:
 
 @frozen
 class FenceLayouts:
-    """From now on no block row may begin to name a layout below `below`: Conflict meta.layout_fenced. Never lowered."""
+    """Makes new references to layouts before `below` fail with meta.layout_fenced. The fence is never lowered."""
 
     below: LayoutEpoch
 
 
 @frozen
 class AckGc:
-    """The fragments of these blocks are gone from every device. Receipt.count: rows removed."""
+    """Confirms that these blocks' fragments are deleted everywhere. Receipt.count is the number of rows removed."""
 
     blocks: tuple[BlockId, ...]
 
 
 @frozen
 class SealBucket:
-    """Refuse writes under `bucket_epoch` or older. Receipt.count: objects and uploads that stand in the way;
-    .more: another region has not heard of all deletions yet; .existed: conflicts are open.
+    """Blocks writes with `bucket_epoch` or an older one, so that the bucket can be deleted.
+
+    The receipt reports the obstacles: `count` objects and `size` uploads. `more` means that some deletions have not
+    reached another region, and `existed` that conflicts are unresolved.
     """
 
     bucket: str
@@ -340,8 +357,9 @@ class SealBucket:
 
 @frozen
 class UnsealBucket:
-    """Accept writes of `bucket_epoch` or newer: after a deletion that was undone, and after any other change of the
-    bucket that writers must know of.
+    """Accepts writes with `bucket_epoch` or a newer one.
+
+    It follows a canceled deletion, and any other change of the bucket that writers must know of.
     """
 
     bucket: str
@@ -350,26 +368,28 @@ class UnsealBucket:
 
 @frozen
 class HoldFence:
-    """Changes nothing: sent under a job's lease, it shuts out the job's earlier runners from here on."""
+    """A no-op that is sent under a job's lease, to fence off the job's earlier runners."""
 
 
 @frozen
 class SweepFences:
-    """Refuses whatever runners of jobs in `over`, or below `below`, still send. Receipt.count: fences forgotten."""
+    """Fences off all runners of the finished jobs in `over` or before `below`. Receipt.count: fences removed."""
 
     over: tuple[JobId, ...]
     below: JobId
 
 
-# Commands to one version of an object: delete it, lock it, change what is said of it.
+# Commands to one version of an object: delete it, lock it, change its metadata.
 
 REPLACES_VERSION = 19
 
 
 @frozen
 class DeleteVersion:
-    """Delete this version for good; the one before becomes the latest. Receipt.existed, .count: its name, .more: it was
-    a delete marker. Refused: PermissionDenied objects.locked, unless `bypass` lets it pass governance.
+    """Permanently deletes a version. If it was the latest, the previous one takes its place.
+
+    The receipt says whether it `existed`, has its ID in `count`, and sets `more` for a delete marker. Fails with
+    PermissionDenied objects.locked, unless `bypass` overrides governance mode.
     """
 
     bucket: str
@@ -384,9 +404,10 @@ class DeleteVersion:
 
 @frozen
 class LockVersion:
-    """Lock a version until a time, or change that (`retention`), and hold it or not (`hold`); None leaves what is.
-    Receipt.count: its name. Refused: NotFound objects.no_such_version; PermissionDenied objects.locked where the lock
-    would become weaker: never in compliance, in governance only with `bypass`; InvalidArgument meta.lock.
+    """Sets a version's retention and legal hold. None leaves either unchanged. Receipt.count is the version ID.
+
+    Weakening a retention fails with PermissionDenied objects.locked, except in governance mode with `bypass`. It may
+    also fail with NotFound objects.no_such_version or InvalidArgument meta.lock.
     """
 
     bucket: str
@@ -395,7 +416,7 @@ class LockVersion:
     version: int
     """A stamp, NULL_VERSION or LATEST."""
     retention: Lock | None = None
-    """Its `hold` does not count."""
+    """The new retention. Its `hold` field is ignored."""
     hold: bool | None = None
     bypass: bool = False
     replaces: Lock | None = None
@@ -404,8 +425,9 @@ class LockVersion:
 
 @frozen
 class DescribeObject:
-    """Take these headers for those that the object had when it was `seen`. Receipt.count: its version. Refused:
-    NotFound objects.no_such_key; Conflict meta.object_changed.
+    """Replaces an object's headers if it is unchanged since `seen`. Receipt.count is its version ID.
+
+    Fails with NotFound objects.no_such_key or Conflict meta.object_changed.
     """
 
     bucket: str
@@ -425,7 +447,7 @@ VersionCommand = DeleteVersion | LockVersion | DescribeObject
 
 DELETE_VERSIONS_VERSION = 15
 BATCH_MAX = 250
-"""The versions that one command takes, and the blocks that it gives up: some ten milliseconds of the shard's thread."""
+"""The most versions, or blocks, that one command deletes. That takes the shard's thread about ten milliseconds."""
 
 
 @frozen
@@ -437,7 +459,7 @@ class NamedVersion:
 
 @frozen
 class DeleteVersions:
-    """Deletes up to BATCH_MAX versions for good, in the order given. Receipt.count says how many went.
+    """Permanently deletes up to BATCH_MAX versions, in the order given. Receipt.count is the number deleted.
 
     A version stays if it is locked or was written after `until`. So does a delete marker that still hides a version.
     Unless `marking` is OFF, nothing is deleted: each current version gets a delete marker, as a client would give it.
@@ -455,7 +477,7 @@ class DeleteVersions:
 
 @frozen
 class SharePart:
-    """Replaces the part of that number with `size` bytes from `offset` on of an object of the same bucket.
+    """Copies a byte range of an object in the same bucket into an upload's part, by sharing its blocks.
 
     `staged` is a random list id. Neither the source nor the upload may be encrypted, and the range has at most
     BLOCKS_PER_ROW_MAX extents. Refused: NotFound objects.no_such_upload; Conflict meta.source_changed; InvalidArgument.
@@ -480,14 +502,15 @@ class SharePart:
 
 NEVER = Stamp(0)
 UPDATE_BLOCKS_VERSION = 14
-"""The version of a shard from which on it knows UpdateBlocks."""
+"""The first shard version that supports UpdateBlocks."""
 
 
 @frozen
 class UpdateBlock:
-    """Compare-and-swap of a block's place: repair says where its fragments are now. `made`: not later than when it
-    began to write fragments that only the new row names; 0: it wrote none. Refused: NotFound meta.no_such_block
-    (deleted meanwhile), Conflict meta.block_changed, meta.repair_too_old, meta.layout_fenced.
+    """Updates the locations of a block's fragments after a repair, by compare-and-swap.
+
+    `made` is a time no later than the first write of a new fragment, or 0 if none was written. Fails with NotFound
+    meta.no_such_block, or Conflict meta.block_changed, meta.repair_too_old or meta.layout_fenced.
     """
 
     old: StoredBlock
@@ -497,36 +520,38 @@ class UpdateBlock:
 
 @frozen
 class UpdateBlocks:
-    """Makes the swaps in order, and stops before the first one that is refused. Receipt.count: swaps made."""
+    """Applies the updates in order, and stops at the first that fails. Receipt.count is the number applied."""
 
     updates: tuple[UpdateBlock, ...]
 
 
-# Commands and questions of those who walk over a shard's versions by their age: lifecycle rules.
+# Commands and queries for lifecycle rules, which scan a shard's versions by age.
 
 NOW = Stamp(0)
 EXPIRED_MAX = BATCH_MAX
-"""Versions that one command takes."""
+"""The most versions in one ExpireVersions command."""
 
 
 @frozen
 class Expired:
-    """A version that is to go, if it still is what it was when that was decided."""
+    """A version to expire, provided that it has not changed since it was selected."""
 
     key: str
     version: int
-    """Its name: a stamp, or NULL_VERSION, also in a bucket that never kept versions."""
+    """The version ID: a stamp, or NULL_VERSION, which unversioned buckets use too."""
     seen: LogIndex
-    """ObjectRow.changed."""
+    """The value of ObjectRow.changed that the proposer read."""
     newer: int
-    """Versions of the key that were newer. 0: it is the latest."""
+    """How many newer versions the key had. It is 0 for the latest."""
 
 
 @frozen
 class ExpireVersions:
-    """The latest version of a key goes as a client's deletion would make it go: behind a delete marker where versions
-    are kept. Others, and a delete marker that is all its key has, are deleted for good. What changed meanwhile, has
-    fewer newer versions than it had, or is locked stays. At most EXPIRED_MAX. Receipt.count: how many went.
+    """Expires up to EXPIRED_MAX versions. Receipt.count is the number expired.
+
+    A current version is deleted as by a client, so with versioning it gets a delete marker. Noncurrent versions and
+    lone delete markers are deleted permanently. A version stays if it has changed, is locked, or has fewer newer
+    versions than before.
     """
 
     bucket: str
@@ -537,8 +562,9 @@ class ExpireVersions:
 
 @frozen
 class SetCursor:
-    """Note where a walk over the bucket's rows of this shard stands, for whoever goes on with it; empty: forget it.
-    Receipt.existed. Refused: Busy meta.bucket_sealed.
+    """Saves the position of a scan of the bucket, so that any node can resume it. An empty value deletes it.
+
+    Receipt.existed says whether there was a cursor. Fails with Busy meta.bucket_sealed.
     """
 
     bucket: str
@@ -551,9 +577,11 @@ AgingCommand = ExpireVersions | SetCursor
 
 @frozen
 class AgedVersion:
-    """`noncurrent`: when another version took its place; 0: it is the latest. `newer`: versions of the key that are
-    newer, `newer_objects` those of them that are neither the latest nor delete markers; of both some may be left out
-    past a thousand. `alone`: it is a delete marker, and all its key has.
+    """A version with the facts that lifecycle rules need.
+
+    `noncurrent` is when it was superseded, or 0 for the latest. `newer` counts the key's newer versions, and
+    `newer_objects` those that are neither the latest nor delete markers. Both may undercount above 1,000. `alone` marks
+    a delete marker that is the key's only version.
     """
 
     object: ObjectRow
@@ -565,7 +593,7 @@ class AgedVersion:
 
 @frozen
 class AgedAnswer:
-    """In order. `more`: go on behind (next_key, next_stamp)."""
+    """A sorted page of versions. With `more`, the scan continues after (next_key, next_stamp)."""
 
     versions: tuple[AgedVersion, ...]
     scanned: int
@@ -576,9 +604,10 @@ class AgedAnswer:
 
 @frozen
 class AgedVersions(ShardQuery[AgedAnswer]):
-    """Versions that are what they are since before `before`: the latest since they were written, others since another
-    one took their place. `kept` False: objects that have no other versions; True: the others, and delete markers. An
-    answer comes after so many rows were looked at, whether or not there was any such version among them.
+    """Asks for current versions written before `before`, and noncurrent versions superseded before it.
+
+    Without `kept` it scans objects that have no other versions. With `kept` it scans the rest, and delete markers. Each
+    query examines a bounded number of rows, so a page may be empty.
     """
 
     bucket: str
@@ -587,15 +616,15 @@ class AgedVersions(ShardQuery[AgedAnswer]):
     kept: bool = False
     after_key: str = ""
     after_stamp: Stamp = NOW
-    """With `kept`: the version of `after_key` behind which to go on; 0: all of that key is done."""
+    """With `kept`, the scan resumes after this version of `after_key`. A value of 0 skips the whole key."""
     limit: int = 500
     traces: tuple[bytes, ...] = ()
-    """If there are any, the answer may leave out versions whose headers hold none of them."""
+    """An optional filter: the result may omit versions whose headers contain none of these byte strings."""
 
 
 @frozen
 class CursorAnswer:
-    """Empty: there is none."""
+    """The saved cursor, which is empty if there is none."""
 
     value: bytes
 
@@ -606,30 +635,30 @@ class GetCursor(ShardQuery[CursorAnswer]):
     name: str
 
 
-# Commands and questions about the storage classes that blocks are stored for.
+# Commands and queries for the storage classes that blocks are stored for.
 
 MOVED_MAX = 64
-"""Versions that one command takes: it carries their headers."""
+"""The most versions in one MoveVersions command. It is small because the command carries their headers."""
 
 
 @frozen
 class Moved:
-    """A version that gets another class, if it still is what it was when that was decided."""
+    """A version to move to another storage class, provided that it has not changed since it was selected."""
 
     key: str
     version: int
-    """Its name: a stamp, or NULL_VERSION, also in a bucket that never kept versions."""
+    """The version ID: a stamp, or NULL_VERSION, which unversioned buckets use too."""
     seen: LogIndex
-    """ObjectRow.changed."""
+    """The value of ObjectRow.changed that the proposer read."""
     headers: bytes
-    """What is said of it from now on: the class among the rest."""
+    """The new headers, which include the storage class."""
 
 
 @frozen
 class MoveVersions:
-    """These versions are of another storage class from now on, and their blocks are due to be stored as it means; those
-    that other objects share stay as they are. What changed meanwhile is left alone. At most MOVED_MAX. Receipt.count:
-    how many moved.
+    """Changes the storage class of up to MOVED_MAX versions, and marks their blocks for transition.
+
+    It skips versions that have changed, and blocks that other objects share. Receipt.count is the number moved.
     """
 
     bucket: str
@@ -640,8 +669,9 @@ class MoveVersions:
 
 @frozen
 class SettleBlocks:
-    """These blocks are stored as this class wants it. Receipt.count: how many were due; those that got another class
-    meanwhile stay it.
+    """Marks the blocks' transitions to this class as done. Receipt.count is the number that were pending.
+
+    Blocks whose class has changed again stay pending.
     """
 
     blocks: tuple[BlockId, ...]
@@ -653,7 +683,7 @@ ClassCommand = MoveVersions | SettleBlocks
 
 @frozen
 class DueBlocksAnswer:
-    """By id. `more`: pass the last id as `after`."""
+    """A page of blocks in ID order. With `more`, pass the last ID as `after`."""
 
     blocks: tuple[OwnedBlock, ...]
     more: bool
@@ -661,7 +691,7 @@ class DueBlocksAnswer:
 
 @frozen
 class DueBlocks(ShardQuery[DueBlocksAnswer]):
-    """Blocks whose objects changed their class since they were stored."""
+    """Asks for the blocks that await a transition to their storage class."""
 
     after: BlockId = FROM_THE_START
     limit: int = 256
@@ -672,9 +702,11 @@ class DueBlocks(ShardQuery[DueBlocksAnswer]):
 
 @frozen
 class RestoreVersion:
-    """Keep the version's blocks for `storage_class` from now on: for the standard one until the time given, when
-    DueRestores names the version, or for its own again, with a time of 0. What changed meanwhile is left alone; `seen`
-    0: the version has no such copy any more, and is only named no longer. Receipt.count: 1 where it was done.
+    """Starts or ends the temporary restore of an archived version, by moving its blocks to `storage_class`.
+
+    To start, pass the standard class and an expiry time, after which DueRestores lists the version. To end, pass the
+    version's own class and a time of 0. A changed version is skipped. If `version.seen` is 0, only the restore's row is
+    removed. Receipt.count is 1 if the version moved.
     """
 
     bucket: str
@@ -688,7 +720,7 @@ class RestoreVersion:
 
 @frozen
 class Restored:
-    """A version that has a copy here until then, or below 0 a deferred move. `version` is its name."""
+    """A version whose local copy expires at `until_unix_ms`. A negative time marks a deferred move instead."""
 
     bucket: str
     key: str
@@ -714,7 +746,7 @@ class DueRestores(ShardQuery[RestoresAnswer]):
 
 @frozen
 class SchemeUse:
-    """Rows of the shard: `blocks` that objects have, and those `given_up` that are yet to be deleted."""
+    """Counts the shard's live `blocks` of a scheme, and those that await garbage collection (`given_up`)."""
 
     blocks: int
     given_up: int
@@ -722,7 +754,7 @@ class SchemeUse:
 
 @frozen
 class GetSchemeUse(ShardQuery[SchemeUse]):
-    """How many blocks are stored under the scheme."""
+    """Asks how many blocks use this redundancy scheme."""
 
     scheme: str
 

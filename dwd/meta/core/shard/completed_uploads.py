@@ -1,6 +1,6 @@
-"""Uploads that were completed, remembered so that a client whose answer was lost can ask again: from version 5 on.
+"""Remembers completed uploads, so that a client can retry after a lost response. Needs shard version 5.
 
-They are forgotten by the command that gives up abandoned uploads, after the same time.
+ExpireAbandoned deletes these rows after the same time as abandoned uploads.
 """
 
 from __future__ import annotations
@@ -28,14 +28,14 @@ CREATE TABLE completed_uploads (
 
 
 def upgrade(tx: Tx) -> None:
-    """Make the table of a shard; control has none."""
+    """Creates the table, in shards only."""
     if has_table(tx, "objects"):
         tx.run(_TABLE)
         tx.run("CREATE INDEX completed_uploads_stamp ON completed_uploads (stamp)")
 
 
 def remember(shard: Shard, row: CompletedRow) -> None:
-    """What the upload became."""
+    """Records the result of a completed upload."""
     if versions.are_kept(shard.tx):
         shard.tx.run(
             "INSERT INTO completed_uploads VALUES (?, ?, ?, ?, ?, ?, ?, ?)",
@@ -44,7 +44,7 @@ def remember(shard: Shard, row: CompletedRow) -> None:
 
 
 def find(reader: Reader, query: FindCompleted) -> CompletedAnswer:
-    """None: it never was, or it was forgotten."""
+    """Looks up a completed upload. The result holds None if it was never completed, or has expired."""
     if not versions.are_kept(reader):
         return CompletedAnswer(completed=None)
     row = reader.row(
@@ -69,15 +69,15 @@ def find(reader: Reader, query: FindCompleted) -> CompletedAnswer:
 
 
 def answer_again(shard: Shard, query: FindCompleted, etag: str, at: At) -> Receipt | None:
-    """The answer to a completion that is sent once more; None where it was none, or another one."""
-    found = find(shard.tx, query).completed
-    if found is None or found.etag != etag:
+    """Returns the receipt for a retried completion, or None unless the upload was completed with this ETag."""
+    completed = find(shard.tx, query).completed
+    if completed is None or completed.etag != etag:
         return None
-    return Receipt(index=at.index, stamp=at.stamp, existed=True, size=found.size, count=found.version)
+    return Receipt(index=at.index, stamp=at.stamp, existed=True, size=completed.size, count=completed.version)
 
 
 def forget(shard: Shard, before: Stamp, limit: int) -> int:
-    """Those stamped before `before`, oldest first. Returns how many went."""
+    """Deletes up to `limit` rows older than `before`, oldest first, and returns their number."""
     if limit <= 0 or not versions.are_kept(shard.tx):
         return 0
     shard.tx.run(

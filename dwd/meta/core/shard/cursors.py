@@ -1,4 +1,4 @@
-"""Where walks over the shard stand: from version 8 on.
+"""Stores the positions of background scans, from shard version 8 on.
 
     cursors   bucket, name | value
 
@@ -16,17 +16,17 @@ from dwd.meta.core.shard.state import Shard
 from dwd.meta.core.tx import At, Reader, Tx, has_table, has_version
 
 VERSION = 8
-"""The version of a shard from which on it has cursors, and what needs them."""
+"""The first shard version that has cursors, and the features that need them."""
 NAME_CHARACTERS_MAX = 64
 VALUE_BYTES_MAX = 8 * 1024
 CURSORS_MAX = 200_000
-"""Two for each bucket that there may be."""
+"""Allows two cursors for every possible bucket."""
 NO_BUCKET = ""
-"""Cursors on the feed of a whole shard have this bucket. Their value is a place (`encode_place`)."""
+"""The bucket name for cursors on the whole shard's change feed. `encode_place` makes their values."""
 
 
 def upgrade(tx: Tx) -> None:
-    """Make the table of a shard; control has none."""
+    """Creates the table, in shards only."""
     if has_table(tx, "objects"):
         tx.run(
             "CREATE TABLE cursors (bucket TEXT NOT NULL, name TEXT NOT NULL, value BLOB NOT NULL,"
@@ -46,8 +46,8 @@ def set_cursor(shard: Shard, command: SetCursor, at: At) -> Receipt:
     key = (command.bucket, command.name)
     old = shard.tx.row("SELECT 1 FROM cursors WHERE bucket = ? AND name = ?", key)
     if old is None and command.value:
-        held = shard.tx.row("SELECT count(*) FROM cursors") or (0,)
-        if held[0] >= CURSORS_MAX:
+        count = shard.tx.row("SELECT count(*) FROM cursors") or (0,)
+        if count[0] >= CURSORS_MAX:
             raise Busy("meta.cursors", f"a shard keeps {CURSORS_MAX} cursors")
     if command.value:
         shard.tx.run("INSERT OR REPLACE INTO cursors VALUES (?, ?, ?)", (*key, command.value))
@@ -64,18 +64,18 @@ def cursor(reader: Reader, query: GetCursor) -> CursorAnswer:
 
 
 def forget(shard: Shard, bucket: str) -> None:
-    """The bucket is being deleted; should it stay after all, walks start over."""
+    """Deletes the cursors of a bucket that is being deleted. If the bucket survives, its scans start over."""
     if are_kept(shard.tx):
         shard.tx.run("DELETE FROM cursors WHERE bucket = ?", (bucket,))
 
 
 def encode_place(index: int, stamp: int) -> bytes:
-    """Returns the cursor of one who has followed the change feed up to an index, and all writes up to a stamp."""
+    """Encodes a change feed position: the log index reached, and the stamp up to which all writes were seen."""
     return f"{index} {stamp}".encode()
 
 
 def decode_place(value: bytes) -> tuple[LogIndex, Stamp] | None:
-    """Returns None for what `encode_place` has not made."""
+    """Decodes a change feed position, or returns None if it is malformed."""
     match [parse_number(word) for word in value.decode(errors="replace").split()]:
         case [int(index), int(stamp)]:
             return LogIndex(index), Stamp(stamp)

@@ -15,14 +15,14 @@ _OLDEST = "SELECT min((SELECT min(stamp) FROM history WHERE hold = holds.hold)) 
 
 
 def defer(tx: Tx, bucket: str, key: bytes, version: int, at: At) -> None:
-    """Notes a move that may have left shared blocks behind, unless no deleted version has blocks any more."""
+    """Schedules a repeat of a move that may have skipped shared blocks, if any deleted version still has blocks."""
     held = "SELECT 1 FROM history INDEXED BY history_inline WHERE bucket IS NULL AND inline_id IS NULL LIMIT 1"
     if has_version(tx, VERSION) and (tx.row(held) or _is_releasing(tx)):
         tx.run("INSERT OR REPLACE INTO restores VALUES (?, ?, ?, ?)", (bucket, key, version, -at.stamp))
 
 
 def due_above(reader: Reader) -> int:
-    """Returns the `until` up to which rows still have to wait."""
+    """Returns a threshold for `restores.until`. Rows at or below it are not due yet."""
     if not has_version(reader, VERSION):
         return -INTEGER_MAX
     return 0 if _is_releasing(reader) else -int((reader.row(_OLDEST) or (0,))[0] or INTEGER_MAX)

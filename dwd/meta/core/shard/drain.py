@@ -1,4 +1,4 @@
-"""Taking apart, command by command, what was deleted but is too large for one: lists, manifests, parts of uploads.
+"""Incrementally frees deleted block lists, manifests and upload parts that are too large for one command.
 
 Invariant: one Drain command touches at most its limit of rows plus one list row (1,000 blocks).
 """
@@ -20,7 +20,7 @@ from dwd.meta.core.tx import At, Value
 
 DRAIN_LIMIT_MAX = BLOCKS_PER_ROW_MAX
 PART = struct.Struct(">HQQ")
-"""number, list, size: an item of `manifests.parts`."""
+"""One entry of `manifests.parts`: the part number, list ID and size."""
 
 
 class DrainKind(IntEnum):
@@ -33,7 +33,7 @@ class DrainKind(IntEnum):
     UPLOAD = 3
     """The part rows of an aborted upload, and their lists."""
     CLASS = 4
-    """The blocks of a manifest get the storage class of their object; nothing goes."""
+    """The blocks of a manifest get the storage class of their object; nothing is deleted."""
     CLAIM = 5
     """A manifest or an upload went to the sibling of a split: its blocks are claimed, and then it is given up."""
 
@@ -43,7 +43,7 @@ def queue(shard: Shard, kind: DrainKind, target: Value) -> None:
 
 
 def release_manifest(shard: Shard, manifest: int) -> None:
-    """Drop one object's reference."""
+    """Drops one reference to a manifest, and queues it for deletion if that was the last."""
     row = shard.tx.row("SELECT refs FROM manifests WHERE manifest = ?", (manifest,))
     if row is None:
         raise InvariantViolation("an object references a missing manifest", manifest=manifest)
@@ -60,7 +60,7 @@ def drain(shard: Shard, command: Drain, at: At) -> Receipt:
         row = shard.tx.row("SELECT id, kind, target, progress FROM drains ORDER BY id LIMIT 1")
         if row is None:
             return Receipt(index=at.index, stamp=at.stamp, count=done)
-        drained, left = _step(shard, row[0], DrainKind(row[1]), row[2], row[3], command.limit - done, at)
+        drained, left = _drain_item(shard, row[0], DrainKind(row[1]), row[2], row[3], command.limit - done, at)
         done += max(drained, 1)
         if not left:
             shard.tx.run("DELETE FROM drains WHERE id = ?", (row[0],))
@@ -68,10 +68,10 @@ def drain(shard: Shard, command: Drain, at: At) -> Receipt:
     return Receipt(index=at.index, stamp=at.stamp, count=done, more=more)
 
 
-def _step(
+def _drain_item(
     shard: Shard, job: int, kind: DrainKind, target: int | str, progress: int, budget: int, at: At
 ) -> tuple[int, bool]:
-    """Rows done, and whether some of this item are left."""
+    """Processes part of one queued item. Returns the number of rows handled, and whether more remain."""
     match kind:
         case DrainKind.LIST:
             return _drain_list(shard, int(target), at)
@@ -100,8 +100,8 @@ def _drain_list(shard: Shard, target: int, at: At) -> tuple[int, bool]:
 
 
 def _drain_manifest(shard: Shard, job: int, manifest: int, progress: int, at: At) -> tuple[int, bool]:
-    """One row of the part at `progress`; the parts before it are gone."""
-    target = _list_of(shard, manifest, progress)
+    """Frees one list row of the part with index `progress`. Earlier parts are already freed."""
+    target = _find_part_list(shard, manifest, progress)
     if target is None:
         shard.tx.run("DELETE FROM manifests WHERE manifest = ?", (manifest,))
         return 1, False
@@ -112,54 +112,57 @@ def _drain_manifest(shard: Shard, job: int, manifest: int, progress: int, at: At
 
 
 def _reclass_manifest(shard: Shard, job: int, target: str, progress: int) -> tuple[int, bool]:
-    """One row of the part at `progress` >> 32, from the block at the rest of it on."""
+    """Changes the storage class of one list row's blocks. `progress` is `part << 32 | block position`."""
     storage_class, _, manifest = target.partition(" ")
     part, position = divmod(progress, 1 << 32)
-    held = _list_of(shard, int(manifest), part)
-    if held is None:
+    list_id = _find_part_list(shard, int(manifest), part)
+    if list_id is None:
         return 1, False
-    found, following = _extents_at(shard, held, position), []
-    if found and found[-1].length:  # the rest of that block may begin the next part
-        following = _extents_at(shard, _list_of(shard, int(manifest), part + 1), 0)[:1]
-    references.reclass(shard, [extent.block for extent in found + following], storage_class)
-    reached = progress + len(found) if found else (part + 1) << 32
+    row_extents, following = _read_extents(shard, list_id, position), []
+    if row_extents and row_extents[-1].length:  # the rest of that block may begin the next part
+        following = _read_extents(shard, _find_part_list(shard, int(manifest), part + 1), 0)[:1]
+    references.reclass(shard, [extent.block for extent in row_extents + following], storage_class)
+    reached = progress + len(row_extents) if row_extents else (part + 1) << 32
     shard.tx.run("UPDATE drains SET progress = ? WHERE id = ?", (reached, job))
-    return len(found), True
+    return len(row_extents), True
 
 
 def _claim_row(shard: Shard, job: int, manifest: int, progress: int) -> tuple[int, bool]:
-    """One row of a manifest; `progress` is as in `_reclass_manifest`."""
+    """Claims one list row's blocks for the sibling shard. `progress` is as in `_reclass_manifest`."""
     part, position = divmod(progress, 1 << 32)
-    held = _list_of(shard, manifest, part)
-    if held is None:
+    list_id = _find_part_list(shard, manifest, part)
+    if list_id is None:
         release_manifest(shard, manifest)
         return 1, False
-    found = _extents_at(shard, held, position)
-    for extent in found:
+    row_extents = _read_extents(shard, list_id, position)
+    for extent in row_extents:
         references.claim(shard, extent.block)
-    reached = progress + len(found) if found else (part + 1) << 32
+    reached = progress + len(row_extents) if row_extents else (part + 1) << 32
     shard.tx.run("UPDATE drains SET progress = ? WHERE id = ?", (reached, job))
-    return len(found), True
+    return len(row_extents), True
 
 
 def _claim_part(shard: Shard, upload: str) -> tuple[int, bool]:
-    """One part of an upload. Only a list of one row names blocks of other keys (`lists.hold_shared`)."""
+    """Claims one upload part's blocks for the sibling shard, and deletes the part.
+
+    The first row suffices, because only single-row lists reference blocks of other keys (`lists.hold_shared`).
+    """
     row = shard.tx.row("SELECT list FROM parts WHERE upload = ? ORDER BY number LIMIT 1", (upload,))
-    found = [] if row is None else _extents_at(shard, row[0], 0)
-    for extent in found:
+    row_extents = [] if row is None else _read_extents(shard, row[0], 0)
+    for extent in row_extents:
         references.claim(shard, extent.block)
-    return len(found), _drain_parts(shard, upload, 1, with_lists=True)[1]
+    return len(row_extents), _drain_parts(shard, upload, 1, with_lists=True)[1]
 
 
-def _list_of(shard: Shard, manifest: int, part: int) -> int | None:
-    """Returns the list of a part, counted from 0, or None behind the last."""
+def _find_part_list(shard: Shard, manifest: int, part: int) -> int | None:
+    """Returns the list of a part, counted from 0, or None past the last part."""
     row = shard.tx.row(
         "SELECT substr(parts, ?, ?) FROM manifests WHERE manifest = ?", (part * PART.size + 1, PART.size, manifest)
     )
     return int(PART.unpack(row[0])[1]) if row is not None and row[0] else None
 
 
-def _extents_at(shard: Shard, target: int | None, position: int) -> list[extents.Extent]:
+def _read_extents(shard: Shard, target: int | None, position: int) -> list[extents.Extent]:
     row = shard.tx.row("SELECT blocks FROM list_rows WHERE list = ? AND position = ?", (target, position))
     return [] if row is None else extents.decode(row[0])
 
@@ -176,12 +179,12 @@ def _drain_parts(shard: Shard, upload: str, budget: int, *, with_lists: bool) ->
 
 
 def iter_parts(encoded: bytes) -> Iterator[tuple[int, int, int]]:
-    """(number, list, size) of each part of a manifest."""
+    """Yields the number, list ID and size of each part of a manifest."""
     return PART.iter_unpack(encoded)
 
 
 def give_up_list(shard: Shard, target: int) -> None:
-    """No lease any more, and nobody to hold it."""
+    """Ends a staged list's lease, and queues the list for deletion."""
     shard.tx.run("UPDATE lists SET held = 1 WHERE list = ?", (target,))
     queue(shard, DrainKind.LIST, target)
 

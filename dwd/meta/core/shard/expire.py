@@ -1,7 +1,7 @@
-"""Deletes what is old: versions that lifecycle rules expire, abandoned lists and uploads, completions and deletions.
+"""Deletes expired versions, abandoned lists and uploads, and old completion records and tombstones.
 
-Hazard: between the look and the command anybody may write, delete or lock. A version that was noncurrent may be the
-latest again, because the one before it was deleted: so the versions in front of it are counted here once more.
+Hazard: clients may write, delete or lock between the scan and the command. A noncurrent version becomes the latest
+again if the newer one is deleted, so newer versions are counted again here.
 """
 
 from __future__ import annotations
@@ -22,45 +22,49 @@ _NEWER = "SELECT 1 FROM versions WHERE bucket = ? AND key = ? AND stamp > ? LIMI
 def expire_versions(shard: Shard, command: ExpireVersions, at: At) -> Receipt:
     if len(command.versions) > EXPIRED_MAX:
         raise InvalidArgument("meta.limit", f"at most {EXPIRED_MAX} versions expire at a time")
-    for one in command.versions:
-        shard.admit(command.bucket, one.key.encode(), command.bucket_epoch)
-    gone = sum(_expire(shard, command, one, at) for one in command.versions)
-    return Receipt(index=at.index, stamp=at.stamp, count=gone)
+    for candidate in command.versions:
+        shard.admit(command.bucket, candidate.key.encode(), command.bucket_epoch)
+    count = sum(_expire(shard, command, candidate, at) for candidate in command.versions)
+    return Receipt(index=at.index, stamp=at.stamp, count=count)
 
 
-def _expire(shard: Shard, command: ExpireVersions, one: Expired, at: At) -> bool:
-    """False: it stays."""
-    bucket, key = command.bucket, one.key.encode()
-    found = versions.find(shard.tx, bucket, key, one.version)
-    if found is None or found.content.changed != one.seen or not _has_newer(shard, bucket, key, found, one.newer):
+def _expire(shard: Shard, command: ExpireVersions, candidate: Expired, at: At) -> bool:
+    """Expires one version if it still qualifies, and returns whether it did."""
+    bucket, key = command.bucket, candidate.key.encode()
+    version = versions.find(shard.tx, bucket, key, candidate.version)
+    if (
+        version is None
+        or version.content.changed != candidate.seen
+        or not _has_newer(shard, bucket, key, version, candidate.newer)
+    ):
         return False
-    if one.newer:
-        return _delete(shard, bucket, key, found, at)
-    if found.stored and _has_newer(shard, bucket, key, found, 1):
+    if candidate.newer:
+        return _delete(shard, bucket, key, version, at)
+    if version.stored and _has_newer(shard, bucket, key, version, 1):
         return False  # another version has taken its place: it is to age as what it is now
-    if found.marker:
-        return not versions.has_older(shard.tx, bucket, key, found) and _delete(shard, bucket, key, found, at)
+    if version.marker:
+        return not versions.has_older(shard.tx, bucket, key, version) and _delete(shard, bucket, key, version, at)
     if command.versioning is Versioning.OFF:
-        objects.remove(shard, bucket, key, found.content, at, expired=True)
+        objects.remove(shard, bucket, key, version.content, at, expired=True)
     else:
-        versions.write_marker(shard, bucket, key, found.content, at, versioning=command.versioning)
+        versions.write_marker(shard, bucket, key, version.content, at, versioning=command.versioning)
     return True
 
 
-def _delete(shard: Shard, bucket: str, key: bytes, found: versions.Version, at: At) -> bool:
-    if found.lock.protects(stamp_ms(at.stamp)):
+def _delete(shard: Shard, bucket: str, key: bytes, version: versions.Version, at: At) -> bool:
+    if version.lock.protects(stamp_ms(at.stamp)):
         return False
-    versions.delete(shard, bucket, key, found, at)
+    versions.delete(shard, bucket, key, version, at)
     return True
 
 
-def _has_newer(shard: Shard, bucket: str, key: bytes, found: versions.Version, count: int) -> bool:
-    """Whether so many versions of the key, or more, are newer."""
-    return count <= 0 or shard.tx.row(_NEWER, (bucket, key, found.stamp, count - 1)) is not None
+def _has_newer(shard: Shard, bucket: str, key: bytes, version: versions.Version, count: int) -> bool:
+    """Returns whether the key has at least `count` newer versions."""
+    return count <= 0 or shard.tx.row(_NEWER, (bucket, key, version.stamp, count - 1)) is not None
 
 
 def expire_abandoned(shard: Shard, command: ExpireAbandoned, at: At) -> Receipt:
-    """Give up lists and uploads that nobody touched for long, and forget what completed uploads came to."""
+    """Discards long-idle staged lists and uploads, and old records of completed uploads."""
     if not 0 < command.limit <= DRAIN_LIMIT_MAX:
         raise InvalidArgument("meta.limit", f"a limit of 1 to {DRAIN_LIMIT_MAX} rows")
     if shard.trims():  # an upload of the sibling must not let go of its blocks before they are claimed
@@ -87,7 +91,7 @@ def expire_abandoned(shard: Shard, command: ExpireAbandoned, at: At) -> Receipt:
 
 
 def trim_tombstones(shard: Shard, command: TrimTombstones, at: At) -> Receipt:
-    """Forget deletions, the oldest first: what is forgotten is a prefix of the feed."""
+    """Deletes old tombstones in log order, so that only a prefix of the change feed is lost."""
     if not 0 < command.limit <= DRAIN_LIMIT_MAX:
         raise InvalidArgument("meta.limit", f"a limit of 1 to {DRAIN_LIMIT_MAX} rows")
     rows = list(
@@ -96,9 +100,9 @@ def trim_tombstones(shard: Shard, command: TrimTombstones, at: At) -> Receipt:
             (command.limit,),
         )
     )
-    gone = [row for row in rows if row[3] < command.before]
-    for bucket, key, _, _ in gone:
+    expired = [row for row in rows if row[3] < command.before]
+    for bucket, key, _, _ in expired:
         shard.tx.run("DELETE FROM tombstones WHERE bucket = ? AND key = ?", (bucket, key))
-    if gone:
-        shard.tx.run("UPDATE counters SET value = ? WHERE name = 'feed_start'", (gone[-1][2],))
-    return Receipt(index=at.index, stamp=at.stamp, count=len(gone), more=len(gone) == command.limit)
+    if expired:
+        shard.tx.run("UPDATE counters SET value = ? WHERE name = 'feed_start'", (expired[-1][2],))
+    return Receipt(index=at.index, stamp=at.stamp, count=len(expired), more=len(expired) == command.limit)

@@ -22,13 +22,13 @@ from dwd.base.errors import Corrupt, VersionRefused
 from dwd.base.ids import BLOCK_ID_BYTES, BlockId
 
 VERSION = 12
-"""The version of a shard from which on an extent may be less than its block."""
+"""The first shard version in which an extent may cover only part of a block."""
 FORMAT = 2
 _EXTENT = struct.Struct(f">{BLOCK_ID_BYTES}sII")
 
 
 class Extent(NamedTuple):
-    """Names `length` plain bytes of a block from `offset` on. The length 0 stands for the whole block."""
+    """A range of a block's plaintext. A `length` of 0 means the whole block."""
 
     block: BlockId
     offset: int = 0
@@ -43,7 +43,7 @@ def encode(extents: Sequence[Extent]) -> bytes:
 
 
 def encode_whole(blocks: Iterable[StoredBlock]) -> bytes:
-    """Returns the content that consists of these blocks."""
+    """Encodes a list of whole blocks."""
     return b"".join([stored.block for stored in blocks])
 
 
@@ -51,7 +51,7 @@ def decode(encoded: bytes) -> list[Extent]:
     """Reads either form. Raises Corrupt, and VersionRefused for a form of a later release."""
     size = len(encoded)
     if size % BLOCK_ID_BYTES == 0:
-        return [Extent(BlockId(encoded[at : at + BLOCK_ID_BYTES])) for at in range(0, size, BLOCK_ID_BYTES)]
+        return [Extent(BlockId(encoded[start : start + BLOCK_ID_BYTES])) for start in range(0, size, BLOCK_ID_BYTES)]
     if size % 2 and encoded[0] > FORMAT:
         raise VersionRefused("meta.extents_form", f"extents have the form {encoded[0]}", hint="run a newer daemon")
     if encoded[0] != FORMAT or size % _EXTENT.size != 1:

@@ -1,8 +1,8 @@
-"""The shard's memory of leases: HoldFence, SweepFences, and the check of every command that a job's step sends.
+"""Checks and stores the fencing tokens of jobs, so that a shard rejects commands from stale runners.
 
-A shard does not know jobs. It keeps the highest epoch that it saw of each, and for those that are over the epoch OVER,
-until `job_floor`, below which every job is over, has passed them: so no runner, however late it wakes, finds its
-fence forgotten. At most FENCES_MAX rows: past it the sweep must come first.
+A shard stores the highest lease epoch that it has seen of each job. A finished job gets the epoch OVER. Its row is
+deleted only once it is below `job_floor`, under which all jobs have finished. So even a very late runner is rejected.
+At FENCES_MAX rows, new jobs must wait for SweepFences.
 """
 
 from __future__ import annotations
@@ -60,8 +60,8 @@ def sweep_fences(shard: Shard, command: SweepFences, at: At) -> Receipt:
 
 
 def floor(shard: Shard) -> int:
-    found: int = (shard.tx.row("SELECT value FROM counters WHERE name = ?", (FLOOR,)) or (0,))[0]
-    return found
+    job_floor: int = (shard.tx.row("SELECT value FROM counters WHERE name = ?", (FLOOR,)) or (0,))[0]
+    return job_floor
 
 
 def fences(reader: Reader) -> FencesAnswer:

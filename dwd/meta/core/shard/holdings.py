@@ -1,4 +1,4 @@
-"""How the blocks of each bucket are stored, counted by the shard: from version 3 on.
+"""Counts each bucket's blocks by profile and health, from shard version 3 on.
 
     bucket_blocks   bucket, profile, missing, lent | blocks
 
@@ -25,7 +25,7 @@ _OF = "bucket = ?1 AND profile = ?2 AND missing = ?3 AND lent = ?4"
 
 @frozen(kw_only=False)
 class HoldingKey:
-    """What is counted together."""
+    """The attributes by which blocks are grouped for counting."""
 
     bucket: str
     profile: str
@@ -38,7 +38,7 @@ def key_of(stored: StoredBlock, bucket: str) -> HoldingKey:
 
 
 def upgrade(tx: Tx) -> None:
-    """Make the table of a shard, from its blocks; control has none."""
+    """Creates the table and fills it from the existing blocks, in shards only."""
     if not has_table(tx, "blocks"):
         return
     tx.run(_TABLE)
@@ -49,7 +49,7 @@ def upgrade(tx: Tx) -> None:
 
 
 def is_counted(reader: Reader) -> bool:
-    """Whether the group's active version counts them."""
+    """Returns whether the shard's active version has these counts."""
     return has_table(reader, "bucket_blocks")
 
 
@@ -79,8 +79,8 @@ def holdings(reader: Reader, query: GetHoldings) -> HoldingsAnswer:
             "SELECT profile, missing, lent, blocks FROM bucket_blocks WHERE bucket = ? ORDER BY profile, missing, lent",
             (query.bucket,),
         )
-    found = tuple(Holding(profile=p, missing=m, lent=bool(lent), blocks=count) for p, m, lent, count in rows)
-    return HoldingsAnswer(counted=True, holdings=found)
+    totals = tuple(Holding(profile=p, missing=m, lent=bool(lent), blocks=count) for p, m, lent, count in rows)
+    return HoldingsAnswer(counted=True, holdings=totals)
 
 
 def _list_by_bucket(reader: Reader, after: str, limit: int) -> HoldingsAnswer:

@@ -1,4 +1,4 @@
-"""Places a version from another server at the time that it has there, instead of making it the latest.
+"""Imports a version from another server with its original timestamp, instead of making it the latest.
 
 Invariant: an import replaces only the null version, only the one that its proposer saw, and never a locked one.
 """
@@ -20,7 +20,7 @@ Importing = PutObject | CompleteUpload | DeleteObject
 
 
 def check(shard: Shard, command: Importing, at: At) -> None:
-    """Raises what `Imported` lists, before the first write."""
+    """Validates an import before the first write. Raises the errors that `Imported` lists."""
     if (imported := command.imported) is None:
         return
     bucket, key = command.bucket, command.key.encode()
@@ -46,7 +46,7 @@ def check(shard: Shard, command: Importing, at: At) -> None:
 
 
 def place(shard: Shard, command: Importing, imported: Imported, new: objects.NewObject, at: At) -> int:
-    """Returns the name of the version. `check` has passed."""
+    """Inserts the imported version, and returns its version ID. Call `check` first."""
     bucket, slot = command.bucket, Slot(key=command.key, name=NULL_VERSION if imported.is_null else imported.stamp)
     marker, lock = (True, UNLOCKED) if isinstance(command, DeleteObject) else (False, command.lock)
     content = Content(size=new.size, etag=new.etag, modified=imported.stamp, marker=marker, lock=lock)

@@ -1,4 +1,4 @@
-"""Block lists: filled while a large object or part arrives, leased until something holds them."""
+"""Stages the block lists of large objects and parts during upload. A list is leased until one of them owns it."""
 
 from __future__ import annotations
 
@@ -19,14 +19,14 @@ from dwd.meta.core.tx import At
 
 @frozen
 class Staged:
-    """A leased list as it stands; `new` when its row is yet to be written."""
+    """The state of a leased list. `new` means that its row has not been written yet."""
 
     list: int
     bucket: str
     key: bytes
     blocks: int
     length: int
-    """Bytes of the object."""
+    """The total plaintext bytes of the staged blocks."""
     new: bool = False
 
 
@@ -36,7 +36,7 @@ def check_id(target: int) -> None:
 
 
 def find_leased(shard: Shard, target: int, bucket: str, key: bytes) -> Staged:
-    """Raises NotFound meta.no_such_list: expired, taken, or somebody else's."""
+    """Returns a leased list. Raises NotFound if it has expired, is already owned, or belongs to another key."""
     row = shard.tx.row("SELECT bucket, key, held, blocks, length FROM lists WHERE list = ?", (target,))
     if row is None or row[2] != 0 or (row[0], row[1]) != (bucket, key):
         raise NotFound(
@@ -47,7 +47,7 @@ def find_leased(shard: Shard, target: int, bucket: str, key: bytes) -> Staged:
 
 
 def find_or_new(shard: Shard, target: int, bucket: str, key: bytes) -> Staged:
-    """A leased list, or one to be begun. Raises NotFound as `find_leased` if the id is taken otherwise."""
+    """Returns the leased list, or a new empty one if the ID is unused. Raises NotFound like `find_leased`."""
     check_id(target)
     if shard.tx.row("SELECT 1 FROM lists WHERE list = ?", (target,)) is None:
         return Staged(list=target, bucket=bucket, key=key, blocks=0, length=0, new=True)
@@ -64,7 +64,7 @@ def append(
     salt: bytes = b"",
     storage_class: str = "",
 ) -> None:
-    """Add blocks that passed `check_new`, and end the lease when `hold`."""
+    """Appends blocks that passed `check_new`. With `hold`, the lease ends and the list becomes permanent."""
     length = staged.length + sum(b.plain_length for b in more)
     shard.tx.run(
         "INSERT OR REPLACE INTO lists VALUES (?, ?, ?, ?, ?, ?, ?, ?)",
@@ -79,7 +79,7 @@ def append(
 
 
 def hold_shared(shard: Shard, new: Staged, shared: Sequence[extents.Extent], length: int, at: At) -> None:
-    """Writes a list of `length` bytes whose blocks others name already."""
+    """Writes a permanent list of `length` bytes that shares existing blocks."""
     shard.tx.run(
         "INSERT INTO lists VALUES (?, ?, ?, 1, ?, ?, ?, x'')",
         (new.list, new.bucket, new.key, at.stamp, len(shared), length),
@@ -90,7 +90,7 @@ def hold_shared(shard: Shard, new: Staged, shared: Sequence[extents.Extent], len
 
 
 def make_manifest(shard: Shard, parts: Iterable[tuple[int, int, int]]) -> int:
-    """A manifest of (number, list, size) in order, with one reference; its id is its first list's."""
+    """Creates a manifest of (number, list, size) parts with one reference. Returns its ID, that of the first list."""
     encoded = b"".join(PART.pack(*part) for part in parts)
     _, manifest, _ = PART.unpack_from(encoded)
     shard.tx.run("INSERT INTO manifests (manifest, refs, parts) VALUES (?, 1, ?)", (manifest, encoded))
@@ -116,7 +116,7 @@ def stage_blocks(shard: Shard, command: StageBlocks, at: At) -> Receipt:
 
 def drop_staged(shard: Shard, command: DropStaged, at: At) -> Receipt:
     row = shard.tx.row("SELECT bucket, key, held FROM lists WHERE list = ?", (command.staged,))
-    mine = row is not None and row == (command.bucket, command.key.encode(), 0)
-    if mine:
+    is_leased = row is not None and row == (command.bucket, command.key.encode(), 0)
+    if is_leased:
         give_up_list(shard, command.staged)
-    return Receipt(index=at.index, stamp=at.stamp, existed=mine)
+    return Receipt(index=at.index, stamp=at.stamp, existed=is_leased)

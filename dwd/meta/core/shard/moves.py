@@ -1,4 +1,4 @@
-"""MoveVersions, SettleBlocks: versions get another storage class at once, and their blocks follow.
+"""Changes the storage class of versions. Their metadata changes at once, and their blocks move later.
 
 Invariant: a block that several objects name keeps its class; when one of them is restored, it gets the standard class
 for good. So no object is stored worse than its own class says, whatever becomes of a copy that shares its blocks.
@@ -26,31 +26,32 @@ def _move_versions(shard: Shard, command: MoveVersions, at: At) -> Receipt:
     if len(command.versions) > MOVED_MAX or not command.storage_class:
         raise InvalidArgument("meta.limit", f"at most {MOVED_MAX} versions move to a class at a time")
     classes.check(shard.tx, command.storage_class)
-    for one in command.versions:
-        shard.admit_copy(command.bucket, one.key.encode(), command.bucket_epoch)
-        check_facts(size=0, etag="", headers=one.headers, checksum="")
-    moved = sum(move(shard, command.bucket, one, command.storage_class, at) for one in command.versions)
+    for target in command.versions:
+        shard.admit_copy(command.bucket, target.key.encode(), command.bucket_epoch)
+        check_facts(size=0, etag="", headers=target.headers, checksum="")
+    moved = sum(move(shard, command.bucket, target, command.storage_class, at) for target in command.versions)
     return Receipt(index=at.index, stamp=at.stamp, count=moved)
 
 
 def move(
     shard: Shard, bucket: str, one: Moved, storage_class: str, at: At, *, shared: bool = False, again: bool = False
 ) -> bool:
-    """Updates a version's description and the storage class of its blocks; with `shared` also those that copies
-    share. A deferred move that is made `again` is not deferred once more. False: it changed meanwhile.
+    """Updates a version's headers and the storage class of its blocks. Returns False if the version has changed.
+
+    With `shared`, it includes blocks that copies share. `again` marks a deferred move, which is not deferred twice.
     """
     key = one.key.encode()
-    found = versions.find(shard.tx, bucket, key, one.version)
-    if found is None or found.marker or found.content.changed != one.seen:
+    version = versions.find(shard.tx, bucket, key, one.version)
+    if version is None or version.marker or version.content.changed != one.seen:
         return False
-    versions.describe(shard, bucket, key, found, one.headers, at)
-    if not _reclass(shard, found.content, storage_class, shared=shared) and not (shared or again):
+    versions.describe(shard, bucket, key, version, one.headers, at)
+    if not _reclass(shard, version.content, storage_class, shared=shared) and not (shared or again):
         deferred_moves.defer(shard.tx, bucket, key, one.version, at)
     return True
 
 
 def _reclass(shard: Shard, content: Present, storage_class: str, *, shared: bool) -> bool:
-    """Returns whether all blocks are known to follow. For a manifest, only later commands find that out."""
+    """Sets the class of the content's blocks, and returns whether all got it. A manifest is only queued, so not yet."""
     if content.blocks is not None:
         return references.reclass(shard, extents.names(content.blocks), storage_class, shared=shared)
     if content.manifest is not None:
@@ -63,5 +64,5 @@ def _reclass(shard: Shard, content: Present, storage_class: str, *, shared: bool
 def _settle_blocks(shard: Shard, command: SettleBlocks, at: At) -> Receipt:
     if len(command.blocks) > BLOCKS_PER_ROW_MAX:
         raise InvalidArgument("meta.limit", f"at most {BLOCKS_PER_ROW_MAX} blocks")
-    settled = sum(classes.settle(shard.tx, one, command.storage_class) for one in command.blocks)
+    settled = sum(classes.settle(shard.tx, block, command.storage_class) for block in command.blocks)
     return Receipt(index=at.index, stamp=at.stamp, count=settled)

@@ -1,4 +1,4 @@
-"""Object rows: found, judged against preconditions, replaced, removed."""
+"""Reads, replaces and deletes object rows, and checks the preconditions of writes."""
 
 from __future__ import annotations
 
@@ -26,12 +26,12 @@ VERSION_COLUMNS = (
     "bucket, key, size, etag, stamp, changed, headers, checksum, part_count, manifest, inline_bytes, inline_id, blocks,"
     " sealing, is_null, marker, lock_mode, lock_until, held"
 )
-"""The same of the table `versions`, and what a version has besides."""
+"""The matching columns of the table `versions`, followed by those that only versions have."""
 
 
 @frozen
 class Present:
-    """An object as the commands see it."""
+    """An existing object's row, as commands use it."""
 
     size: int
     etag: str
@@ -59,7 +59,7 @@ class NewObject:
     blocks: bytes | None = None
     manifest: int | None = None
     inline_id: int = 0
-    """Tells apart the inline bytes of a command that brings several; 0 stands for the log index."""
+    """The ID of the inline data, for commands that write several objects. If 0, the log index is used."""
 
 
 PRESENT = "size, etag, part_count, headers, checksum, inline_id, blocks, manifest, sealing, changed"
@@ -73,7 +73,7 @@ def find(reader: Reader, bucket: str, key: bytes) -> Present | None:
 
 
 def present(row: Row) -> Present:
-    """From PRESENT."""
+    """Decodes a row of the PRESENT columns."""
     return Present(
         size=row[0],
         etag=row[1],
@@ -89,7 +89,7 @@ def present(row: Row) -> Present:
 
 
 def object_row(row: Row, *, version: int = CURRENT, latest: bool = False) -> ObjectRow:
-    """From COLUMNS."""
+    """Decodes a row of COLUMNS."""
     return ObjectRow(
         bucket=row[0],
         key=row[1].decode(),
@@ -109,12 +109,12 @@ def object_row(row: Row, *, version: int = CURRENT, latest: bool = False) -> Obj
 
 
 def listed_bytes(row: Row) -> int:
-    """What may be long of a row in a page, from COLUMNS."""
+    """Returns the size of the key, headers and key envelope in a row of COLUMNS, for limiting a page."""
     return len(row[1]) + len(row[6]) + len(row[13])
 
 
 def version_row(row: Row, *, latest: bool = False) -> ObjectRow:
-    """From VERSION_COLUMNS."""
+    """Decodes a row of VERSION_COLUMNS."""
     return replace(
         object_row(row),
         version=NULL_VERSION if row[14] else row[4],
@@ -125,7 +125,7 @@ def version_row(row: Row, *, latest: bool = False) -> ObjectRow:
 
 
 def judge(precondition: Precondition, present: Present | None) -> None:
-    """RFC 9110 section 13.2.2 as S3 has it for writes. Raises Conflict, NotFound."""
+    """Checks a write's preconditions as S3 does (RFC 9110, section 13.2.2). Raises Conflict or NotFound."""
     if precondition.if_match:
         if present is None:
             raise NotFound("objects.no_such_key", "there is no such object to match")
@@ -140,7 +140,7 @@ def judge(precondition: Precondition, present: Present | None) -> None:
 
 
 def write(shard: Shard, bucket: str, key: bytes, new: NewObject, old: Present | None, at: At) -> None:
-    """Put the row; what was there before is released. References of `new` are already counted."""
+    """Writes the object and releases the data of `old`. The caller has already counted the references of `new`."""
     put_row(shard, bucket, key, new, at)
     if old is None:
         shard.history.touch(bucket, key, NULL_VERSION)
@@ -151,7 +151,7 @@ def write(shard: Shard, bucket: str, key: bytes, new: NewObject, old: Present | 
 
 
 def put_row(shard: Shard, bucket: str, key: bytes, new: NewObject, at: At) -> None:
-    """Put the row and its inline bytes, in place of the row that was there."""
+    """Writes the row and its inline data, replacing any existing row."""
     inline_id = None
     if new.inline is not None:
         inline_id = new.inline_id or at.index
@@ -178,7 +178,7 @@ def put_row(shard: Shard, bucket: str, key: bytes, new: NewObject, at: At) -> No
 
 
 def remove(shard: Shard, bucket: str, key: bytes, old: Present, at: At, *, expired: bool = False) -> None:
-    """Delete the row and leave a tombstone."""
+    """Deletes the object, releases its data and leaves a tombstone."""
     remove_row(shard, bucket, key, at)
     shard.use(bucket, objects=-1, size=-old.size)
     release(shard, bucket, key, NULL_VERSION, old, at)
@@ -188,13 +188,13 @@ def remove(shard: Shard, bucket: str, key: bytes, old: Present, at: At, *, expir
 
 
 def remove_row(shard: Shard, bucket: str, key: bytes, at: At) -> None:
-    """Delete the row alone; a tombstone tells those who follow the feed."""
+    """Deletes the row without releasing its data, and leaves a tombstone for readers of the change feed."""
     shard.tx.run("DELETE FROM objects WHERE bucket = ? AND key = ? AND version = 0", (bucket, key))
     shard.tx.run("INSERT OR REPLACE INTO tombstones VALUES (?, ?, ?, ?)", (bucket, key, at.index, at.stamp))
 
 
 def share(shard: Shard, source: Present | NewObject) -> None:
-    """Count one more reference to the blocks of an object."""
+    """Adds one reference to the blocks of an object."""
     if source.manifest is not None:
         shard.tx.run("UPDATE manifests SET refs = refs + 1 WHERE manifest = ?", (source.manifest,))
     elif source.blocks is not None:
@@ -203,19 +203,19 @@ def share(shard: Shard, source: Present | NewObject) -> None:
 
 
 def release(shard: Shard, bucket: str, key: bytes, version: int, old: Present, at: At) -> None:
-    """Give up the bytes of a version that is no more, or leave them to the holds that cover it."""
+    """Releases a removed version's data, or passes it to the backup holds that cover it."""
     shard.history.touch(bucket, key, version)
     place = (old.inline_id, old.blocks, old.manifest)
     # Nobody has seen the inline bytes that this very command wrote, and it may need their id again.
-    heirs = 0 if old.inline_id == at.index else shard.history.inherit(bucket, key, version, old.size, place, at)
-    if not heirs:
+    holders = 0 if old.inline_id == at.index else shard.history.inherit(bucket, key, version, old.size, place, at)
+    if not holders:
         give_up(shard, *place, at)
-    for _ in range(1, heirs):
+    for _ in range(1, holders):
         share(shard, old)
 
 
 def give_up(shard: Shard, inline_id: int | None, named: bytes | None, manifest: int | None, at: At) -> None:
-    """Drop one reference to inline bytes, to the blocks that extents name, or to a manifest."""
+    """Drops one reference to inline bytes, to the blocks that extents name, or to a manifest."""
     if inline_id is not None:
         shard.tx.run("DELETE FROM inline_data WHERE id = ?", (inline_id,))
     elif named is not None:

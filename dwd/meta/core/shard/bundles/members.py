@@ -33,7 +33,7 @@ class MemberRow(NamedTuple):
 
 
 def new_name(bundle: BlockId, at: At) -> BlockId:
-    """Returns a name that the log index makes unique in this shard, and the bundle's random half among all shards."""
+    """Returns a new member name, made unique by the log index and, across shards, by the bundle's random half."""
     return BlockId(_MARK + at.index.to_bytes(7) + bundle[8:])
 
 
@@ -108,6 +108,7 @@ def take_out(shard: Shard, row: MemberRow) -> bool:
 
 
 def _spend(tx: Tx, bundle: BlockId, at: At) -> None:
+    """Records a tombstone for an emptied bundle, and deletes a few expired ones."""
     tx.run("INSERT INTO spent_bundles VALUES (?)", (bundle,))
     too_old = stamp_of(max(0, stamp_ms(at.stamp) - ORPHAN_GRACE_SECONDS * 1000))
     tx.run(

@@ -7,7 +7,7 @@ from dwd.base.ids import LogIndex, Stamp
 from dwd.meta.core.query import ShardQuery
 
 PAGE_MAX = 1_000
-"""No command removes more events, and no answer has more rows."""
+"""The most events that one command removes, and the most rows in one response."""
 
 
 @frozen
@@ -33,7 +33,7 @@ class RemoveEvents:
 
 @frozen
 class Subscription:
-    """The shard has recorded the bucket's events since that entry. `digest` is the SHA-256 of the rules."""
+    """A bucket whose events the shard has recorded since `since_index`. `digest` is the SHA-256 of its rules."""
 
     bucket: str
     owner: str
@@ -44,7 +44,7 @@ class Subscription:
 
 @frozen
 class SubscriptionsPage:
-    """Is sorted by bucket. More may follow a page of PAGE_MAX."""
+    """Subscriptions sorted by bucket. More may follow a page of PAGE_MAX."""
 
     subscriptions: tuple[Subscription, ...]
 
@@ -58,7 +58,7 @@ class ListSubscriptions(ShardQuery[SubscriptionsPage]):
 
 @frozen
 class EventQueue:
-    """While a shard trims, the sums include the events of its sibling."""
+    """The size of one queue. After a split, it includes the sibling's events until they are trimmed."""
 
     bucket: str
     webhook: str
@@ -68,7 +68,7 @@ class EventQueue:
 
 @frozen
 class QueuesPage:
-    """Is sorted by bucket and webhook. More may follow a page of PAGE_MAX."""
+    """Queues sorted by bucket and webhook. More may follow a page of PAGE_MAX."""
 
     queues: tuple[EventQueue, ...]
 
@@ -83,7 +83,7 @@ class ListQueues(ShardQuery[QueuesPage]):
 
 @frozen
 class QueuedEvent:
-    """`dwd.meta.core.shard.outbox.rows` decodes the `details`."""
+    """An event that awaits delivery. `dwd.meta.core.shard.outbox.rows` decodes its `details`."""
 
     position: int
     key: str
@@ -93,7 +93,7 @@ class QueuedEvent:
 
 @frozen
 class QueueHead:
-    """Has the oldest event first."""
+    """The first events of a queue, oldest first."""
 
     events: tuple[QueuedEvent, ...]
     more: bool

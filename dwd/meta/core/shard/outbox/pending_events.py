@@ -19,7 +19,7 @@ _OF_KEY = "FROM outbox_drafts WHERE bucket = ? AND key = ?"
 
 
 def hold_draft(shard: Shard, bucket: str, key: bytes, dot: int, change: ObjectChange) -> None:
-    """Keeps the event of a draft of this region."""
+    """Holds back the event of a local write that Paxos has not decided yet (a draft)."""
     shard.tx.run("INSERT OR REPLACE INTO outbox_drafts VALUES (?, ?, 0, ?, ?)", (bucket, key, dot, _encode(change)))
 
 
@@ -32,14 +32,18 @@ def hold_replicated(shard: Shard, bucket: str, key: bytes, dot: int) -> None:
 
 
 def release(shard: Shard, bucket: str, key: bytes, decree: Decree) -> bool:
-    """Adds the events that a chosen decree confirms. Returns whether that of its own write is among them."""
+    """Emits the events that a chosen Paxos value confirms. Returns whether they include that of its own write."""
     if not shard.outbox.watches(bucket):
         return False
     drafts = {
         dot: _decode(text)
         for dot, text in shard.tx.rows(f"SELECT dot, change {_OF_KEY} AND replicated = 0", (bucket, key))
     }
-    done = {one.draft: drafts[one.draft] for one in decree.verdicts if _took_effect(drafts.get(one.draft), one.fate)}
+    done = {
+        verdict.draft: drafts[verdict.draft]
+        for verdict in decree.verdicts
+        if _took_effect(drafts.get(verdict.draft), verdict.fate)
+    }
     last = done.pop(decree.draft, None)
     changes = list(done.values())
     if held := shard.tx.row(f"SELECT dot, change {_OF_KEY} AND replicated = 1 AND dot <= ?", (bucket, key, decree.dot)):

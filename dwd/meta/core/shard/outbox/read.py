@@ -17,41 +17,41 @@ HEAD_BYTES_MAX = 128 * KIB
 
 
 def answer(reader: Reader, query: commands.OutboxQuery) -> object:
-    """Raises Conflict where the shard's version was lowered meanwhile."""
+    """Runs an outbox query. Raises Conflict if the shard was downgraded to a version without the outbox."""
     if not schema.exists(reader):
         raise Conflict("meta.version_needed", f"the outbox needs version {OUTBOX_VERSION} of its shard")
     match query:
         case commands.ListSubscriptions():
-            return _subscriptions(reader, query)
+            return _list_subscriptions(reader, query)
         case commands.ListQueues():
-            return _queues(reader, query)
+            return _list_queues(reader, query)
         case commands.PeekQueue():
             return _head(reader, query)
         case _:
             assert_never(query)
 
 
-def _subscriptions(reader: Reader, query: commands.ListSubscriptions) -> commands.SubscriptionsPage:
+def _list_subscriptions(reader: Reader, query: commands.ListSubscriptions) -> commands.SubscriptionsPage:
     rows = reader.rows(
         "SELECT bucket, owner, rules, since_index, since_stamp FROM subscriptions"
         " WHERE bucket > ? AND length(rules) > 0 ORDER BY bucket LIMIT ?",
         (query.after, PAGE_MAX),
     )
-    found = (
+    subscriptions = (
         Subscription(bucket=bucket, owner=owner, digest=sha256(rules).digest(), since_index=index, since_stamp=stamp)
         for bucket, owner, rules, index, stamp in rows
     )
-    return commands.SubscriptionsPage(subscriptions=tuple(found))
+    return commands.SubscriptionsPage(subscriptions=tuple(subscriptions))
 
 
-def _queues(reader: Reader, query: commands.ListQueues) -> commands.QueuesPage:
+def _list_queues(reader: Reader, query: commands.ListQueues) -> commands.QueuesPage:
     rows = reader.rows(
         "SELECT bucket, webhook, events, bytes FROM outbox_queues"
         " WHERE (bucket, webhook) > (?, ?) ORDER BY bucket, webhook LIMIT ?",
         (query.after_bucket, query.after_webhook, PAGE_MAX),
     )
-    found = (EventQueue(bucket=row[0], webhook=row[1], events=row[2], size_bytes=row[3]) for row in rows)
-    return commands.QueuesPage(queues=tuple(found))
+    queues = (EventQueue(bucket=row[0], webhook=row[1], events=row[2], size_bytes=row[3]) for row in rows)
+    return commands.QueuesPage(queues=tuple(queues))
 
 
 def _head(reader: Reader, query: commands.PeekQueue) -> QueueHead:
