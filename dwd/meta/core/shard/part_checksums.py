@@ -1,6 +1,6 @@
-"""Checksums of the parts that an object was made of: from version 9 on.
+"""Stores the checksums of a multipart object's parts, from shard version 9 on.
 
-Invariant: the texts stand in the order of the parts in the manifest, one for each, or there are none at all.
+Invariant: a manifest has either no checksums, or one for each part in part order.
 """
 
 from __future__ import annotations
@@ -10,11 +10,11 @@ from collections.abc import Sequence
 from dwd.meta.core.tx import Reader, Tx, has_table, has_version
 
 VERSION = 9
-"""The version of a shard from which on it keeps them."""
+"""The first shard version that stores part checksums."""
 
 
 def upgrade(tx: Tx) -> None:
-    """Make the column of a shard; control has no manifests."""
+    """Adds the column, in shards only."""
     if has_table(tx, "manifests"):
         tx.run("ALTER TABLE manifests ADD COLUMN checksums BLOB NOT NULL DEFAULT x''")
 
@@ -29,6 +29,6 @@ def note(tx: Tx, manifest: int, checksums: Sequence[str]) -> None:
 
 
 def read(reader: Reader, manifest: int, count: int) -> list[str]:
-    """Of all `count` parts; empty texts where none are kept."""
+    """Returns the checksums of all `count` parts, or empty strings if none are stored."""
     row = reader.row("SELECT checksums FROM manifests WHERE manifest = ?", (manifest,)) if are_kept(reader) else None
     return row[0].decode().split("\n") if row is not None and row[0] else [""] * count

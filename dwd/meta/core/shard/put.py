@@ -1,4 +1,4 @@
-"""PutObject, DeleteObject, DeleteSeen, CopyInsideShard."""
+"""Applies the commands that put, delete and copy objects."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from dwd.meta.core.tx import At
 INLINE_SEALING_BYTES_MAX = 1 * KIB
 """The most that encryption may add to inline bytes."""
 Draftable = PutObject | DeleteObject | CopyInsideShard | CompleteUpload
-"""With a strong bucket's epoch in `era`, these change no object but make a draft, which Receipt.count names."""
+"""Commands that only create a draft for Paxos if `era` holds a strong bucket's epoch. Receipt.count is its ID."""
 
 
 def put_object(shard: Shard, command: PutObject, at: At) -> Receipt:
@@ -73,7 +73,7 @@ def keep(
     old: objects.Present | None,
     at: At,
 ) -> int:
-    """Makes the object the latest version, or in a strong bucket a draft. Returns its name."""
+    """Stores the object as the latest version, an imported one, or a strong bucket's draft. Returns its ID."""
     if command.era:
         return drafts.write(shard, command.bucket, command.key, new, at)
     if not isinstance(command, CopyInsideShard) and command.imported is not None:
@@ -83,7 +83,7 @@ def keep(
 
 
 def _check_source(shard: Shard, command: PutObject, key: bytes, at: At) -> lists.Staged | None:
-    """Exactly one source of bytes, and as many of them as the object says."""
+    """Checks that the put has one data source of the stated size, and returns its staged list, if any."""
     if command.inline is not None:
         if command.blocks or command.staged:
             raise InvalidArgument("meta.two_sources", "an object is inline or in blocks, not both")
@@ -145,10 +145,10 @@ def copy_inside_shard(shard: Shard, command: CopyInsideShard, at: At) -> Receipt
     versions.check(shard, command.versioning, command.lock)
     if command.bucket == command.source_bucket:
         shard.require_own(command.bucket, source_key)
-    found = versions.find(shard.tx, command.source_bucket, source_key, command.source_version)
-    if found is None or found.marker:
+    version = versions.find(shard.tx, command.source_bucket, source_key, command.source_version)
+    if version is None or version.marker:
         raise NotFound("objects.no_such_key", "the source of the copy is not there")
-    source = found.content
+    source = version.content
     changed = shard.has_remote_tiers() and command.source_seen not in {0, source.changed}
     if changed or source.etag != command.source_etag or source.sealing != command.source_sealing:
         raise Conflict("meta.source_changed", "the source of the copy changed meanwhile")

@@ -1,4 +1,4 @@
-"""Questions to a shard. Pages are bounded by `limit` and by QUERY_PAGE_MAX, whichever is less."""
+"""The queries of a shard. A page has at most `limit` items, and never more than QUERY_PAGE_MAX."""
 
 from __future__ import annotations
 
@@ -25,15 +25,16 @@ from dwd.meta.core.shard.rows import (
 
 QUERY_PAGE_MAX = 1_000
 PAGE_BYTES_MAX = 4 * MIB
-"""Keys and headers of a page: it ends with the item that goes beyond, and still fits a message between nodes."""
+"""A page ends with the item that takes its keys and headers past this size. It still fits in one message."""
 FROM_THE_START = BlockId(b"")
 EVERY_BUCKET = ""
 
 
 @frozen
 class ObjectAnswer:
-    """`object` None: there is none. `inline` as stored (encrypted). `blocks` are the first of the wanted range, in
-    order, with `more` when the range goes on: ask GetBlocks with the row's manifest from where they end.
+    """An object's row, or None, with its encrypted `inline` data or the first blocks of the requested range.
+
+    If `more` is set, call GetBlocks with the row's manifest and the offset where these blocks end.
     """
 
     object: ObjectRow | None
@@ -44,21 +45,21 @@ class ObjectAnswer:
 
 @frozen
 class HeadObject(ShardQuery[ObjectAnswer]):
-    """The row alone."""
+    """Asks for an object's row without its data."""
 
     bucket: str
     key: str
     version: int = CURRENT
-    """A stamp, or as `dwd.base.versions` names them. With LATEST the answer may be a delete marker."""
+    """A stamp, or a constant of `dwd.base.versions`. With LATEST the result may be a delete marker."""
     imported_as: str = ""
-    """Asks instead for the version that had this ID on another server. Set only where `Imported` may be."""
+    """Asks instead for the version that had this ID on another server. Needs IMPORT_VERSION."""
 
 
 @frozen
 class GetObject(ShardQuery[ObjectAnswer]):
-    """The row with inline bytes or up to `limit` blocks that cover the bytes from `offset` to `offset + length`
+    """Asks for an object's row with its inline data, or with up to `limit` blocks of a byte range.
 
-    (`length` -1: to the end; `suffix` >= 0: the last so many bytes instead).
+    A `length` of -1 reads to the end. A `suffix` of 0 or more selects that many final bytes instead.
     """
 
     bucket: str
@@ -73,7 +74,7 @@ class GetObject(ShardQuery[ObjectAnswer]):
 
 @frozen
 class BlocksAnswer:
-    """In order of offset."""
+    """A page of blocks in offset order."""
 
     blocks: tuple[PlacedBlock, ...]
     more: bool
@@ -81,9 +82,7 @@ class BlocksAnswer:
 
 @frozen
 class GetBlocks(ShardQuery[BlocksAnswer]):
-    """More blocks of a manifest that an ObjectAnswer named. Raises NotFound meta.no_such_manifest: the object was
-    replaced and its blocks are going.
-    """
+    """Asks for more blocks of a manifest. Raises NotFound meta.no_such_manifest if the object was replaced."""
 
     bucket: str
     key: str
@@ -97,13 +96,13 @@ class GetBlocks(ShardQuery[BlocksAnswer]):
 
 @frozen
 class PartBounds:
-    """Bytes [offset, offset + size) of an object are its part. `checksum` is empty where none is known."""
+    """The byte range of one part within its object. `checksum` is empty if unknown."""
 
     offset: int
     size: int
     checksum: str = ""
     etag: str = ""
-    """Of the whole object; empty in answers of earlier daemons."""
+    """The whole object's ETag. Earlier releases leave it empty."""
 
 
 @frozen
@@ -113,7 +112,7 @@ class PartBoundsAnswer:
 
 @frozen
 class GetPartBounds(ShardQuery[PartBoundsAnswer]):
-    """Where part `number` (from 1, in order of the parts) of a multipart object lies. None: no such part."""
+    """Asks for the byte range of an object's nth part, counting from 1. The result holds None if there is none."""
 
     bucket: str
     key: str
@@ -123,7 +122,7 @@ class GetPartBounds(ShardQuery[PartBoundsAnswer]):
 
 @frozen
 class ObjectPart:
-    """`checksum` is empty where none is known."""
+    """One part of a multipart object. `checksum` is empty if unknown."""
 
     size: int
     checksum: str
@@ -131,7 +130,7 @@ class ObjectPart:
 
 @frozen
 class ObjectPartsAnswer:
-    """`parts` is empty of an object that was put whole."""
+    """An object and a page of its parts. `parts` is empty unless it was a multipart upload."""
 
     object: ObjectRow | None
     parts: tuple[ObjectPart, ...]
@@ -139,7 +138,7 @@ class ObjectPartsAnswer:
 
 @frozen
 class GetObjectParts(ShardQuery[ObjectPartsAnswer]):
-    """An object, and its parts behind the first `after` ones."""
+    """Asks for an object and its parts, skipping the first `after` parts."""
 
     bucket: str
     key: str
@@ -150,7 +149,7 @@ class GetObjectParts(ShardQuery[ObjectPartsAnswer]):
 
 @frozen
 class GetPart(ShardQuery[ObjectAnswer]):
-    """A part as if it were an object, with the blocks of `length` bytes from `offset` on."""
+    """Asks for an upload's part as if it were an object, with the blocks of a byte range."""
 
     bucket: str
     key: str
@@ -162,7 +161,7 @@ class GetPart(ShardQuery[ObjectAnswer]):
 
 @frozen
 class ListAnswer:
-    """Both in UTF-8 byte order. `next_after` is the greatest of both when truncated: pass it as `after`."""
+    """A page of objects and common prefixes in UTF-8 byte order. If truncated, pass `next_after` as `after`."""
 
     objects: tuple[ObjectRow, ...]
     prefixes: tuple[str, ...]
@@ -172,7 +171,7 @@ class ListAnswer:
 
 @frozen
 class ListObjects(ShardQuery[ListAnswer]):
-    """Objects and common prefixes greater than `after`, together at most `limit`."""
+    """Lists up to `limit` objects and common prefixes in total, starting after `after`."""
 
     bucket: str
     prefix: str = ""
@@ -183,7 +182,7 @@ class ListObjects(ShardQuery[ListAnswer]):
 
 @frozen
 class VersionsAnswer:
-    """By key, newest first. `next_key` and `next_version` are where it ends: the next page goes on behind them."""
+    """A page of versions, sorted by key and then newest first. The next starts after (next_key, next_version)."""
 
     versions: tuple[ObjectRow, ...]
     prefixes: tuple[str, ...]
@@ -194,8 +193,9 @@ class VersionsAnswer:
 
 @frozen
 class ListVersions(ShardQuery[VersionsAnswer]):
-    """Versions, delete markers and common prefixes after (after_key, after_version), together at most `limit`. An
-    `after_version` of 0 skips all of `after_key`.
+    """Lists up to `limit` versions, delete markers and common prefixes after (after_key, after_version).
+
+    An `after_version` of 0 skips all of `after_key`.
     """
 
     bucket: str
@@ -214,7 +214,7 @@ class UsageAnswer:
 
 @frozen
 class GetUsage(ShardQuery[UsageAnswer]):
-    """Of one bucket, or a page of all after `after` when `bucket` is empty."""
+    """Asks for one bucket's usage or, if `bucket` is empty, for a page of all buckets after `after`."""
 
     bucket: str = ""
     after: str = ""
@@ -223,8 +223,9 @@ class GetUsage(ShardQuery[UsageAnswer]):
 
 @frozen
 class Holding:
-    """`blocks` stored under `profile`, each with so many fragments missing. `lent`: one lies on another device than its
-    own.
+    """The number of blocks that share a profile and a count of missing fragments.
+
+    `lent` means that a fragment was handed off to a device other than its assigned one.
     """
 
     profile: str
@@ -236,7 +237,7 @@ class Holding:
 
 @frozen
 class HoldingsAnswer:
-    """`counted` False: the group's version does not count them yet."""
+    """Block counts by profile and health. `counted` is False if the shard's version has no such counts yet."""
 
     counted: bool
     holdings: tuple[Holding, ...]
@@ -245,7 +246,7 @@ class HoldingsAnswer:
 
 @frozen
 class GetHoldings(ShardQuery[HoldingsAnswer]):
-    """How the blocks of a bucket are stored; O(schemes in use). For EVERY_BUCKET it is the sum, in O(buckets).
+    """Asks for a bucket's block counts, in O(schemes in use). EVERY_BUCKET gives the sum, in O(buckets).
 
     With a `limit`, it lists that many buckets after `after`, each by name. Release 1.2 returns the sum instead.
     """
@@ -257,7 +258,7 @@ class GetHoldings(ShardQuery[HoldingsAnswer]):
 
 @frozen
 class GetCounts(ShardQuery[ShardCounts]):
-    """For the status; O(buckets)."""
+    """Asks for the shard's totals, for status reports. It costs O(buckets)."""
 
 
 @frozen
@@ -268,7 +269,7 @@ class GcAnswer:
 
 @frozen
 class GcPage(ShardQuery[GcAnswer]):
-    """Blocks to collect that were given up before `before`, by block id after `after`."""
+    """Asks for a page of the garbage blocks that were released before `before`, in ID order."""
 
     before: Stamp
     after: BlockId = FROM_THE_START
@@ -277,7 +278,7 @@ class GcPage(ShardQuery[GcAnswer]):
 
 @frozen
 class BlockPageAnswer:
-    """By (placement bits, id). `more`: pass the last id as `after`."""
+    """A page of blocks, sorted by (placement bits, ID). With `more`, pass the last ID as `after`."""
 
     blocks: tuple[OwnedBlock, ...]
     more: bool
@@ -285,7 +286,7 @@ class BlockPageAnswer:
 
 @frozen
 class RepairPage(ShardQuery[BlockPageAnswer]):
-    """Blocks with hand-offs or missing fragments, or in another profile than wanted, after `after`."""
+    """Asks for a page of the blocks that have handoffs, missing fragments or the wrong profile."""
 
     after: BlockId = FROM_THE_START
     limit: int = 256
@@ -293,7 +294,7 @@ class RepairPage(ShardQuery[BlockPageAnswer]):
 
 @frozen
 class BlockPage(ShardQuery[BlockPageAnswer]):
-    """Blocks whose 16 placement bits are in [first, last], after `after`."""
+    """Asks for a page of the blocks whose 16 placement bits are in [first, last]."""
 
     first: int
     last: int
@@ -303,7 +304,7 @@ class BlockPage(ShardQuery[BlockPageAnswer]):
 
 @frozen
 class BucketBlocksAnswer:
-    """What a stretch of `scanned` rows holds of a bucket, by (placement bits, id). `more`: go on after `next_after`."""
+    """A bucket's blocks among `scanned` rows, by (placement bits, ID). With `more`, continue after `next_after`."""
 
     blocks: tuple[OwnedBlock, ...]
     scanned: int
@@ -313,7 +314,7 @@ class BucketBlocksAnswer:
 
 @frozen
 class BucketBlocks(ShardQuery[BucketBlocksAnswer]):
-    """Blocks of one bucket among the next `scan` rows after `after`: no index serves this, a walk over all does."""
+    """Asks for one bucket's blocks among the next `scan` rows. There is no index by bucket, so all are scanned."""
 
     bucket: str
     after: BlockId = FROM_THE_START
@@ -322,7 +323,8 @@ class BucketBlocks(ShardQuery[BucketBlocksAnswer]):
 
 @frozen
 class FindBlocks(ShardQuery[BlockPageAnswer]):
-    """Those of `blocks` that exist here, in the order asked. What is not answered is no block of this shard.
+    """Asks for the rows of `blocks`, in the order given, omitting blocks that this shard does not own.
+
     Raises InvalidArgument meta.limit for more than QUERY_PAGE_MAX.
     """
 
@@ -331,9 +333,7 @@ class FindBlocks(ShardQuery[BlockPageAnswer]):
 
 @frozen
 class PlacedCount:
-    """Blocks of one scheme whose partition has the (rank + 1)th of the devices asked for at `slot` of its list.
-    `bytes` are the blocks'.
-    """
+    """The number and total size of the blocks of one profile for which `CountPlaced.slots[rank]` gives `slot`."""
 
     profile: str
     rank: int
@@ -351,9 +351,10 @@ class PlacedCounts:
 
 @frozen
 class CountPlaced(ShardQuery[PlacedCounts]):
-    """How many blocks of a layout have fragments on certain devices, counted where the rows are. `slots[r]` has a byte
-    for each partition: the place in its list of the (r + 1)th of these devices, 255 when there are no more. Blocks
-    that await repair are not counted: RepairPage shows them.
+    """Asks the shard to count the blocks of a layout that have fragments on certain devices.
+
+    `slots[r]` has one byte per partition: the position of the (r + 1)th such device in the partition's device list, or
+    255 if there is none. Blocks that await repair are not counted, and RepairPage lists them.
     """
 
     epoch: LayoutEpoch
@@ -365,8 +366,9 @@ class CountPlaced(ShardQuery[PlacedCounts]):
 
 @frozen
 class ChangesAnswer:
-    """In order of the log. `next_after` continues, also when nothing came. Until `more` is false, keys may be missing
-    that changed before those that came: they changed again since, and come later.
+    """A page of changes in log order. Continue from `next_after`, even if the page is empty.
+
+    A key appears only at its latest change, so the result is complete only once `more` is false.
     """
 
     changes: tuple[Change, ...]
@@ -376,9 +378,10 @@ class ChangesAnswer:
 
 @frozen
 class ChangesPage(ShardQuery[ChangesAnswer]):
-    """The change feed after log index `after`: the latest state of every key changed since. Raises Conflict
-    meta.feed_truncated when deletions after `after` were forgotten: start over with a full listing, or go on with
-    `gaps`, which leaves those out.
+    """Asks for the latest state of every key that changed after log index `after`.
+
+    Raises Conflict meta.feed_truncated if tombstones after that index were trimmed. Then start over with a full
+    listing, or set `gaps` to continue without them.
     """
 
     after: LogIndex
@@ -388,7 +391,7 @@ class ChangesPage(ShardQuery[ChangesAnswer]):
 
 @frozen
 class FencesAnswer:
-    """By job."""
+    """The fencing tokens, sorted by job. All jobs below `floor` have finished."""
 
     floor: JobId
     fences: tuple[Fence, ...]
@@ -396,10 +399,10 @@ class FencesAnswer:
 
 @frozen
 class GetFences(ShardQuery[FencesAnswer]):
-    """The jobs that this shard remembers, but for those it knows to be over."""
+    """Asks for the shard's fencing tokens, except those of jobs that it knows have finished."""
 
 
-# Questions to a shard about multipart uploads.
+# Queries about multipart uploads.
 
 
 @frozen
@@ -409,7 +412,7 @@ class CompletedAnswer:
 
 @frozen
 class FindCompleted(ShardQuery[CompletedAnswer]):
-    """What an upload became that was completed not long ago."""
+    """Asks for the result of a recently completed upload."""
 
     bucket: str
     key: str
@@ -439,7 +442,7 @@ class UploadsAnswer:
 
 @frozen
 class ListUploads(ShardQuery[UploadsAnswer]):
-    """Those after (after_key, after_upload); an empty `after_upload` skips all of `after_key`."""
+    """Lists the uploads after (after_key, after_upload). An empty `after_upload` skips all of `after_key`."""
 
     bucket: str
     prefix: str = ""
@@ -451,7 +454,7 @@ class ListUploads(ShardQuery[UploadsAnswer]):
 
 @frozen
 class PartsAnswer:
-    """`upload` None: there is no such upload."""
+    """A page of an upload's parts. `upload` is None if it does not exist."""
 
     upload: UploadRow | None
     parts: tuple[PartRow, ...]
@@ -460,7 +463,7 @@ class PartsAnswer:
 
 @frozen
 class ListParts(ShardQuery[PartsAnswer]):
-    """Parts with a number greater than `after`."""
+    """Lists the parts with a number greater than `after`."""
 
     bucket: str
     key: str
@@ -470,7 +473,7 @@ class ListParts(ShardQuery[PartsAnswer]):
 
 
 UploadQuery = GetUpload | ListParts | FindCompleted
-"""Those about one key."""
+"""The upload queries that concern a single key."""
 
 
 # The unions of all the above.

@@ -1,8 +1,7 @@
-"""What a bucket may grow to in this shard, as the command says that makes it grow.
+"""Enforces a bucket's quota within one shard.
 
-Whoever proposes a write of a bucket with a quota knows how much it holds elsewhere, and says how much that leaves for
-this shard. The shard knows what it holds itself, to the byte, at the moment of the write: so a bucket that lies in one
-shard never passes its quota.
+The proposer of a write subtracts the usage elsewhere from the quota, and sends the remainder as `room`. The shard
+compares that with its own exact usage. So a bucket that fits in one shard never exceeds its quota.
 """
 
 from __future__ import annotations
@@ -23,22 +22,22 @@ def check(
     versioning: Versioning,
     room: Room | None,
 ) -> None:
-    """May an object of `size` be written, `old` being the current one? Raises PermissionDenied."""
+    """Raises PermissionDenied if writing `size` bytes over the current object `old` would exceed the quota."""
     if room is None:
         return
     replaced = old if versioning is Versioning.OFF else None
     if versioning is Versioning.SUSPENDED:
-        found = versions.find(shard.tx, bucket, key, NULL_VERSION)
-        replaced = None if found is None else found.content
+        null_version = versions.find(shard.tx, bucket, key, NULL_VERSION)
+        replaced = None if null_version is None else null_version.content
     held_objects, held_bytes = shard.used(bucket)
     more_objects, more_bytes = int(replaced is None), size - (0 if replaced is None else replaced.size)
-    for more, held, most, what in (
+    for more, used, limit, unit in (
         (more_bytes, held_bytes, room.bytes, "bytes"),
         (more_objects, held_objects, room.objects, "objects"),
     ):
-        if more > 0 and held + more > most:
+        if more > 0 and used + more > limit:
             raise PermissionDenied(
                 "meta.quota_exceeded",
-                f"the quota of bucket {bucket}, or of its owner, leaves no room for {more} more {what}",
+                f"the quota of bucket {bucket}, or of its owner, leaves no room for {more} more {unit}",
                 hint="delete something, or ask an operator for a larger quota",
             )

@@ -7,22 +7,23 @@ LAST = b"\xff" * 8
 
 
 def successor(prefix: bytes) -> bytes:
-    """The least key greater than every key that starts with `prefix`."""
+    """Returns the least key greater than every key that starts with `prefix`."""
     stripped = prefix.rstrip(b"\xff")
     return stripped[:-1] + bytes((stripped[-1] + 1,)) if stripped else LAST
 
 
 def common_prefix(key: bytes, prefix: bytes, delimiter: bytes) -> bytes | None:
-    """`key` up to and with the first delimiter after `prefix`; None if there is none."""
+    """Returns `key` through the first delimiter after `prefix`, or None if there is no such delimiter."""
     if not delimiter:
         return None
-    at = key.find(delimiter, len(prefix))
-    return None if at < 0 else key[: at + len(delimiter)]
+    index = key.find(delimiter, len(prefix))
+    return None if index < 0 else key[: index + len(delimiter)]
 
 
 def first_after(after: bytes, prefix: bytes, delimiter: bytes) -> bytes:
-    """Where a page after `after` begins (inclusive): past the whole common prefix that `after` lies in, which was
-    answered before or is not greater than `after`.
+    """Returns the inclusive start key of the page that follows `after`.
+
+    If `after` lies in a common prefix, that whole prefix is skipped, because it does not sort after `after`.
     """
     if after < prefix:
         return prefix

@@ -1,8 +1,7 @@
-"""Versions by age. Where nothing is old enough a walk costs little more than touching the rows: SQLite passes over them
-without a word to Python.
+"""Finds versions that are old enough for lifecycle rules.
 
-Objects that have no other versions stand in `objects` alone, and are picked there. Of keys in `versions` every row is
-looked at: what a version is depends on those in front of it.
+Objects without other versions exist only in `objects`. SQLite filters those itself, so young ones cost little. Every
+row of `versions` is examined in Python, because a version's age depends on the newer ones.
 """
 
 from __future__ import annotations
@@ -18,11 +17,11 @@ from dwd.meta.core.tx import Reader, Row
 
 OBJECTS_SCANNED = 20_000
 VERSIONS_SCANNED = 1_000
-"""Rows that are looked at for one answer, of each table: some milliseconds of a reader's thread."""
+"""How many rows of each table one query examines. That takes a reader thread a few milliseconds."""
 FRONT_MAX = 1_000
-"""Versions in front of a page that are counted: no rule asks whether there are more."""
+"""The most newer versions that are counted when a page starts within a key. No rule needs more."""
 TRACES_MAX = 16
-"""With more of them, a search in every row would take too long for one answer."""
+"""The most header substrings to filter by. Searching every row for more would take too long."""
 _STRETCH = "FROM objects o WHERE bucket = ?1 AND key >= ?2 AND key < ?3 AND version = 0"
 _LAST = f"SELECT key {_STRETCH} ORDER BY key LIMIT 1 OFFSET ?4"
 _OLD = (
@@ -41,62 +40,65 @@ _OLDER = "SELECT 1 FROM versions WHERE bucket = ? AND key = ? AND stamp < ? LIMI
 def aged_versions(reader: Reader, query: AgedVersions) -> AgedAnswer:
     if not versions.are_kept(reader):
         return AgedAnswer(versions=(), scanned=0, more=False)
-    return _kept(reader, query) if query.kept else _single(reader, query)
+    return _scan_versions(reader, query) if query.kept else _scan_objects(reader, query)
 
 
-def _single(reader: Reader, query: AgedVersions) -> AgedAnswer:
-    """In stretches that widen while little is found in them: where much is old none is looked at twice."""
+def _scan_objects(reader: Reader, query: AgedVersions) -> AgedAnswer:
+    """Scans the objects that have no other versions.
+
+    The window doubles while few rows match. It starts small so that rows are not read twice when most match.
+    """
     prefix, limit = query.prefix.encode(), page_limit(query.limit)
     seek, end = bounds.stretch(reader, query.bucket, prefix, query.after_key.encode())
-    found: list[Row] = []
+    rows: list[Row] = []
     traces = query.traces if len(query.traces) <= TRACES_MAX else ()
     old = _OLD.format(traced=" OR ".join(f"instr(headers, ?{6 + n})" for n in range(len(traces))) or "TRUE")
-    scanned, stretch = 0, limit
+    scanned, window = 0, limit
     while scanned < OBJECTS_SCANNED:
-        last = reader.row(_LAST, (query.bucket, seek, end, stretch - 1))
+        last = reader.row(_LAST, (query.bucket, seek, end, window - 1))
         stop = end if last is None else last[0] + b"\0"
-        found += reader.rows(old, (query.bucket, seek, stop, query.before, limit - len(found), *traces))
-        scanned += stretch
-        room = _fitting(found)
-        if len(found) == limit or room < len(found):
-            return _alone(found[:room], scanned, found[room - 1][1])
+        rows += reader.rows(old, (query.bucket, seek, stop, query.before, limit - len(rows), *traces))
+        scanned += window
+        room = _count_fitting(rows)
+        if len(rows) == limit or room < len(rows):
+            return _build_object_page(rows[:room], scanned, rows[room - 1][1])
         if last is None:
-            return _alone(found, scanned, None)
-        seek, stretch = stop, 2 * stretch
-    return _alone(found, scanned, seek[:-1])
+            return _build_object_page(rows, scanned, None)
+        seek, window = stop, 2 * window
+    return _build_object_page(rows, scanned, seek[:-1])
 
 
-def _fitting(found: list[Row]) -> int:
-    """How many of them make a page."""
+def _count_fitting(rows: list[Row]) -> int:
+    """Returns how many of the rows fit in a page."""
     size = 0
-    for count, row in enumerate(found, 1):
+    for count, row in enumerate(rows, 1):
         size += objects.listed_bytes(row)
         if size > PAGE_BYTES_MAX:
             return count
-    return len(found)
+    return len(rows)
 
 
-def _alone(found: list[Row], scanned: int, behind: bytes | None) -> AgedAnswer:
-    """Objects that are all their keys have. `behind` None: there are no more."""
+def _build_object_page(rows: list[Row], scanned: int, last_key: bytes | None) -> AgedAnswer:
+    """Builds a page of objects that have no other versions. `last_key` is None at the end of the scan."""
     return AgedAnswer(
         versions=tuple(
-            [AgedVersion(object=objects.object_row(row, version=NULL_VERSION, latest=True)) for row in found]
+            [AgedVersion(object=objects.object_row(row, version=NULL_VERSION, latest=True)) for row in rows]
         ),
         scanned=scanned,
-        more=behind is not None,
-        next_key="" if behind is None else behind.decode(),
+        more=last_key is not None,
+        next_key="" if last_key is None else last_key.decode(),
     )
 
 
-class _Front:
-    """What stands in front of the next version of a key: newer ones."""
+class _NewerVersions:
+    """Counts the newer versions that a scan has passed within one key."""
 
     def __init__(self, key: bytes) -> None:
         self.key = key
         self.newer = 0
         self.newer_objects = 0
         self.stamp = NOW
-        """Of the version right before."""
+        """The stamp of the next newer version."""
 
     def pass_by(self, stamp: int, *, marker: bool) -> None:
         self.newer_objects += not marker and self.newer > 0
@@ -104,39 +106,39 @@ class _Front:
         self.stamp = Stamp(stamp)
 
 
-def _kept(reader: Reader, query: AgedVersions) -> AgedAnswer:
+def _scan_versions(reader: Reader, query: AgedVersions) -> AgedAnswer:
     limit, after = page_limit(query.limit), query.after_key.encode()
-    front = _Front(after)
+    front = _NewerVersions(after)
     if query.after_stamp:
         nearest = list(reader.rows(_IN_FRONT, (query.bucket, after, query.after_stamp, FRONT_MAX)))
         for stamp, marker in reversed(nearest):
             front.pass_by(stamp, marker=bool(marker))
-    found: list[AgedVersion] = []
+    aged: list[AgedVersion] = []
     size = 0
-    rows = _rows(reader, query)
+    rows = _read_versions(reader, query)
     for scanned, row in enumerate(rows):
         if row[1] != front.key:
-            front = _Front(row[1])
+            front = _NewerVersions(row[1])
         if (front.stamp or row[_STAMP]) < query.before:
-            found.append(_aged(reader, row, front))
+            aged.append(_describe_version(reader, row, front))
             size += objects.listed_bytes(row)
         front.pass_by(row[_STAMP], marker=bool(row[_MARKER]))
-        if len(found) == limit or size > PAGE_BYTES_MAX:
-            return _cut(found, scanned + 1, front)
+        if len(aged) == limit or size > PAGE_BYTES_MAX:
+            return _truncate_page(aged, scanned + 1, front)
     if len(rows) == VERSIONS_SCANNED:
-        return _cut(found, len(rows), front)
-    return AgedAnswer(versions=tuple(found), scanned=len(rows), more=False)
+        return _truncate_page(aged, len(rows), front)
+    return AgedAnswer(versions=tuple(aged), scanned=len(rows), more=False)
 
 
-def _cut(found: list[AgedVersion], scanned: int, front: _Front) -> AgedAnswer:
-    """The page ends with the version that `front` passed by last."""
+def _truncate_page(aged: list[AgedVersion], scanned: int, front: _NewerVersions) -> AgedAnswer:
+    """Builds a truncated page that ends with the last version that `front` counted."""
     return AgedAnswer(
-        versions=tuple(found), scanned=scanned, more=True, next_key=front.key.decode(), next_stamp=front.stamp
+        versions=tuple(aged), scanned=scanned, more=True, next_key=front.key.decode(), next_stamp=front.stamp
     )
 
 
-def _rows(reader: Reader, query: AgedVersions) -> list[Row]:
-    """Newest first, key by key, from where the query goes on."""
+def _read_versions(reader: Reader, query: AgedVersions) -> list[Row]:
+    """Reads the next version rows after the query's cursor, by key and then newest first."""
     after, prefix = query.after_key.encode(), query.prefix.encode()
     rest: list[Row] = []
     if query.after_stamp and bounds.bounds_of(reader).holds(query.bucket, after):
@@ -145,9 +147,9 @@ def _rows(reader: Reader, query: AgedVersions) -> list[Row]:
     return rest + list(reader.rows(_KEYS_BEHIND, behind))
 
 
-def _aged(reader: Reader, row: Row, front: _Front) -> AgedVersion:
-    found = objects.version_row(row, latest=not front.newer)
-    alone = found.marker and not front.newer and reader.row(_OLDER, (row[0], row[1], row[_STAMP])) is None
+def _describe_version(reader: Reader, row: Row, front: _NewerVersions) -> AgedVersion:
+    version = objects.version_row(row, latest=not front.newer)
+    alone = version.marker and not front.newer and reader.row(_OLDER, (row[0], row[1], row[_STAMP])) is None
     return AgedVersion(
-        object=found, noncurrent=front.stamp, newer=front.newer, newer_objects=front.newer_objects, alone=alone
+        object=version, noncurrent=front.stamp, newer=front.newer, newer_objects=front.newer_objects, alone=alone
     )

@@ -1,4 +1,4 @@
-"""Answers for repair, collection, status and followers of the feed."""
+"""Answers the block and usage queries of repair, garbage collection and status reports."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ def repair_page(reader: Reader, query: RepairPage) -> BlockPageAnswer:
     where = " WHERE (handoffs IS NOT NULL OR missing IS NOT NULL OR wanted IS NOT NULL) AND (place, block) > (?, ?)"
     rows = reader.rows(
         _OWNED + " INDEXED BY blocks_repair" + where + f" AND {bounds.own_rows(reader)} ORDER BY place, block LIMIT ?",
-        (*_after(query.after, -1), limit + 1),
+        (*_make_start_key(query.after, -1), limit + 1),
     )
     return _page(reader, list(rows), limit)
 
@@ -67,7 +67,7 @@ def block_page(reader: Reader, query: BlockPage) -> BlockPageAnswer:
     rows = reader.rows(
         f"{_OWNED} WHERE (place, block) > (?, ?) AND place <= ? AND {bounds.own_rows(reader)}"
         " ORDER BY place, block LIMIT ?",
-        (*_after(query.after, query.first - 1), min(query.last, _PLACE_MAX), limit + 1),
+        (*_make_start_key(query.after, query.first - 1), min(query.last, _PLACE_MAX), limit + 1),
     )
     return _page(reader, list(rows), limit)
 
@@ -77,12 +77,12 @@ def bucket_blocks(reader: Reader, query: BucketBlocks) -> BucketBlocksAnswer:
     rows = list(
         reader.rows(
             f"{_OWNED} WHERE (place, block) > (?, ?) AND {bounds.own_rows(reader)} ORDER BY place, block LIMIT ?",
-            (*_after(query.after, -1), limit + 1),
+            (*_make_start_key(query.after, -1), limit + 1),
         )
     )
     page = rows[:limit]
     return BucketBlocksAnswer(
-        blocks=_classed(reader, [_owned(row) for row in page if row[blocks.BUCKET] == query.bucket]),
+        blocks=_add_classes(reader, [_decode_owned(row) for row in page if row[blocks.BUCKET] == query.bucket]),
         scanned=len(page),
         next_after=BlockId(page[-1][0]) if page else query.after,
         more=len(rows) > limit,
@@ -96,27 +96,27 @@ def due_blocks(reader: Reader, query: DueBlocks) -> DueBlocksAnswer:
     due = "SELECT block FROM block_classes INDEXED BY block_classes_due WHERE due = 1 AND block > ?"
     ids = [BlockId(row[0]) for row in reader.rows(due + " ORDER BY block LIMIT ?", (query.after, limit + 1))]
     rows = [row for block in ids[:limit] if (row := blocks.find_block(reader, block))]
-    return DueBlocksAnswer(blocks=_classed(reader, [_owned(row) for row in rows]), more=len(ids) > limit)
+    return DueBlocksAnswer(blocks=_add_classes(reader, [_decode_owned(row) for row in rows]), more=len(ids) > limit)
 
 
-def _classed(reader: Reader, found: list[OwnedBlock]) -> tuple[OwnedBlock, ...]:
-    """Each with the storage class it is stored for."""
-    if not (found and classes.are_kept(reader) and reader.row("SELECT 1 FROM block_classes LIMIT 1")):
-        return tuple(found)
-    return tuple(replace(one, storage_class=classes.class_of(reader, one.stored.block)) for one in found)
+def _add_classes(reader: Reader, page: list[OwnedBlock]) -> tuple[OwnedBlock, ...]:
+    """Returns the blocks with their storage classes filled in."""
+    if not (page and classes.are_kept(reader) and reader.row("SELECT 1 FROM block_classes LIMIT 1")):
+        return tuple(page)
+    return tuple(replace(owned, storage_class=classes.class_of(reader, owned.stored.block)) for owned in page)
 
 
 def find_blocks(reader: Reader, query: FindBlocks) -> BlockPageAnswer:
     if len(query.blocks) > QUERY_PAGE_MAX:
         raise InvalidArgument("meta.limit", f"a question names at most {QUERY_PAGE_MAX} blocks")
     own, rows = bounds.bounds_of(reader), (blocks.find_block(reader, block) for block in query.blocks)
-    found = [row for row in rows if row and own.holds(row[blocks.BUCKET], row[blocks.KEY])]
-    return BlockPageAnswer(blocks=_classed(reader, [_owned(row) for row in found]), more=False)
+    own_rows = [row for row in rows if row and own.holds(row[blocks.BUCKET], row[blocks.KEY])]
+    return BlockPageAnswer(blocks=_add_classes(reader, [_decode_owned(row) for row in own_rows]), more=False)
 
 
 def count_placed(reader: Reader, query: CountPlaced) -> PlacedCounts:
-    """One pass over the rows for each rank: no row leaves the shard."""
-    found, stride = [], query.stride if query.stride > 1 else 0
+    """Counts blocks by device position, in one pass per rank, so that no rows leave the shard."""
+    totals, stride = [], query.stride if query.stride > 1 else 0
     for rank, slots in enumerate(query.slots):
         if not 0 < len(slots) == query.partitions:
             raise InvalidArgument("meta.slots", "a byte for each partition")
@@ -126,23 +126,25 @@ def count_placed(reader: Reader, query: CountPlaced) -> PlacedCounts:
             f" AND {_IN_SAMPLE if stride else '?4 = 0'} AND {bounds.own_rows(reader)} GROUP BY profile, slot",
             (slots, query.partitions, query.epoch, stride),
         )
-        found += [
+        totals += [
             PlacedCount(profile=profile, rank=rank, slot=slot[0], blocks=count, bytes=size)
             for profile, slot, count, size in rows
         ]
-    return PlacedCounts(counts=tuple(found), stride=stride)
+    return PlacedCounts(counts=tuple(totals), stride=stride)
 
 
-def _after(after: BlockId, place: int) -> tuple[Value, Value]:
-    """The (place, id) a page starts behind; an id of all ones stands behind every block of a place."""
+def _make_start_key(after: BlockId, place: int) -> tuple[Value, Value]:
+    """Returns the exclusive (place, ID) start of a page. An ID of all ones sorts after every block of a place."""
     return (placement_of(after), after) if after else (place, b"\xff" * 17)
 
 
 def _page(reader: Reader, rows: list[Row], limit: int) -> BlockPageAnswer:
-    return BlockPageAnswer(blocks=_classed(reader, [_owned(row) for row in rows[:limit]]), more=len(rows) > limit)
+    return BlockPageAnswer(
+        blocks=_add_classes(reader, [_decode_owned(row) for row in rows[:limit]]), more=len(rows) > limit
+    )
 
 
-def _owned(row: Row) -> OwnedBlock:
+def _decode_owned(row: Row) -> OwnedBlock:
     return OwnedBlock(stored=blocks.stored_block(row), bucket=row[blocks.BUCKET], key=row[blocks.KEY].decode())
 
 

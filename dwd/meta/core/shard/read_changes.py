@@ -1,4 +1,4 @@
-"""The change feed: the latest state of every key, and of every version, that changed since.
+"""Reads the change feed: the latest state of every key and version that changed after a log index.
 
 Invariant: what one command changed comes in one page.
 """
@@ -18,7 +18,7 @@ from dwd.meta.core.shard.rows import Change
 from dwd.meta.core.tx import Reader, Row
 
 CHANGES_MAX = 10_000
-"""More than one command can make."""
+"""An upper bound on the changes that one command can make."""
 _OBJECTS = "SELECT changed, modified, bucket, key, size, etag, part_count, 0, 0 FROM objects WHERE changed > ?"
 _VERSIONS = (
     "SELECT changed, stamp, bucket, key, size, etag, part_count, marker, is_null FROM versions WHERE changed > ?"
@@ -27,7 +27,7 @@ _TOMBSTONES = "SELECT changed, stamp, bucket, key, 0, '', 0, 1, 0 FROM tombstone
 
 
 def changes(reader: Reader, query: ChangesPage) -> ChangesAnswer:
-    """Merges the indexes. A cursor of 0 is a newcomer, who needs no deletions from before it came."""
+    """Returns a page of the feed. A cursor of 0 marks a new reader, which needs no earlier deletions."""
     limit = page_limit(query.limit)
     start = reader.row("SELECT value FROM counters WHERE name = 'feed_start'")
     if start is not None and 0 < query.after < start[0] and not query.gaps:
@@ -35,13 +35,13 @@ def changes(reader: Reader, query: ChangesPage) -> ChangesAnswer:
             "meta.feed_truncated", "deletions after this cursor are no longer retained; start from the beginning"
         )
 
-    found = _page(reader, query.after, limit)
-    more = len(found) == limit
-    if more and found[0].changed == found[-1].changed:
-        found = [one for one in _page(reader, query.after, CHANGES_MAX) if one.changed == found[0].changed]
+    page = _page(reader, query.after, limit)
+    more = len(page) == limit
+    if more and page[0].changed == page[-1].changed:
+        page = [change for change in _page(reader, query.after, CHANGES_MAX) if change.changed == page[0].changed]
     elif more:  # the last command may have changed more: it comes whole with the next page
-        found = [one for one in found if one.changed != found[-1].changed]
-    return ChangesAnswer(changes=tuple(found), next_after=found[-1].changed if found else query.after, more=more)
+        page = [change for change in page if change.changed != page[-1].changed]
+    return ChangesAnswer(changes=tuple(page), next_after=page[-1].changed if page else query.after, more=more)
 
 
 def _page(reader: Reader, after: LogIndex, limit: int) -> list[Change]:
@@ -50,14 +50,14 @@ def _page(reader: Reader, after: LogIndex, limit: int) -> list[Change]:
     def rows(statement: LiteralString) -> list[Row]:
         return list(reader.rows(f"{statement} AND {own} ORDER BY changed LIMIT ?", (after, limit)))
 
-    kept = rows(_VERSIONS) if versions.are_kept(reader) else []
-    known = {(row[0], row[2], row[3]) for row in kept}
+    version_rows = rows(_VERSIONS) if versions.are_kept(reader) else []
+    known = {(row[0], row[2], row[3]) for row in version_rows}
     others = [row for row in (*rows(_OBJECTS), *rows(_TOMBSTONES)) if (row[0], row[2], row[3]) not in known]
-    found = [*(_change(row, kept=True) for row in kept), *(_change(row) for row in others)]
-    return sorted(found, key=lambda one: one.changed)[:limit]
+    merged = [*(_decode_change(row, kept=True) for row in version_rows), *(_decode_change(row) for row in others)]
+    return sorted(merged, key=lambda change: change.changed)[:limit]
 
 
-def _change(row: Row, *, kept: bool = False) -> Change:
+def _decode_change(row: Row, *, kept: bool = False) -> Change:
     name = CURRENT
     if kept:
         name = NULL_VERSION if row[8] else row[1]

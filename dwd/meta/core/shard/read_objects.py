@@ -1,4 +1,4 @@
-"""Answers about objects and listings. Listings cost O(page): common prefixes are skipped by seeking past them."""
+"""Reads and lists objects. Listings cost O(page): common prefixes are skipped by seeking past them."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ from dwd.meta.core.shard.rows import ObjectRow, OwnedBlock, PlacedBlock
 from dwd.meta.core.tx import Reader, Row
 
 IMPORTED_VERSIONS_MAX = 100_000
-"""Of one key. Their IDs have no index, so a lookup reads the key's versions, the oldest first."""
+"""The most imported versions of one key. Their IDs have no index, so a lookup scans them, oldest first."""
 _IMPORTED = (
     "SELECT stamp FROM (SELECT stamp, headers FROM versions WHERE bucket = ? AND key = ? ORDER BY stamp LIMIT ?)"
     " WHERE instr(headers, CAST(CAST(? AS TEXT) || stamp || ',' AS BLOB)) LIMIT 1"
@@ -50,8 +50,10 @@ _INLINE_ID, _BLOCKS, _MANIFEST = 11, 12, 9
 _LATEST = f"SELECT {objects.COLUMNS}, 1, 0, 0, 0, 0, 1 FROM objects WHERE bucket = ?1 AND key >= ?2 AND key < ?3"
 _KEPT = f"SELECT {objects.VERSION_COLUMNS}, 0 FROM versions WHERE bucket = ?1 AND key >= ?2 AND key < ?3"
 _VERSIONS_PAGE = f"{_LATEST} AND version = 0 UNION ALL {_KEPT} ORDER BY 2, 5 DESC, 20"
-"""Both tables in one order. The latest version of a key stands in both: the row from `objects` comes behind the other,
-and is passed over here. If SQLite did that, it would look through a whole bucket for one that it need not pass over.
+"""Merges both tables in order.
+
+A key's latest version is in both. Its row from `objects` sorts second, and Python skips it. If SQLite filtered those
+rows, it might scan a whole bucket to find one that it can keep.
 """
 _PAGE_WITHOUT = f"{_LATEST} AND version = 0 ORDER BY key"
 _FROM_OBJECTS = 19
@@ -62,18 +64,18 @@ _OLDER = (
 
 def head(reader: Reader, query: HeadObject) -> ObjectAnswer:
     if query.imported_as:
-        asked = (query.bucket, query.key.encode(), 2 * IMPORTED_VERSIONS_MAX, trace_of_origin(query.imported_as))
-        if not versions.are_kept(reader) or (row := reader.row(_IMPORTED, asked)) is None:
+        parameters = (query.bucket, query.key.encode(), 2 * IMPORTED_VERSIONS_MAX, trace_of_origin(query.imported_as))
+        if not versions.are_kept(reader) or (row := reader.row(_IMPORTED, parameters)) is None:
             return ObjectAnswer(object=None)
         query = HeadObject(bucket=query.bucket, key=query.key, version=row[0])
-    found = _find(reader, query)
-    return ObjectAnswer(object=None if found is None else found[1])
+    match = _find(reader, query)
+    return ObjectAnswer(object=None if match is None else match[1])
 
 
 def _find(
     reader: Reader, query: HeadObject | GetObject | GetPartBounds | GetObjectParts
 ) -> tuple[Row, ObjectRow] | None:
-    """The version's row as it is in the database, in the order of `objects.COLUMNS`, and as a value."""
+    """Returns the requested version as a raw row that starts with `objects.COLUMNS`, and decoded."""
     key = query.key.encode()
     row = versions.select(reader, objects.VERSION_COLUMNS, query.bucket, key, query.version)
     if row is not None:
@@ -81,23 +83,23 @@ def _find(
     row = reader.row(_ONE, (query.bucket, key))
     if row is None or not versions.is_current(reader, query.bucket, key, query.version):
         return None
-    found = objects.object_row(row)
-    return row, found if query.version == CURRENT else replace(found, version=NULL_VERSION)
+    version = objects.object_row(row)
+    return row, version if query.version == CURRENT else replace(version, version=NULL_VERSION)
 
 
 def get(reader: Reader, query: GetObject) -> ObjectAnswer:
-    looked = _find(reader, query)
-    if looked is None:
+    match = _find(reader, query)
+    if match is None:
         return ObjectAnswer(object=None)
-    row, found = looked
+    row, version = match
     if row[_INLINE_ID] is not None:
         data = reader.row("SELECT data FROM inline_data WHERE id = ?", (row[_INLINE_ID],))
         if data is None:
             raise NotFound("meta.no_inline_data", "the object's bytes are not in this database")
-        return ObjectAnswer(object=found, inline=data[0])
-    offset, end = _bounds(found.size, query)
+        return ObjectAnswer(object=version, inline=data[0])
+    offset, end = _resolve_range(version.size, query)
     placed, more = cover(_walk(reader, row, offset), offset, end, page_limit(query.limit))
-    return ObjectAnswer(object=found, blocks=placed, more=more)
+    return ObjectAnswer(object=version, blocks=placed, more=more)
 
 
 def get_blocks(reader: Reader, query: GetBlocks) -> BlocksAnswer:
@@ -108,39 +110,41 @@ def get_blocks(reader: Reader, query: GetBlocks) -> BlocksAnswer:
 
 
 def part_bounds(reader: Reader, query: GetPartBounds) -> PartBoundsAnswer:
-    looked = _find(reader, query)
-    if looked is None or query.number < 1:
+    match = _find(reader, query)
+    if match is None or query.number < 1:
         return PartBoundsAnswer(part=None)
-    row, found = looked
-    if not found.part_count:
-        whole = PartBounds(offset=0, size=found.size, checksum=found.checksum, etag=found.etag)
+    row, version = match
+    if not version.part_count:
+        whole = PartBounds(offset=0, size=version.size, checksum=version.checksum, etag=version.etag)
         return PartBoundsAnswer(part=whole if query.number == 1 else None)
-    manifest, at = row[_MANIFEST], query.number - 1
-    sizes = [size for _, _, size in _parts(reader, manifest)]
-    if at >= len(sizes):
+    manifest, index = row[_MANIFEST], query.number - 1
+    sizes = [size for _, _, size in _read_parts(reader, manifest)]
+    if index >= len(sizes):
         return PartBoundsAnswer(part=None)
-    checksum = part_checksums.read(reader, manifest, len(sizes))[at]
-    return PartBoundsAnswer(part=PartBounds(offset=sum(sizes[:at]), size=sizes[at], checksum=checksum, etag=found.etag))
+    checksum = part_checksums.read(reader, manifest, len(sizes))[index]
+    return PartBoundsAnswer(
+        part=PartBounds(offset=sum(sizes[:index]), size=sizes[index], checksum=checksum, etag=version.etag)
+    )
 
 
 def object_parts(reader: Reader, query: GetObjectParts) -> ObjectPartsAnswer:
-    looked = _find(reader, query)
-    if looked is None:
+    match = _find(reader, query)
+    if match is None:
         return ObjectPartsAnswer(object=None, parts=())
-    row, found = looked
-    if not found.part_count:
-        return ObjectPartsAnswer(object=found, parts=())
+    row, version = match
+    if not version.part_count:
+        return ObjectPartsAnswer(object=version, parts=())
     after = max(query.after, 0)
     end = after + page_limit(query.limit)
     parts = sized_parts(reader, row[_MANIFEST])[after:end]
     return ObjectPartsAnswer(
-        object=found, parts=tuple(ObjectPart(size=size, checksum=checksum) for size, checksum in parts)
+        object=version, parts=tuple(ObjectPart(size=size, checksum=checksum) for size, checksum in parts)
     )
 
 
 def sized_parts(reader: Reader, manifest: int) -> list[tuple[int, str]]:
-    """The size and the checksum of each part of a manifest."""
-    sizes = [size for _, _, size in _parts(reader, manifest)]
+    """Returns the size and the checksum of each part of a manifest."""
+    sizes = [size for _, _, size in _read_parts(reader, manifest)]
     return list(zip(sizes, part_checksums.read(reader, manifest, len(sizes)), strict=True))
 
 
@@ -148,30 +152,30 @@ def list_objects(reader: Reader, query: ListObjects) -> ListAnswer:
     prefix, delimiter = query.prefix.encode(), query.delimiter.encode()
     limit = page_limit(query.limit)
     seek, end = bounds.stretch(reader, query.bucket, prefix, query.after.encode(), delimiter)
-    found: list[Row] = []
+    rows: list[Row] = []
     prefixes: list[bytes] = []
     last, size = b"", 0
     while True:
         rolled: bytes | None = None
         for row in reader.rows(_PAGE, (query.bucket, seek, end)):
-            if len(found) + len(prefixes) == limit or size > PAGE_BYTES_MAX:
-                return _list_answer(found, prefixes, last)
+            if len(rows) + len(prefixes) == limit or size > PAGE_BYTES_MAX:
+                return _build_listing(rows, prefixes, last)
             rolled = common_prefix(row[1], prefix, delimiter)
             if rolled is not None:
                 break
-            found.append(row)
+            rows.append(row)
             last = row[1]
             size += objects.listed_bytes(row)
         if rolled is None:
-            return _list_answer(found, prefixes, None)
+            return _build_listing(rows, prefixes, None)
         prefixes.append(rolled)
         size += len(rolled)
         last, seek = rolled, successor(rolled)
 
 
-def _list_answer(found: list[Row], prefixes: list[bytes], cut_after: bytes | None) -> ListAnswer:
+def _build_listing(rows: list[Row], prefixes: list[bytes], cut_after: bytes | None) -> ListAnswer:
     return ListAnswer(
-        objects=tuple(objects.object_row(row) for row in found),
+        objects=tuple(objects.object_row(row) for row in rows),
         prefixes=tuple(p.decode() for p in prefixes),
         truncated=cut_after is not None,
         next_after="" if cut_after is None else cut_after.decode(),
@@ -179,13 +183,13 @@ def _list_answer(found: list[Row], prefixes: list[bytes], cut_after: bytes | Non
 
 
 def page_limit(limit: int) -> int:
-    """Raises InvalidArgument."""
+    """Caps a page size at QUERY_PAGE_MAX. Raises InvalidArgument if it is below 1."""
     if limit < 1:
         raise InvalidArgument("meta.limit", "a page holds at least one item")
     return min(limit, QUERY_PAGE_MAX)
 
 
-def _bounds(size: int, query: GetObject) -> tuple[int, int]:
+def _resolve_range(size: int, query: GetObject) -> tuple[int, int]:
     if query.suffix >= 0:
         return max(0, size - query.suffix), size
     return query.offset, size if query.length < 0 else min(size, query.offset + query.length)
@@ -199,18 +203,18 @@ def _walk(reader: Reader, row: Row, offset: int) -> Iterator[PlacedBlock]:
 
 
 def _walk_manifest(reader: Reader, manifest: int, offset: int, *, even_deleted: bool = False) -> Iterator[PlacedBlock]:
-    """Blocks from the list row that holds byte `offset` on."""
+    """Yields a manifest's blocks, starting with the list row that contains byte `offset`."""
     start = 0
-    for _, target, size in _parts(reader, manifest, even_deleted=even_deleted):
+    for _, target, size in _read_parts(reader, manifest, even_deleted=even_deleted):
         if start + size > offset:
             yield from walk_list(reader, target, start, max(0, offset - start))
         start += size
 
 
 def walk_list(reader: Reader, target: int, base: int, within: int) -> Iterator[PlacedBlock]:
-    """The blocks of a list from the row that holds its byte `within` on; its first byte is the object's byte `base`."""
-    found = reader.row("SELECT salt FROM lists WHERE list = ?", (target,))
-    salt = b"" if found is None else found[0]
+    """Yields a list's blocks from the row that contains its byte `within`. `base` is its offset in the object."""
+    salt_row = reader.row("SELECT salt FROM lists WHERE list = ?", (target,))
+    salt = b"" if salt_row is None else salt_row[0]
     starts = [row[0] for row in reader.rows("SELECT start FROM list_rows WHERE list = ? ORDER BY position", (target,))]
     for start in starts[max(0, bisect_right(starts, within) - 1) :]:
         row = reader.row("SELECT blocks FROM list_rows WHERE list = ? AND start = ?", (target, start))
@@ -220,7 +224,7 @@ def walk_list(reader: Reader, target: int, base: int, within: int) -> Iterator[P
 
 
 def place(reader: Reader, encoded: bytes, base: int, within: int, salt: bytes) -> Iterator[PlacedBlock]:
-    """Yields the extents, of which the first begins `within` bytes behind `base`."""
+    """Yields each extent's block and offset. The first starts at byte `base + within` of the object."""
     own = bounds.trimming_to(reader)
     for block, start, length in extents.decode(encoded):
         owned, member, elsewhere = _locate(reader, block, own)
@@ -238,7 +242,10 @@ def place(reader: Reader, encoded: bytes, base: int, within: int, salt: bytes) -
 
 
 def _locate(reader: Reader, name: BlockId, own: Bounds | None) -> tuple[OwnedBlock, BundleMember | None, bool]:
-    """Returns the block and the member of a name, and whether it is foreign. Rows outside `own` are out of date."""
+    """Resolves a block name to its block, its bundle member, and whether another shard owns it.
+
+    Rows outside `own` are stale leftovers of a split.
+    """
     bundled = members.find(reader, name)
     member = bundled.member if bundled else None
     if row := blocks.find_named(reader, bundled.bundle if bundled else name):
@@ -246,8 +253,8 @@ def _locate(reader: Reader, name: BlockId, own: Bounds | None) -> tuple[OwnedBlo
         if own is None or own.holds(bucket, key):
             return OwnedBlock(stored=stored, bucket=bucket, key=key.decode()), member, False
         length = (member or stored).plain_length
-    elif found := foreign.find(reader, name):
-        _, bucket, key, length, _ = found
+    elif foreign_row := foreign.find(reader, name):
+        _, bucket, key, length, _ = foreign_row
     else:
         raise NotFound("meta.no_such_manifest", "the object was replaced while it was read")
     unknown = StoredBlock(block=name, profile="", length=length, crc32c=0, layout_epoch=LayoutEpoch(0))
@@ -255,7 +262,7 @@ def _locate(reader: Reader, name: BlockId, own: Bounds | None) -> tuple[OwnedBlo
 
 
 def cover(walk: Iterator[PlacedBlock], offset: int, end: int, limit: int) -> tuple[tuple[PlacedBlock, ...], bool]:
-    """The first `limit` blocks of [offset, end), and whether there are more."""
+    """Returns the first `limit` blocks of [offset, end), and whether there are more."""
     covering: list[PlacedBlock] = []
     for placed in walk:
         if placed.offset >= end:
@@ -268,7 +275,7 @@ def cover(walk: Iterator[PlacedBlock], offset: int, end: int, limit: int) -> tup
     return tuple(covering), False
 
 
-def _parts(reader: Reader, manifest: int, *, even_deleted: bool = False) -> list[tuple[int, int, int]]:
+def _read_parts(reader: Reader, manifest: int, *, even_deleted: bool = False) -> list[tuple[int, int, int]]:
     row = reader.row(
         "SELECT parts FROM manifests WHERE manifest = ? AND (refs > 0 OR ?)", (manifest, int(even_deleted))
     )
@@ -283,7 +290,7 @@ def list_versions(reader: Reader, query: ListVersions) -> VersionsAnswer:
     page = _Page(page_limit(query.limit))
     after = query.after_key.encode()
     if query.after_version and after.startswith(prefix) and common_prefix(after, prefix, delimiter) is None:
-        for row in _older(reader, query.bucket, after, query.after_version):
+        for row in _read_older_versions(reader, query.bucket, after, query.after_version):
             if not page.add(row, latest=False):
                 return page.answer(truncated=True)
     seek, end = bounds.stretch(reader, query.bucket, prefix, after, delimiter)
@@ -307,16 +314,16 @@ def list_versions(reader: Reader, query: ListVersions) -> VersionsAnswer:
         seek = successor(rolled)
 
 
-def _older(reader: Reader, bucket: str, key: bytes, version: int) -> Iterator[Row]:
-    """The versions of the key behind this one."""
+def _read_older_versions(reader: Reader, bucket: str, key: bytes, version: int) -> Iterator[Row]:
+    """Returns the key's versions that are older than `version`."""
     if not versions.are_kept(reader) or not bounds.bounds_of(reader).holds(bucket, key):
         return iter(())
-    found = versions.find(reader, bucket, key, version)
-    return reader.rows(_OLDER, (bucket, key, version if found is None else found.stamp))
+    start = versions.find(reader, bucket, key, version)
+    return reader.rows(_OLDER, (bucket, key, version if start is None else start.stamp))
 
 
 class _Page:
-    """What a page has so far, and where the next one goes on."""
+    """Collects a page of versions, and tracks where the next page starts."""
 
     def __init__(self, limit: int) -> None:
         self._limit = limit
@@ -329,12 +336,12 @@ class _Page:
         return len(self._versions) + len(self._prefixes) >= self._limit or self._size > PAGE_BYTES_MAX
 
     def add(self, row: Row, *, latest: bool) -> bool:
-        """Returns False if it does not fit."""
+        """Adds a version, or returns False if the page is full."""
         if self.full():
             return False
-        found = objects.version_row(row, latest=latest)
-        self._versions.append(found)
-        self._next = (found.key, found.modified)  # not "null": another version may be called so by then
+        entry = objects.version_row(row, latest=latest)
+        self._versions.append(entry)
+        self._next = (entry.key, entry.modified)  # not "null": another version may be called so by then
         self._size += objects.listed_bytes(row)
         return True
 

@@ -1,4 +1,4 @@
-"""Answers about multipart uploads."""
+"""Answers the queries for multipart uploads."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def get_upload(reader: Reader, query: GetUpload) -> UploadAnswer:
         f"SELECT {_COLUMNS} FROM uploads WHERE bucket = ? AND key = ? AND upload = ?",
         (query.bucket, query.key.encode(), query.upload),
     )
-    return UploadAnswer(upload=None if row is None else _upload(row))
+    return UploadAnswer(upload=None if row is None else _decode_upload(row))
 
 
 def list_parts(reader: Reader, query: ListParts) -> PartsAnswer:
@@ -59,7 +59,7 @@ def get_part(reader: Reader, query: GetPart) -> ObjectAnswer:
     )
     if upload is None or row is None:
         return ObjectAnswer(object=None)
-    size, etag, checksum, modified, held = row
+    size, etag, checksum, modified, list_id = row
     part = ObjectRow(
         bucket=query.bucket,
         key=query.key,
@@ -75,7 +75,7 @@ def get_part(reader: Reader, query: GetPart) -> ObjectAnswer:
         sealing=upload.sealing,
     )
     end = min(size, query.offset + query.length)
-    placed, more = cover(walk_list(reader, held, 0, query.offset), query.offset, end, QUERY_PAGE_MAX)
+    placed, more = cover(walk_list(reader, list_id, 0, query.offset), query.offset, end, QUERY_PAGE_MAX)
     return ObjectAnswer(object=part, blocks=placed, more=more)
 
 
@@ -88,7 +88,7 @@ def list_uploads(reader: Reader, query: ListUploads) -> UploadsAnswer:
     listed = after >= max(prefix, bounds.keys_of(reader, query.bucket)[0])
     if query.after_upload and listed and common_prefix(after, prefix, delimiter) is None:
         seek = (after, query.after_upload)
-    found: list[Row] = []
+    rows: list[Row] = []
     prefixes: list[bytes] = []
     size = 0
     while True:
@@ -98,29 +98,29 @@ def list_uploads(reader: Reader, query: ListUploads) -> UploadsAnswer:
             " ORDER BY key, upload",
             (query.bucket, *seek, end),
         ):
-            if len(found) + len(prefixes) == limit or size > PAGE_BYTES_MAX:
-                return _answer(found, prefixes, truncated=True)
+            if len(rows) + len(prefixes) == limit or size > PAGE_BYTES_MAX:
+                return _answer(rows, prefixes, truncated=True)
             rolled = common_prefix(row[1], prefix, delimiter)
             if rolled is not None:
                 break
-            found.append(row)
+            rows.append(row)
             size += len(row[1]) + len(row[4]) + len(row[6])
         if rolled is None:
-            return _answer(found, prefixes, truncated=False)
+            return _answer(rows, prefixes, truncated=False)
         prefixes.append(rolled)
         size += len(rolled)
         seek = (successor(rolled), "")
 
 
-def _answer(found: list[Row], prefixes: list[bytes], *, truncated: bool) -> UploadsAnswer:
+def _answer(rows: list[Row], prefixes: list[bytes], *, truncated: bool) -> UploadsAnswer:
     return UploadsAnswer(
-        uploads=tuple(_upload(row) for row in found),
+        uploads=tuple(_decode_upload(row) for row in rows),
         prefixes=tuple(p.decode() for p in prefixes),
         truncated=truncated,
     )
 
 
-def _upload(row: Row) -> UploadRow:
+def _decode_upload(row: Row) -> UploadRow:
     return UploadRow(
         bucket=row[0],
         key=row[1].decode(),

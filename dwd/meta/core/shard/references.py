@@ -1,6 +1,6 @@
-"""References of extents to what they name: a block, a member of a bundle, or a foreign name.
+"""Counts references to blocks, bundle members and foreign names, which are blocks that another shard owns.
 
-The last reference to a block sends it to the collector. The last one to a foreign name only leaves it unused.
+Dropping the last reference queues a block for garbage collection, but only leaves a foreign name unused.
 """
 
 from __future__ import annotations
@@ -45,28 +45,27 @@ def release(shard: Shard, name: BlockId, at: At) -> None:
 
 
 def reclass(shard: Shard, names: Iterable[BlockId], storage_class: str, *, shared: bool = False) -> bool:
-    """Gives another class to the blocks that extents of one object name. A block that others name too stays as it is,
-    unless it is to change for all who have `shared` it. One of another shard always stays.
+    """Changes the storage class of one object's blocks, and returns whether all of them changed.
 
-    Returns whether none stayed.
+    Blocks that other objects reference are skipped unless `shared` is set. Another shard's blocks are always skipped.
     """
-    whole = True
+    all_changed = True
     for name, own in Counter(names).items():
         disown(shard, name)
         if member := members.find(shard.tx, name):
             if shared or member.refs == own:
                 members.reclass(shard, name, storage_class)
             else:
-                whole = False
+                all_changed = False
         elif (row := blocks.find_named(shard.tx, name)) and (shared or row[blocks.REFS] == own):
             classes.note(shard.tx, (BlockId(row[0]),), storage_class, due=True)
         else:
-            whole = False
-    return whole
+            all_changed = False
+    return all_changed
 
 
 def claim(shard: Shard, name: BlockId) -> None:
-    """Keeps an own name alive for other shards. A foreign one is its owner's to keep."""
+    """Holds a reference to a local block on behalf of other shards. It does nothing for another shard's block."""
     disown(shard, name)
     if is_own(shard, name) and not foreign.is_claimed(shard.tx, name):
         shard.tx.run("INSERT INTO claims VALUES (?)", (name,))
@@ -74,7 +73,7 @@ def claim(shard: Shard, name: BlockId) -> None:
 
 
 def end_claim(shard: Shard, name: BlockId, at: At) -> bool:
-    """Returns whether there was one."""
+    """Drops the reference held for other shards, and returns whether there was one."""
     shard.tx.run("DELETE FROM claims WHERE name = ?", (name,))
     if ended := bool(shard.tx.changed()):
         release(shard, name, at)
@@ -82,14 +81,14 @@ def end_claim(shard: Shard, name: BlockId, at: At) -> bool:
 
 
 def is_own(shard: Shard, name: BlockId) -> bool:
-    """Returns whether the name has its row here. While the shard trims, `disown` comes first."""
+    """Returns whether the name has its row here. While the shard trims, call `disown` first."""
     return bool(members.find(shard.tx, name) or blocks.find_named(shard.tx, name))
 
 
 def disown(shard: Shard, name: BlockId) -> None:
-    """Makes a foreign name of a row that a split has left here, and that is the sibling's."""
-    if found := take_out(shard, name):
-        foreign.keep(shard.tx, found)
+    """Converts a leftover row of a split into a foreign name, if it belongs to the sibling shard."""
+    if foreign_row := take_out(shard, name):
+        foreign.keep(shard.tx, foreign_row)
 
 
 def take_out(shard: Shard, name: BlockId) -> foreign.ForeignRow | None:

@@ -1,4 +1,4 @@
-"""Finds a command's events and writes them into the outbox, in its transaction, and takes them out again.
+"""Writes each command's events to the outbox in the same transaction, and removes them after delivery.
 
 Invariants:
 * the positions of one key's events rise, also over splits and merges, because log indexes do;
@@ -28,7 +28,7 @@ _BY_LIFECYCLE = {Event.DELETED: Event.EXPIRED, Event.MARKED: Event.EXPIRY_MARKED
 _CREATIONS = (Event.PUT, Event.COMPLETED)
 _HEAD = "FROM outbox WHERE bucket = ? AND webhook = ? AND (position, key) <= (?, ?)"
 _TAGGING = {"PutObjectTagging": Event.TAGGED, "DeleteObjectTagging": Event.UNTAGGED}
-"""These requests are events even if the tags stay the same. An access list that stays the same is none."""
+"""These requests emit an event even if the tags do not change. An unchanged ACL emits none."""
 
 
 class _Subscription(NamedTuple):
@@ -38,7 +38,7 @@ class _Subscription(NamedTuple):
 
 
 class Outbox:
-    """One for each `Shard`. Commands `add` their changes, and the engine has them recorded afterwards."""
+    """A shard's outbox. Commands `add` their changes, and the engine then calls `record`."""
 
     def __init__(self, tx: Tx) -> None:
         self._tx = tx
@@ -55,7 +55,7 @@ class Outbox:
         return bucket in self._watched
 
     def add(self, bucket: str, key: bytes, change: ObjectChange) -> None:
-        """Notes a change of a bucket that is watched. The command must not be refused after this."""
+        """Buffers a change to a watched bucket. The command must not fail after this."""
         self.changes.append((bucket, key, change))
 
     def record(self, at: At, *, by_lifecycle: bool) -> None:
@@ -82,14 +82,14 @@ class Outbox:
                 self.count(bucket, webhook, 1, len(key) + len(text))
 
     def apply(self, command: OutboxCommand, at: At) -> Receipt:
-        """Raises InvalidArgument."""
+        """Removes events or sets a subscription. Raises InvalidArgument for a limit that is out of range."""
         if isinstance(command, RemoveEvents):
             return Receipt(index=at.index, stamp=at.stamp, count=self._remove(command))
         self._subscribe(command, at)
         return Receipt(index=at.index, stamp=at.stamp)
 
     def count(self, bucket: str, webhook: str, events: int, content_bytes: int) -> None:
-        """Changes the sums of a queue. `content_bytes` are those of keys and details."""
+        """Adjusts a queue's totals. `content_bytes` is the size of the events' keys and details."""
         sums = self._sums.setdefault((bucket, webhook), [0, 0])
         sums[0] += events
         sums[1] += content_bytes + events * (len(bucket) + len(webhook) + ROW_OVERHEAD_BYTES)
@@ -107,7 +107,7 @@ class Outbox:
                 self._tx.run("DELETE FROM outbox_queues WHERE bucket = ? AND webhook = ? AND events = 0", queue)
 
     def _subscribe(self, command: SetSubscription, at: At) -> None:
-        cursors = json.dumps(sorted({cursor_name(rule.webhook) for rule in _readable(command.rules)}))
+        cursors = json.dumps(sorted({cursor_name(rule.webhook) for rule in _decode_rules_or_empty(command.rules)}))
         self._tx.run(
             "INSERT INTO subscriptions VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7)"
             " ON CONFLICT DO UPDATE SET revision = ?2, owner = ?5, rules = ?6, cursors = ?7 WHERE revision <= ?2",
@@ -129,16 +129,18 @@ class Outbox:
         return len(rows)
 
     def _load(self, bucket: str) -> _Subscription:
-        owner, kept = self._tx.row("SELECT owner, rules FROM subscriptions WHERE bucket = ?", (bucket,)) or ("", b"")
+        owner, rules = self._tx.row("SELECT owner, rules FROM subscriptions WHERE bucket = ?", (bucket,)) or ("", b"")
         if len(self._subscriptions) >= CACHED_BUCKETS_MAX:
             self._subscriptions.clear()
-        found = self._subscriptions[bucket] = _Subscription(owner, _readable(kept), has_exact_names(kept))
-        return found
+        loaded = self._subscriptions[bucket] = _Subscription(
+            owner, _decode_rules_or_empty(rules), has_exact_names(rules)
+        )
+        return loaded
 
 
-def _readable(kept: bytes) -> tuple[Rule, ...]:
+def _decode_rules_or_empty(encoded: bytes) -> tuple[Rule, ...]:
     try:
-        return decode_rules(kept)
+        return decode_rules(encoded)
     except Corrupt:  # the worker logs it; raising it here would stop every replica
         return ()
 
@@ -146,7 +148,10 @@ def _readable(kept: bytes) -> tuple[Rule, ...]:
 def changes(
     before: bytes, after: bytes, origin: RequestOrigin | None, *, version: int, size: int, etag: str
 ) -> list[ObjectChange]:
-    """Returns nothing for headers that cannot be read: a shard takes any bytes as headers."""
+    """Returns the events that a change of headers implies.
+
+    Unreadable headers give no events, because a shard accepts any bytes as headers.
+    """
     try:
         old, new = split_headers(before).more, split_headers(after).more
     except (Corrupt, VersionRefused):

@@ -1,4 +1,4 @@
-"""An event on its way into the outbox, and as it is stored there."""
+"""The in-memory and stored forms of an outbox event."""
 
 from __future__ import annotations
 
@@ -10,12 +10,12 @@ from typing import NamedTuple
 from dwd.base.notifications import Event, RequestOrigin
 
 ORDINAL_BITS = 16
-"""The low bits of a position number the events of one log entry."""
+"""How many low bits of a position count the events within one log entry."""
 ROW_OVERHEAD_BYTES = 32
 
 
 class ObjectChange(NamedTuple):
-    """What a command did to one version. Without an `origin`, that of the command counts."""
+    """What a command did to one version. Without an `origin`, the command's origin is used."""
 
     event: Event
     version: int
@@ -27,7 +27,7 @@ class ObjectChange(NamedTuple):
 
 
 class Details(NamedTuple):
-    """Is stored as a JSON array, so fields are only ever appended. `rule_ids` name the rules that want the event."""
+    """An event, stored as a JSON array, so fields may only be appended. `rule_ids` are the rules that matched."""
 
     event: str
     rule_ids: Sequence[str]
@@ -45,7 +45,7 @@ class Details(NamedTuple):
 def encode_details(
     event: Event, rule_ids: Sequence[str], owner: str, change: ObjectChange, origin: RequestOrigin
 ) -> str:
-    """Writes the array of `Details`. Every replica does so for each event, and `json.dumps` is slower."""
+    """Encodes `Details` as a JSON array. It avoids the slower `json.dumps`, as every replica encodes every event."""
     _, version, size, etag, storage_class, until_unix_ms, _ = change
     return (
         f"[{quoted(event)},[{','.join(map(quoted, rule_ids))}],{quoted(owner)},{version},{size},{quoted(etag)},"
