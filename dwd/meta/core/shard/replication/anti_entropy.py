@@ -41,14 +41,14 @@ WHERE e.bucket = ?1 AND e.leaf = ?3
 
 
 def answer(reader: Reader, query: SurveyQuery) -> object:
-    """Raises what the query names. A shard that trims answers only about single keys."""
+    """Runs an anti-entropy query. Until a split is trimmed, only queries for single keys are answered."""
     if not isinstance(query, SurveyKey):
         bounds.require_trimmed(reader)
     match query:
         case SumTree():
-            return _tree(reader, query)
+            return _sum_tree(reader, query)
         case SurveyLeaves():
-            return _page(reader, query, _in_leaves(reader, query))
+            return _page(reader, query, _read_leaf_entries(reader, query))
         case SurveyKey():
             key = query.key.encode()
             statement = f"{_SIGHTINGS} AND e.key = ?4 ORDER BY delivery DESC, e.slot DESC LIMIT ?5"
@@ -58,13 +58,13 @@ def answer(reader: Reader, query: SurveyQuery) -> object:
                 list(reader.rows(statement, (query.bucket, query.region, leaf_of(key), key, PAGE_ROWS + 1))),
             )
         case SurveyFailures():
-            return _page(reader, query, _failures(reader, query))
+            return _page(reader, query, _read_failures(reader, query))
         case _:
             assert_never(query)
 
 
 def sum_nodes(terms: Iterable[Row]) -> tuple[TreeNode, ...]:
-    """Returns one node for each number among (number, digest, versions), in their order."""
+    """Sums (number, digest, versions) rows into one tree node per number, in ascending order."""
     sums: dict[int, tuple[int, int]] = {}
     for number, digest, versions in terms:
         before = sums.get(number, (0, 0))
@@ -80,7 +80,7 @@ def place_of(slot: Slot | None) -> tuple[int, bytes, int]:
     return (-1, b"", 0) if slot is None else (leaf_of(slot.key.encode()), slot.key.encode(), slot.name)
 
 
-def _tree(reader: Reader, query: SumTree) -> TreeAnswer:
+def _sum_tree(reader: Reader, query: SumTree) -> TreeAnswer:
     ready = "SELECT 1 FROM shares WHERE bucket = ? AND identity = ? AND own != 0 AND walk_key IS NULL"
     if not reader.row(ready, (query.bucket, query.identity)):
         raise entries.not_shared(query.bucket)
@@ -93,7 +93,7 @@ def _tree(reader: Reader, query: SumTree) -> TreeAnswer:
     return TreeAnswer(nodes=sum_nodes(rows))
 
 
-def _in_leaves(reader: Reader, query: SurveyLeaves) -> list[Row]:
+def _read_leaf_entries(reader: Reader, query: SurveyLeaves) -> list[Row]:
     statement = f"{_SIGHTINGS} AND (e.key, e.slot) > (?4, ?5) ORDER BY e.key, e.slot LIMIT ?6"
     after = place_of(query.after)
     rows: list[Row] = []
@@ -104,24 +104,24 @@ def _in_leaves(reader: Reader, query: SurveyLeaves) -> list[Row]:
     return rows
 
 
-def _failures(reader: Reader, query: SurveyFailures) -> list[Row]:
+def _read_failures(reader: Reader, query: SurveyFailures) -> list[Row]:
     debts = reader.rows(
         "SELECT key, slot FROM debts WHERE bucket = ? AND (key, slot) > (?, ?) AND +region = ?"
         " AND parked = ? AND (parked OR reason != '') ORDER BY key, slot LIMIT ?",
         (query.bucket, *place_of(query.after)[1:], query.region, int(query.parked), PAGE_ROWS + 1),
     )
     statement = f"{_SIGHTINGS} AND e.key = ?4 AND e.slot = ?5"
-    found = (reader.row(statement, (query.bucket, query.region, leaf_of(key), key, name)) for key, name in list(debts))
-    return [row for row in found if row is not None]
+    rows = (reader.row(statement, (query.bucket, query.region, leaf_of(key), key, name)) for key, name in list(debts))
+    return [row for row in rows if row is not None]
 
 
 def _page(reader: Reader, query: SurveyLeaves | SurveyKey | SurveyFailures, rows: list[Row]) -> SightingsAnswer:
     rules, _ = filters.of_feed(reader, query.bucket, query.region)
-    sightings = tuple(_sighting(reader, query.bucket, rules, row) for row in rows[:PAGE_ROWS])
+    sightings = tuple(_decode_sighting(reader, query.bucket, rules, row) for row in rows[:PAGE_ROWS])
     return SightingsAnswer(sightings=sightings, more=len(rows) > PAGE_ROWS)
 
 
-def _sighting(reader: Reader, bucket: str, rules: str, row: Row) -> Sighting:
+def _decode_sighting(reader: Reader, bucket: str, rules: str, row: Row) -> Sighting:
     entry, (since, reason, delivery) = entries.entry_of(row[:-3]), row[-3:]
     return Sighting(
         slot=entry.slot,

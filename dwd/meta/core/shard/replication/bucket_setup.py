@@ -37,13 +37,13 @@ SELECT coalesce(max(min(cursor, coalesce(
 """
 """The position up to which some other region has every entry."""
 _KEYS = {"debts": "key, slot, region", "entries": "leaf, key, slot", "leaves": "leaf", "decisions": "number"}
-"""The tables that are forgotten step by step, each with the rest of its primary key."""
+"""The tables that are cleared in batches, each with the rest of its primary key."""
 
 
 def share_bucket(shard: Shard, command: ShareBucket, at: At) -> Receipt:
     """Applies ShareBucket. If the bucket's identity has changed, it is offered to all regions again."""
     tx, bucket = shard.tx, command.bucket
-    if command.own in command.peers or not all(0 < one <= REGION_ID_MAX for one in (command.own, *command.peers)):
+    if command.own in command.peers or not all(0 < number <= REGION_ID_MAX for number in (command.own, *command.peers)):
         raise InvalidArgument("geo.malformed", f"regions have different numbers from 1 to {REGION_ID_MAX}")
     row = tx.row("SELECT created, own, identity FROM shares WHERE bucket = ?", (bucket,))
     if row is not None and (row[0] != command.created or not row[1]):
@@ -111,8 +111,8 @@ def forget_bucket(shard: Shard, command: ForgetBucket, at: At) -> Receipt:
     )
     for key, name in records:
         slot = Slot(key=key.decode(), name=name)
-        if found := slots.find(tx, bucket, slot):
-            slots.vacate(shard, bucket, slot, found, at)
+        if version := slots.find(tx, bucket, slot):
+            slots.vacate(shard, bucket, slot, version, at)
     more = len(records) == STEP_ROWS
     for table, rest in _KEYS.items():
         first = f"SELECT bucket, {rest} FROM {table} WHERE bucket = ? ORDER BY {rest} LIMIT ?"

@@ -1,5 +1,6 @@
-"""The commands for replicated buckets. Each is safe to send twice. All but the first two fail with Unavailable
-geo.not_shared until ShareBucket has been applied.
+"""The commands for replicated buckets. Each is idempotent.
+
+All but SetWriteGate, ShareBucket and ForgetBucket fail with Unavailable geo.not_shared before ShareBucket.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ from dwd.meta.core.shard.replication.rows import Content, Debt, Slot
 from dwd.meta.core.shard.rows import Room
 
 STEP_ROWS = 400
-"""How many entries one command walks over, collects or accounts for."""
+"""The most entries that one command processes."""
 DROP_COPIES_VERSION = 19
 
 
@@ -47,7 +48,7 @@ class ShareBucket:
     filters: tuple[str, ...] = ()
     """`Replication.filters` of each peer, in their order."""
     stale: bool = False
-    """This region holds the bucket no more, and others can seed: new peers get only what it has not sent yet."""
+    """This region no longer hosts the bucket. Others can seed new peers, so those get only its unsent entries."""
     added: tuple[RegionId, ...] = ()
     """Peers that may have left and dropped their copies. From DROP_COPIES_VERSION on, a new feed offers them also what
     they had sent themselves.
@@ -71,7 +72,7 @@ class AdoptVersions:
 
 @frozen
 class CollectTombstones:
-    """Forgets some tombstones that every region has acknowledged and that are older than `before`. Receipt.count."""
+    """Deletes a batch of tombstones older than `before` that all regions acknowledged. The receipt has the `count`."""
 
     bucket: str
     before: Stamp
@@ -79,19 +80,19 @@ class CollectTombstones:
 
 @frozen
 class Copy:
-    """An entry as it was when it was compared."""
+    """A local copy to drop, with the feed position that its entry had when regions were compared."""
 
     slot: Slot
     changed: Stamp
     withdrawn: bool = False
     """Drops it even if a region lacks it, unless it is locked. Its tombstone loses against every write."""
     lost_to: Stamp = NO_DOT
-    """With this, a withdrawn object becomes a conflict record."""
+    """If set, a withdrawn object is kept as a conflict record that lost to this write."""
 
 
 @frozen
 class DropCopies:
-    """Removes entries with their versions, unless they have changed or are owed to a region. Receipt.count."""
+    """Removes local versions and their entries, unless they changed or await a retry. The receipt has the `count`."""
 
     bucket: str
     copies: tuple[Copy, ...]
@@ -99,7 +100,10 @@ class DropCopies:
 
 @frozen
 class AdvanceFeed:
-    """The region has all entries in (`after`, `until`] but `owed`. Refused: Conflict geo.cursor_moved."""
+    """Records that the region has all entries in (`after`, `until`], except `owed`, which join its retry queue.
+
+    Fails with Conflict geo.cursor_moved.
+    """
 
     bucket: str
     region: RegionId
@@ -138,7 +142,7 @@ class StageRemote:
 
 @frozen
 class MergeRemote:
-    """Merges what another region holds in a slot. The bytes are `inline`, one `block`, or were staged.
+    """Merges another region's state of one version. The data is `inline`, one `block`, or was staged.
 
     Receipt.existed: the content was not needed, and nothing names `block`. Receipt.more: a conflict was recorded.
     Refused: Busy geo.content_needed; Unavailable geo.clock_ahead, geo.settings_behind; Conflict geo.maybe_deleted,

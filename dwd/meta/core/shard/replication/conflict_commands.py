@@ -41,7 +41,7 @@ class ConflictRecord:
     current: Register | None
     current_row: ObjectRow | None
     recorded: Stamp
-    """When this region last got news of the record."""
+    """When the record last changed in this region."""
     is_early: bool
     """The record came to this region before the write that it lost to."""
     is_overtaken: bool
@@ -84,12 +84,12 @@ class ConflictDecision:
     suffix: str
     loser_region: RegionId
     current_region: RegionId
-    """0 for a deletion that was long past."""
+    """The region that wrote the current side, or 0 if that is a deletion whose tombstone is gone."""
 
 
 @frozen
 class MergedObject:
-    """What a merge hook made of both sides. Without a `block`, its bytes are inline."""
+    """The object that a merge hook produced from both sides. Without a `block`, its bytes are inline."""
 
     size: int
     etag: str
@@ -99,7 +99,7 @@ class MergedObject:
 
 @frozen
 class CloseConflict:
-    """Closes the record of the write `dot`, and writes what is kept of it, in one step.
+    """Atomically closes the conflict record of the write `dot`, and writes the chosen result.
 
     Refused: NotFound geo.no_such_conflict; Conflict geo.conflict_changed, geo.conflict_key_taken; Busy
     geo.winner_under_way; PermissionDenied meta.quota_exceeded; InvalidArgument.
@@ -134,7 +134,7 @@ class ConflictsAnswer:
 
 @frozen
 class ConflictsPage(ShardQuery[ConflictsAnswer]):
-    """Asks for records by key, the latest write of each key first, behind that of `after_key` and `after_dot`."""
+    """Lists conflict records by key and then newest first, starting after (after_key, after_dot)."""
 
     bucket: str
     prefix: str = ""

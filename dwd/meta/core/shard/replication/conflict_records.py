@@ -31,7 +31,10 @@ _LATER = (
 def give_way(
     shard: Shard, bucket: str, slot: Slot, here: Register, there: Register, found: Version | None, at: At
 ) -> int:
-    """Notes what `there` had not seen of the write that it replaces. Returns as `record` does."""
+    """Records the local write or deletion that `there` replaces without having seen it.
+
+    Returns the version ID under which to keep the losing data, or 0 if it need not be kept.
+    """
     if found is not None and not found.marker:
         # The arbiter has made the same record of a winner that it put aside. That may lack edits, or never arrive.
         is_put_aside = resolutions.puts_aside(there, here) and has_version(shard.tx, REPLACEMENTS_VERSION)
@@ -45,17 +48,19 @@ def give_way(
 
 
 def record(shard: Shard, bucket: str, key: str, loser: Register, winner: Register, found: Version, at: At) -> int:
-    """Returns the name under which to store the conflicting version, or 0 if its record has already arrived."""
-    slot, held = Slot(key=key, name=displaced_name(loser.dot)), found.content
+    """Adds a conflict record's entry. Returns the version ID for its data, or 0 if the record already exists."""
+    slot, content = Slot(key=key, name=displaced_name(loser.dot)), found.content
     if entries.find(shard.tx, bucket, slot) is not None:
         return 0
-    entries.put(shard, bucket, slot, replace(loser, lost_to=winner.dated), at, old=None, size=held.size, etag=held.etag)
+    entries.put(
+        shard, bucket, slot, replace(loser, lost_to=winner.dated), at, old=None, size=content.size, etag=content.etag
+    )
     return slot.name
 
 
 def is_superseded(reader: Reader, bucket: str, key: str, register: Register) -> bool:
     """Returns whether a client wrote over what the register holds, or deleted it, and lost in turn."""
-    return any(_successors(reader, bucket, key, register))
+    return any(_find_successors(reader, bucket, key, register))
 
 
 def is_deleted(reader: Reader, bucket: str, key: str, loser: Register, winner: Register | None) -> bool:
@@ -67,8 +72,8 @@ def is_deleted(reader: Reader, bucket: str, key: str, loser: Register, winner: R
         and (winner.deleted or resolutions.follows_deletion(winner, origin))
     ):
         return True
-    later = _successors(reader, bucket, key, loser)
-    return any(_is_trace(one) or resolutions.follows_deletion(one.register, origin) for one in later)
+    later = _find_successors(reader, bucket, key, loser)
+    return any(_is_trace(entry) or resolutions.follows_deletion(entry.register, origin) for entry in later)
 
 
 def retract(shard: Shard, bucket: str, key: str, versioning: Versioning, at: At) -> None:
@@ -77,18 +82,18 @@ def retract(shard: Shard, bucket: str, key: str, versioning: Versioning, at: At)
     old = entries.find(shard.tx, bucket, slot)
     if old is None or not resolutions.restores(old.register):
         return
-    found = slots.find(shard.tx, bucket, slot)
-    if found is None or not any(map(_is_trace, _successors(shard.tx, bucket, key, old.register))):
+    version = slots.find(shard.tx, bucket, slot)
+    if version is None or not any(map(_is_trace, _find_successors(shard.tx, bucket, key, old.register))):
         return
-    if found.lock.protects(stamp_ms(at.stamp)):
+    if version.lock.protects(stamp_ms(at.stamp)):
         return
     tombstone = resolutions.overrule(old.register, entries.upcoming_dot(shard, bucket, at), deleted=True)
-    keep_as = record(shard, bucket, key, old.register, tombstone, found, at)
+    keep_as = record(shard, bucket, key, old.register, tombstone, version, at)
     slots.refill(shard, bucket, slot, None, at, versioning=versioning, keep_as=keep_as)
     entries.put(shard, bucket, slot, tombstone, at, old=old)
 
 
-def _successors(reader: Reader, bucket: str, key: str, register: Register) -> Iterator[SharedEntry]:
+def _find_successors(reader: Reader, bucket: str, key: str, register: Register) -> Iterator[SharedEntry]:
     origin, raw = resolutions.origin_of(register), key.encode()
     rows = list(reader.rows(_LATER, (bucket, merkle.leaf_of(raw), raw, displaced_name(origin), SUCCESSORS_MAX)))
     return (entry for entry in map(entries.entry_of, rows) if resolutions.has_seen(entry.register, origin))

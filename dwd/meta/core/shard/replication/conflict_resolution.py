@@ -52,19 +52,19 @@ def close_conflict(shard: Shard, command: CloseConflict, at: At) -> Receipt:
     bucket, key = command.bucket, command.key.encode()
     shard.admit(bucket, key + command.suffix.encode(), command.bucket_epoch)
     slot = Slot(key=command.key, name=displaced_name(command.dot))
-    record, found = read_conflicts.find(shard.tx, bucket, slot), slots.find(shard.tx, bucket, slot)
-    if record is None or found is None:
+    record, version = read_conflicts.find(shard.tx, bucket, slot), slots.find(shard.tx, bucket, slot)
+    if record is None or version is None:
         raise no_such_conflict(bucket)
     _check(command, record)
-    replacement = _earlier_copy(shard.tx, command, found.content)
+    replacement = _find_earlier_copy(shard.tx, command, version.content)
     if command.keep is not Keep.CURRENT and replacement is None:
         replacement = Replacement(suffix=command.suffix, dot=entries.upcoming_dot(shard, bucket, at))
-        _write(shard, command, record, found.content, at)
-    slots.vacate(shard, bucket, slot, found, at)
+        _write(shard, command, record, version.content, at)
+    slots.vacate(shard, bucket, slot, version, at)
     closed = overrule(record.loser, entries.upcoming_dot(shard, bucket, at), deleted=True)
     closed = replace(closed, replacement=replacement)
     entries.put(shard, bucket, slot, closed, at, old=entries.find(shard.tx, bucket, slot))
-    _remember(shard.tx, command, record, at)
+    _record_decision(shard.tx, command, record, at)
     return Receipt(index=at.index, stamp=at.stamp)
 
 
@@ -74,7 +74,7 @@ def _check(command: CloseConflict, record: ConflictRecord) -> None:
         raise InvalidArgument("geo.malformed", "keeping both sides takes a suffix, and merging takes an object")
     if keep is not Keep.BOTH and record.seen != command.seen:
         raise changed()
-    if _is_ruling(command) and (
+    if _needs_resolution_write(command) and (
         command.versioning is Versioning.ENABLED or record.has_later_version or record.is_overtaken
     ):
         raise changed()
@@ -86,7 +86,7 @@ def _check(command: CloseConflict, record: ConflictRecord) -> None:
         )
 
 
-def _earlier_copy(tx: Tx, command: CloseConflict, lost: objects.Present) -> Replacement | None:
+def _find_earlier_copy(tx: Tx, command: CloseConflict, lost: objects.Present) -> Replacement | None:
     """Finds the conflicting version under its new key. Its sender may have failed before sending the tombstone."""
     if not (command.automatic and command.suffix and has_version(tx, REPLACEMENTS_VERSION)):
         return None
@@ -96,13 +96,13 @@ def _earlier_copy(tx: Tx, command: CloseConflict, lost: objects.Present) -> Repl
     return Replacement(suffix=command.suffix, dot=entry.register.dot)
 
 
-def _is_ruling(command: CloseConflict) -> bool:
+def _needs_resolution_write(command: CloseConflict) -> bool:
     return command.automatic and command.keep in {Keep.LOSER, Keep.MERGED}
 
 
 def _write(shard: Shard, command: CloseConflict, record: ConflictRecord, lost: objects.Present, at: At) -> None:
     bucket, key = command.bucket, (command.key + command.suffix).encode()
-    new, old = _new_object(shard.tx, command, lost), objects.find(shard.tx, bucket, key)
+    new, old = _build_object(shard.tx, command, lost), objects.find(shard.tx, bucket, key)
     fresh = () if command.merged is None or command.merged.block is None else (command.merged.block,)
     if command.suffix and old is not None:
         raise Conflict("geo.conflict_key_taken", "the key with that suffix exists", hint="choose another --suffix")
@@ -118,7 +118,7 @@ def _write(shard: Shard, command: CloseConflict, record: ConflictRecord, lost: o
         blocks.add(shard, fresh, bucket, key, "")
     else:
         objects.share(shard, new)
-    if _is_ruling(command) and record.current is not None:
+    if _needs_resolution_write(command) and record.current is not None:
         restored = record.loser if command.keep is Keep.LOSER else None
         ruling = overrule(record.current, entries.upcoming_dot(shard, bucket, at), restored=restored)
         if command.keep is Keep.MERGED and has_version(shard.tx, KEEP_EDITS_VERSION):
@@ -127,12 +127,12 @@ def _write(shard: Shard, command: CloseConflict, record: ConflictRecord, lost: o
             if notes == UNEDITED:
                 notes = edit_notes(notes, version_notes.values_of(new.headers, UNLOCKED), record.current.dot)
             ruling = replace(ruling, notes=notes)
-        _rule(shard, command, ruling, new, at)
+        _write_resolution(shard, command, ruling, new, at)
     else:
         versions.write(shard, bucket, key, new, old, at, versioning=command.versioning, lock=command.lock)
 
 
-def _new_object(tx: Tx, command: CloseConflict, lost: objects.Present) -> objects.NewObject:
+def _build_object(tx: Tx, command: CloseConflict, lost: objects.Present) -> objects.NewObject:
     inline, sealing, merged = command.inline, command.sealing, command.merged
     if command.keep is Keep.LOSER:
         (inline,) = tx.row("SELECT data FROM inline_data WHERE id = ?", (lost.inline_id,)) or (None,)
@@ -152,18 +152,18 @@ def _new_object(tx: Tx, command: CloseConflict, lost: objects.Present) -> object
     return replace(new, checksum=lost.checksum, part_count=lost.part_count, blocks=lost.blocks, manifest=lost.manifest)
 
 
-def _rule(shard: Shard, command: CloseConflict, ruling: Register, new: objects.NewObject, at: At) -> None:
+def _write_resolution(shard: Shard, command: CloseConflict, ruling: Register, new: objects.NewObject, at: At) -> None:
     bucket, slot = command.bucket, Slot(key=command.key, name=NULL_VERSION)
-    old, found = entries.find(shard.tx, bucket, slot), slots.find(shard.tx, bucket, slot)
+    old, version = entries.find(shard.tx, bucket, slot), slots.find(shard.tx, bucket, slot)
     keep_as = 0
-    if command.keep is Keep.LOSER and old is not None and found is not None and not found.marker:
-        keep_as = conflict_records.record(shard, bucket, slot.key, old.register, ruling, found, at)
+    if command.keep is Keep.LOSER and old is not None and version is not None and not version.marker:
+        keep_as = conflict_records.record(shard, bucket, slot.key, old.register, ruling, version, at)
     content = Content(size=new.size, etag=new.etag, modified=ruling.dated)
     slots.refill(shard, bucket, slot, (content, new), at, versioning=command.versioning, keep_as=keep_as)
     entries.put(shard, bucket, slot, ruling, at, old=old, size=new.size, etag=new.etag)
 
 
-def _remember(tx: Tx, command: CloseConflict, record: ConflictRecord, at: At) -> None:
+def _record_decision(tx: Tx, command: CloseConflict, record: ConflictRecord, at: At) -> None:
     bucket = command.bucket
     (last,) = tx.row("SELECT number FROM decisions WHERE bucket = ? ORDER BY number DESC LIMIT 1", (bucket,)) or (0,)
     decided = (command.key.encode(), command.dot, int(command.keep), command.who, at.stamp, command.suffix)

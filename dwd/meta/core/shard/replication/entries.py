@@ -1,4 +1,4 @@
-"""Entries: one register for each version of a replicated bucket, in the order of their changes.
+"""Stores entries: one CRDT register for each version of a replicated bucket, in the order of their changes.
 
     history   JSON: [vector, lost to, edits seen, [[name, dot, value], ...]], a resolution adds [winner, seen, origin]
               A closed conflict record may add its replacement, [suffix, dot]. Release 1.1 ignores that.
@@ -26,7 +26,7 @@ _FIND = f"SELECT {COLUMNS} FROM entries WHERE bucket = ? AND leaf = ? AND key = 
 
 
 def find(reader: Reader, bucket: str, slot: Slot) -> SharedEntry | None:
-    """Returns the entry of a slot."""
+    """Returns the replication entry of one version of a key, or None."""
     key = slot.key.encode()
     row = reader.row(_FIND, (bucket, merkle.leaf_of(key), key, slot.name))
     return None if row is None else entry_of(row)
@@ -37,7 +37,7 @@ def entry_of(row: Row) -> SharedEntry:
     key, name, dot, deleted, history, size, etag, changed, since, source = row
     return SharedEntry(
         slot=Slot(key=key.decode(), name=name),
-        register=_register(dot, history, deleted=bool(deleted)),
+        register=_decode_register(dot, history, deleted=bool(deleted)),
         size=size,
         etag=etag,
         changed=changed,
@@ -52,7 +52,7 @@ def not_shared(bucket: str) -> Unavailable:
 
 
 def upcoming_dot(shard: Shard, bucket: str, at: At, *, above: int = 0) -> Stamp:
-    """Returns the dot of the bucket's next change. It stays the same until `put` is called."""
+    """Returns the dot (timestamp and region) of the bucket's next change. It stays the same until `put` is called."""
     (head,) = shard.tx.row("SELECT head FROM shares WHERE bucket = ?", (bucket,)) or (0,)
     return next_dot(max(head, above), at.stamp, shard.region_for(bucket))
 
@@ -79,7 +79,7 @@ def put(
         versions -= not old.register.deleted
         if tx.row("SELECT 1 FROM feeds WHERE bucket = ? AND cursor < ?", (bucket, old.changed)):
             since = old.since  # or a key that is written all the time would never seem to lag
-    written = (register.dot, int(register.deleted), _history(tx, register))
+    written = (register.dot, int(register.deleted), _encode_history(tx, register))
     tx.run(
         "INSERT OR REPLACE INTO entries VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
         (bucket, leaf, key, slot.name, *written, size, etag, changed, since, source),
@@ -104,7 +104,7 @@ def add_to_leaf(tx: Tx, bucket: str, leaf: int, digest: int, versions: int) -> N
         tx.run("DELETE FROM leaves WHERE bucket = ? AND leaf = ?", (bucket, leaf))
 
 
-def _history(reader: Reader, register: Register) -> str:
+def _encode_history(reader: Reader, register: Register) -> str:
     parts = [register.vector, register.lost_to, *notes_to_json(register.notes)]
     if ruling := register.ruling:
         parts.append((ruling.winner, ruling.seen, ruling.origin))
@@ -113,13 +113,13 @@ def _history(reader: Reader, register: Register) -> str:
     return json.dumps(parts, separators=(",", ":")) if any(parts) else ""
 
 
-def _register(dot: Stamp, history: str, *, deleted: bool) -> Register:
+def _decode_register(dot: Stamp, history: str, *, deleted: bool) -> Register:
     if not history:
         return Register(dot=dot, deleted=deleted)
-    vector, lost_to, edits, kept, *ruled = json.loads(history)
-    ruling = next((Ruling(winner=winner, seen=tuple(seen), origin=origin) for winner, seen, origin in ruled), None)
-    replacement = Replacement(suffix=ruled[1][0], dot=ruled[1][1]) if len(ruled) > 1 else None
-    notes = notes_from_json([edits, kept])
+    vector, lost_to, edits, live_notes, *extras = json.loads(history)
+    ruling = next((Ruling(winner=winner, seen=tuple(seen), origin=origin) for winner, seen, origin in extras), None)
+    replacement = Replacement(suffix=extras[1][0], dot=extras[1][1]) if len(extras) > 1 else None
+    notes = notes_from_json([edits, live_notes])
     return Register(
         dot=dot,
         vector=tuple(vector),

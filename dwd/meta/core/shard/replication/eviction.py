@@ -31,20 +31,25 @@ def drop_copies(shard: Shard, command: DropCopies, at: At) -> Receipt:
         elif not tx.row(_OWED, (bucket, key, copy.slot.name)):
             _vacate(shard, bucket, entry, at, keep_as=0, notifies=False)  # the object lives on in other regions
             entries.uncount(tx, bucket, entry)
-            which = (bucket, merkle.leaf_of(key), key, copy.slot.name)
-            tx.run("DELETE FROM entries WHERE bucket = ? AND leaf = ? AND key = ? AND slot = ?", which)
+            primary_key = (bucket, merkle.leaf_of(key), key, copy.slot.name)
+            tx.run("DELETE FROM entries WHERE bucket = ? AND leaf = ? AND key = ? AND slot = ?", primary_key)
             dropped += 1
     return Receipt(index=at.index, stamp=at.stamp, count=dropped)
 
 
 def _withdraw(shard: Shard, bucket: str, entry: SharedEntry, lost_to: Stamp, at: At) -> bool:
-    """An empty slot would refuse what other regions hold there, if that is older than the collected tombstones."""
+    """Replaces a local version with a lowest-ranking tombstone. Returns False if the version is locked.
+
+    Without a tombstone, the slot would reject other regions' versions that are older than the collected tombstones.
+    """
     slot, keep_as = entry.slot, 0
-    if (found := slots.find(shard.tx, bucket, slot)) is not None:
-        if found.lock.protects(stamp_ms(at.stamp)):
+    if (version := slots.find(shard.tx, bucket, slot)) is not None:
+        if version.lock.protects(stamp_ms(at.stamp)):
             return False
-        if lost_to and not found.marker and not is_displaced(slot.name):
-            keep_as = conflict_records.record(shard, bucket, slot.key, entry.register, Register(dot=lost_to), found, at)
+        if lost_to and not version.marker and not is_displaced(slot.name):
+            keep_as = conflict_records.record(
+                shard, bucket, slot.key, entry.register, Register(dot=lost_to), version, at
+            )
     _vacate(shard, bucket, entry, at, keep_as=keep_as, notifies=True)
     entries.put(shard, bucket, slot, Register(dot=lowest_dot(shard.region_for(bucket)), deleted=True), at, old=entry)
     return True

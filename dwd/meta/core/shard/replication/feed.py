@@ -25,7 +25,7 @@ _IS_OWED = "EXISTS (SELECT 1 FROM debts WHERE bucket = ?1 AND key = entries.key 
 
 def advance(tx: Tx, command: AdvanceFeed, at: At) -> Receipt:
     bucket, region = command.bucket, command.region
-    if _cursor(tx, bucket, region) != command.after:
+    if _read_cursor(tx, bucket, region) != command.after:
         raise Conflict("geo.cursor_moved", "another sender has moved the cursor meanwhile")
     if tx.row("SELECT 1 FROM debts WHERE bucket = ? AND region = ?", (bucket, region)):
         owed = {(debt.slot.key.encode(), debt.slot.name) for debt in command.owed}
@@ -36,7 +36,7 @@ def advance(tx: Tx, command: AdvanceFeed, at: At) -> Receipt:
         for key, name in [slot for slot in passed if slot not in owed]:
             tx.run(f"DELETE FROM debts WHERE {_DEBT}", (bucket, key, name, region))
     for debt in command.owed:
-        _owe(tx, bucket, region, debt, not_before=command.after)
+        _queue_retry(tx, bucket, region, debt, not_before=command.after)
     tx.run("UPDATE feeds SET cursor = ? WHERE bucket = ? AND region = ?", (command.until, bucket, region))
     return Receipt(index=at.index, stamp=at.stamp)
 
@@ -44,28 +44,28 @@ def advance(tx: Tx, command: AdvanceFeed, at: At) -> Receipt:
 def settle(tx: Tx, command: SettleDebts, at: At) -> Receipt:
     """Applies SettleDebts. An item stays in the retry queue if a later change of its slot is now pending."""
     bucket, region = command.bucket, command.region
-    if _cursor(tx, bucket, region) is not None:
+    if _read_cursor(tx, bucket, region) is not None:
         for debt in command.paid:
-            which = (bucket, debt.slot.key.encode(), debt.slot.name, region)
-            tx.run(f"DELETE FROM debts WHERE {_DEBT} AND changed <= ?", (*which, debt.changed))
-            tx.run(f"UPDATE debts SET since = max(since, ?) WHERE {_DEBT}", (debt.changed, *which))
+            row_key = (bucket, debt.slot.key.encode(), debt.slot.name, region)
+            tx.run(f"DELETE FROM debts WHERE {_DEBT} AND changed <= ?", (*row_key, debt.changed))
+            tx.run(f"UPDATE debts SET since = max(since, ?) WHERE {_DEBT}", (debt.changed, *row_key))
         for debt in command.owed:
-            _owe(tx, bucket, region, debt, not_before=debt.changed)
+            _queue_retry(tx, bucket, region, debt, not_before=debt.changed)
     return Receipt(index=at.index, stamp=at.stamp)
 
 
 def collect_tombstones(shard: Shard, command: CollectTombstones, at: At) -> Receipt:
-    """Carries out CollectTombstones. Those of a key with open conflicts are renewed: strategies go by what they saw."""
+    """Applies CollectTombstones. Tombstones of keys with open conflicts are renewed, because resolution needs them."""
     tx, bucket = shard.tx, command.bucket
-    gone = [row for row in stable_tombstones(tx, bucket, STEP_ROWS) if row[0] < command.before]
-    for changed, leaf, key, name in gone:
+    expired = [row for row in stable_tombstones(tx, bucket, STEP_ROWS) if row[0] < command.before]
+    for changed, leaf, key, name in expired:
         contested = tx.row("SELECT 1 FROM displaced WHERE bucket = ? AND key = ?", (bucket, key))
         if contested and (old := entries.find(tx, bucket, Slot(key=key.decode(), name=name))):
             entries.put(shard, bucket, old.slot, old.register, at, old=old, source=old.source)
             continue
         tx.run("DELETE FROM entries WHERE bucket = ? AND leaf = ? AND key = ? AND slot = ?", (bucket, leaf, key, name))
         tx.run("UPDATE shares SET horizon = max(horizon, ?) WHERE bucket = ?", (changed, bucket))
-    return Receipt(index=at.index, stamp=at.stamp, count=len(gone))
+    return Receipt(index=at.index, stamp=at.stamp, count=len(expired))
 
 
 def stable_tombstones(reader: Reader, bucket: str, limit: int) -> list[Row]:
@@ -83,7 +83,7 @@ def has_unsent_deletions(reader: Reader, bucket: str) -> bool:
     return bool(owing and reader.row(f"{statement} AND {_IS_OWED}", (bucket,)))
 
 
-def _owe(tx: Tx, bucket: str, region: RegionId, debt: Debt, *, not_before: Stamp) -> None:
+def _queue_retry(tx: Tx, bucket: str, region: RegionId, debt: Debt, *, not_before: Stamp) -> None:
     entry = entries.find(tx, bucket, debt.slot)
     if entry is None:
         return
@@ -99,7 +99,7 @@ def _owe(tx: Tx, bucket: str, region: RegionId, debt: Debt, *, not_before: Stamp
     )
 
 
-def _cursor(reader: Reader, bucket: str, region: RegionId) -> Stamp | None:
+def _read_cursor(reader: Reader, bucket: str, region: RegionId) -> Stamp | None:
     row = reader.row("SELECT cursor FROM feeds WHERE bucket = ? AND region = ?", (bucket, region))
     return None if row is None else Stamp(row[0])
 

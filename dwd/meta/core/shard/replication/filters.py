@@ -38,30 +38,30 @@ def fingerprint(filters: str) -> str:
 
 
 def leave_out(reader: Reader, bucket: str, filters: str, entry: SharedEntry) -> bool:
-    """Returns whether none of the filters chooses the entry."""
+    """Returns whether none of the filters matches the entry."""
     if not filters or entry.register.deleted:
         return False
-    wanted = [tags for prefix, tags in _decoded(filters) if entry.slot.key.startswith(prefix)]
-    found = slots.find(reader, bucket, entry.slot) if wanted and all(wanted) else None
-    has = {} if found is None else split_headers(found.content.headers).more.get("tags", {})
-    return not any(tags.items() <= has.items() for tags in wanted)
+    wanted = [tags for prefix, tags in _decode_filters(filters) if entry.slot.key.startswith(prefix)]
+    version = slots.find(reader, bucket, entry.slot) if wanted and all(wanted) else None
+    version_tags = {} if version is None else split_headers(version.content.headers).more.get("tags", {})
+    return not any(tags.items() <= version_tags.items() for tags in wanted)
 
 
 def rank_of(slot: Slot, dated: int) -> int:
-    """Returns where a version stands among those of its key. A conflict record follows from none of them."""
+    """Returns a version's sort position within its key. A conflict record gets 0, as it succeeds no version."""
     return 0 if is_displaced(slot.name) else dated if slot.name == NULL_VERSION else slot.name
 
 
 def relatives(reader: Reader, query: FindRelatives) -> EntriesAnswer:
     """Answers FindRelatives."""
     key = query.key.encode()
-    which = (query.bucket, leaf_of(key), key)
-    rows = [*reader.rows(f"{_VERSIONS} LIMIT 2", (*which, 0))]
+    row_key = (query.bucket, leaf_of(key), key)
+    rows = [*reader.rows(f"{_VERSIONS} LIMIT 2", (*row_key, 0))]
     for order in ("LIMIT 2", "DESC LIMIT 1"):
-        rows += reader.rows(f"{_VERSIONS} {order}", (*which, query.rank))
+        rows += reader.rows(f"{_VERSIONS} {order}", (*row_key, query.rank))
     return EntriesAnswer(entries=tuple(map(entries.entry_of, dict.fromkeys(rows))))
 
 
 @lru_cache(maxsize=_DECODED_MAX)
-def _decoded(filters: str) -> list[tuple[str, dict[str, str]]]:
+def _decode_filters(filters: str) -> list[tuple[str, dict[str, str]]]:
     return [(prefix, dict(tags)) for prefix, tags in json.loads(filters)]

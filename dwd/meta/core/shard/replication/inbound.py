@@ -85,7 +85,7 @@ def check(shard: Shard, command: MergeRemote, content: Content, at: At) -> None:
     if not fits or len(content.parts) > PARTS_MAX:
         raise InvalidArgument("geo.malformed", "the bytes of a version do not fit what is said of it")
     if _is_staged(command, content):
-        staged = _lists(command, content)
+        staged = _enumerate_lists(command, content)
         draining = shard.tx.row("SELECT 1 FROM manifests WHERE manifest = ?", (staged[0][0],))
         if draining or any(_staged_bytes(shard.tx, target) != size for target, size in staged):
             raise content_needed()
@@ -109,7 +109,7 @@ def take(shard: Shard, command: MergeRemote, content: Content, at: At) -> object
 
 
 def _make_manifest(shard: Shard, command: MergeRemote, content: Content, at: At) -> int:
-    staged = _lists(command, content)
+    staged = _enumerate_lists(command, content)
     shard.tx.run_many(  # an empty part has no list yet
         "INSERT INTO lists VALUES (?, ?, ?, 1, ?, 0, 0, x'') ON CONFLICT DO UPDATE SET held = 1",
         [(target, command.bucket, command.key.encode(), at.stamp) for target, _ in staged],
@@ -124,7 +124,7 @@ def _is_staged(command: MergeRemote, content: Content) -> bool:
     return not content.marker and command.inline is None and command.block is None
 
 
-def _lists(command: MergeRemote, content: Content) -> list[tuple[int, int]]:
+def _enumerate_lists(command: MergeRemote, content: Content) -> list[tuple[int, int]]:
     """Returns the id and the bytes of each list."""
     slot, dot = Slot(key=command.key, name=command.slot), command.register.dot
     return [(_list_id(command.bucket, slot, dot, part), size) for part, size in enumerate(content.list_sizes)]
@@ -136,6 +136,6 @@ def _list_id(bucket: str, slot: Slot, dot: Stamp, part: int) -> int:
 
 
 def _staged_bytes(reader: Reader, target: int) -> int | None:
-    """Returns None for a list that an object holds, or that is being collected."""
+    """Returns the bytes staged in a list, or None if an object owns the list or it is being deleted."""
     held, length = reader.row("SELECT held, length FROM lists WHERE list = ?", (target,)) or (0, 0)
     return None if held else int(length)

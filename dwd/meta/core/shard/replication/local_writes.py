@@ -23,12 +23,12 @@ Description = tuple[bytes, Lock]
 
 
 def dotted(shard: Shard, bucket: str, at: At) -> At:
-    """Returns the time of a new version. In a replicated bucket, its stamp is a dot."""
+    """Returns the time of a new version. In a replicated bucket its stamp is a dot, which includes the region."""
     return At(index=at.index, stamp=entries.upcoming_dot(shard, bucket, at)) if shard.region_for(bucket) else at
 
 
 def written(shard: Shard, bucket: str, key: bytes, name: int, at: At, *, size: int = 0, etag: str = "") -> None:
-    """Notes a new version or delete marker. `at` comes from `dotted`."""
+    """Records a new version or delete marker. `at` comes from `dotted`."""
     shard.trackers.touch(bucket, key, name)
     if shard.region_for(bucket):
         slot = Slot(key=key.decode(), name=name)
@@ -38,8 +38,9 @@ def written(shard: Shard, bucket: str, key: bytes, name: int, at: At, *, size: i
 
 
 def deleted(shard: Shard, bucket: str, key: bytes, name: int, at: At, *, expired: bool = False) -> None:
-    """Leaves a tombstone of a version. That of one which `expired` ranks right after the version, so that it loses
-    against a younger write of another region.
+    """Records a version's deletion with a tombstone.
+
+    If the version `expired`, the tombstone ranks just above it, and so loses to a newer write in another region.
     """
     shard.trackers.touch(bucket, key, name, deleted=True)
     if shard.region_for(bucket):
@@ -64,21 +65,25 @@ def edited(
     after: Description,
     repeated: tuple[str, ...] = (),
 ) -> None:
-    """Notes what changed about a version. `repeated` notes count as set although they stay the same."""
+    """Records a change to a version's headers or lock. Fields in `repeated` count as written even if unchanged."""
     shard.trackers.touch(bucket, key, name)
     slot = Slot(key=key.decode(), name=name)
     old = entries.find(shard.tx, bucket, slot) if shard.region_for(bucket) else None
     if old is None:
         return  # no other region has the version: it travels as it is once it is adopted
-    was, now = version_notes.values_of(*before), version_notes.values_of(*after)
-    changes = {note: now.get(note) for note in {*was, *now} if note in repeated or was.get(note) != now.get(note)}
+    old_values, new_values = version_notes.values_of(*before), version_notes.values_of(*after)
+    changes = {
+        note: new_values.get(note)
+        for note in {*old_values, *new_values}
+        if note in repeated or old_values.get(note) != new_values.get(note)
+    }
     if not changes:
         return
     notes = old.register.notes
     if version_notes.RETENTION in changes:
         changes[version_notes.COMPLIANCE] = version_notes.compliance_left(notes, stamp_ms(at.stamp))
     if notes == UNEDITED:
-        notes = edit_notes(notes, was, old.register.dot)
+        notes = edit_notes(notes, old_values, old.register.dot)
     notes = edit_notes(notes, changes, entries.upcoming_dot(shard, bucket, at))
     entries.put(shard, bucket, slot, replace(old.register, notes=notes), at, old=old, size=old.size, etag=old.etag)
 

@@ -31,45 +31,45 @@ from dwd.meta.core.tx import At, has_version
 
 def merge_remote(shard: Shard, command: MergeRemote, at: At) -> Receipt:
     """Applies MergeRemote, or raises one of its errors before the first write."""
-    bucket, slot, there = command.bucket, Slot(key=command.key, name=command.slot), command.register
+    bucket, slot, remote = command.bucket, Slot(key=command.key, name=command.slot), command.register
     horizon = _admit(shard, command, at)
-    old, found = entries.find(shard.tx, bucket, slot), slots.find(shard.tx, bucket, slot)
-    here = None if old is None else old.register
-    if here is None and found is not None:
-        here = bucket_setup.first_register(shard, bucket, found.stamp)
-    merged = merge(here, there)
-    if here is not None and merged.rank == here.rank:
-        if merged != here and not here.deleted:
+    old, version = entries.find(shard.tx, bucket, slot), slots.find(shard.tx, bucket, slot)
+    local = None if old is None else old.register
+    if local is None and version is not None:
+        local = bucket_setup.first_register(shard, bucket, version.stamp)
+    merged = merge(local, remote)
+    if local is not None and merged.rank == local.rank:
+        if merged != local and not local.deleted:
             if version_notes.lock_of(merged.notes) != UNLOCKED:
                 _require_versioning(command)
-            _take_edits(shard, command, merged, old, found, at)
+            _apply_edits(shard, command, merged, old, version, at)
         return Receipt(index=at.index, stamp=at.stamp, existed=True)
 
-    if here is None and there.deleted and there.dot <= horizon:
+    if local is None and remote.deleted and remote.dot <= horizon:
         # It has nothing to delete. Taking it up again would send it round the regions for ever.
         return Receipt(index=at.index, stamp=at.stamp, existed=True)
-    if here is None and not there.deleted and command.vouched < horizon:
+    if local is None and not remote.deleted and command.vouched < horizon:
         raise maybe_deleted()
-    content = None if there.deleted else _checked_content(shard, command, found, at)
-    if here is not None and found is not None and not is_displaced(slot.name):
-        _require_unlocked(found, here, there, at)
+    content = None if remote.deleted else _checked_content(shard, command, version, at)
+    if local is not None and version is not None and not is_displaced(slot.name):
+        _require_unlocked(version, local, remote, at)
 
     keep_as = 0
-    if here is not None and not is_displaced(slot.name):
-        keep_as = conflict_records.give_way(shard, bucket, slot, here, there, found, at)
-    coming = None if content is None else (content, inbound.take(shard, command, content, at))
-    slots.refill(shard, bucket, slot, coming, at, versioning=command.versioning, keep_as=keep_as)
-    pending_events.hold_replicated(shard, bucket, slot.key.encode(), there.dot)
+    if local is not None and not is_displaced(slot.name):
+        keep_as = conflict_records.give_way(shard, bucket, slot, local, remote, version, at)
+    incoming = None if content is None else (content, inbound.take(shard, command, content, at))
+    slots.refill(shard, bucket, slot, incoming, at, versioning=command.versioning, keep_as=keep_as)
+    pending_events.hold_replicated(shard, bucket, slot.key.encode(), remote.dot)
     size, etag = (0, "") if content is None else (content.size, content.etag)
-    entries.put(shard, bucket, slot, there, at, old=old, size=size, etag=etag, source=command.source)
-    _pass_edits_on(shard, command, here, at)
-    if there.ruling is not None or is_displaced(slot.name):
+    entries.put(shard, bucket, slot, remote, at, old=old, size=size, etag=etag, source=command.source)
+    _propagate_edits(shard, command, local, at)
+    if remote.ruling is not None or is_displaced(slot.name):
         conflict_records.retract(shard, bucket, slot.key, command.versioning, at)
     return Receipt(index=at.index, stamp=at.stamp, existed=content is None, more=bool(keep_as))
 
 
 def maybe_deleted() -> Conflict:
-    """Returns the error for a version that nobody has vouched for since tombstones were collected."""
+    """Returns the error for a version that was last known to exist before tombstones were collected."""
     return Conflict(
         "geo.maybe_deleted",
         "the version is older than deletions that a region has forgotten, and may be one of them",
@@ -78,7 +78,7 @@ def maybe_deleted() -> Conflict:
 
 
 def _admit(shard: Shard, command: MergeRemote, at: At) -> Stamp:
-    """Returns the bucket's horizon, if the command may be merged at all."""
+    """Validates the command, and returns the bucket's horizon: the position of its newest collected tombstone."""
     shard.admit_copy(command.bucket, command.key.encode(), command.bucket_epoch)
     row = shard.tx.row("SELECT horizon FROM shares WHERE bucket = ? AND created = ?", (command.bucket, command.created))
     if row is None:
@@ -92,43 +92,43 @@ def _admit(shard: Shard, command: MergeRemote, at: At) -> Stamp:
     return Stamp(row[0])
 
 
-def _pass_edits_on(shard: Shard, command: MergeRemote, replaced: Register | None, at: At) -> None:
+def _propagate_edits(shard: Shard, command: MergeRemote, replaced: Register | None, at: At) -> None:
     """Merges the edits of a replaced write into its conflict record, and into what a merge hook made of it."""
     if replaced is None or replaced.notes == UNEDITED or command.slot != NULL_VERSION:
         return
     if not has_version(shard.tx, KEEP_EDITS_VERSION):
         return
-    there, names = command.register, [displaced_name(replaced.dot)]
-    if there.notes != UNEDITED and origin_of(there) == origin_of(replaced) and missed_edits(there, replaced):
+    remote, names = command.register, [displaced_name(replaced.dot)]
+    if remote.notes != UNEDITED and origin_of(remote) == origin_of(replaced) and missed_edits(remote, replaced):
         names.append(NULL_VERSION)
     for name in names:
         slot = Slot(key=command.key, name=name)
-        old, found = entries.find(shard.tx, command.bucket, slot), slots.find(shard.tx, command.bucket, slot)
-        if old is None or found is None:
+        old, version = entries.find(shard.tx, command.bucket, slot), slots.find(shard.tx, command.bucket, slot)
+        if old is None or version is None:
             continue
         merged = replace(old.register, notes=merge_notes(old.register.notes, replaced.notes))
         if merged != old.register:
-            _take_edits(shard, replace(command, slot=name), merged, old, found, at)
+            _apply_edits(shard, replace(command, slot=name), merged, old, version, at)
 
 
-def _take_edits(
+def _apply_edits(
     shard: Shard,
     command: MergeRemote,
     merged: Register,
     old: SharedEntry | None,
-    found: versions.Version | None,
+    version: versions.Version | None,
     at: At,
 ) -> None:
-    if found is None:
+    if version is None:
         raise InvariantViolation("an entry references a missing version", bucket=command.bucket)
-    slot, held = Slot(key=command.key, name=command.slot), found.content
+    slot, content = Slot(key=command.key, name=command.slot), version.content
     if merged.notes != UNEDITED:
         lock = version_notes.lock_of(merged.notes)
         slots.describe(
-            shard, command.bucket, slot, found, version_notes.headers_with(held.headers, merged.notes), lock, at
+            shard, command.bucket, slot, version, version_notes.headers_with(content.headers, merged.notes), lock, at
         )
     source = command.source if merged == command.register else HERE
-    entries.put(shard, command.bucket, slot, merged, at, old=old, size=held.size, etag=held.etag, source=source)
+    entries.put(shard, command.bucket, slot, merged, at, old=old, size=content.size, etag=content.etag, source=source)
 
 
 def _checked_content(shard: Shard, command: MergeRemote, found: versions.Version | None, at: At) -> Content:
@@ -144,8 +144,8 @@ def _checked_content(shard: Shard, command: MergeRemote, found: versions.Version
     if command.slot != NULL_VERSION or content.marker or content.lock != UNLOCKED:
         _require_versioning(command)
     for name in (content.modified, NULL_VERSION):
-        other = versions.find(shard.tx, command.bucket, key, name)
-        if other is not None and other.stamp == content.modified and other.name != command.slot:
+        existing = versions.find(shard.tx, command.bucket, key, name)
+        if existing is not None and existing.stamp == content.modified and existing.name != command.slot:
             raise Conflict(
                 "geo.stamp_taken", "another version of the key has the same stamp", hint="delete one of them"
             )
@@ -161,7 +161,10 @@ def _require_versioning(command: MergeRemote) -> None:
 
 
 def _require_unlocked(found: versions.Version, here: Register, there: Register, at: At) -> None:
-    """The other region has judged the locks that it knew. Compliance is judged here again: no region can waive it."""
+    """Raises PermissionDenied if a remote write would replace a locked version.
+
+    The other region checked the locks that it knew of. Compliance mode is checked again, as no region can waive it.
+    """
     now = stamp_ms(at.stamp)
     locking = [here.dot, *(note.dot for note in here.notes.kept if note.name in version_notes.OF_LOCKS)]
     known = all(covers(there.vector, dot) for dot in locking)

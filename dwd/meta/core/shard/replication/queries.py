@@ -41,8 +41,9 @@ class FeedAnswer:
 
 @frozen
 class FeedPage(ShardQuery[FeedAnswer]):
-    """Asks for entries that changed after a position, but for those that `region` sent. What was made here and has no
-    blocks comes with its content.
+    """Asks for the entries that changed after a position, except those that came from `region`.
+
+    Local writes that have no blocks include their content.
     """
 
     bucket: str
@@ -125,9 +126,9 @@ class DeliveryAnswer:
     reached: tuple[RegionId, ...] = ()
     refused: tuple[RegionId, ...] = ()
     left_out: tuple[RegionId, ...] = ()
-    """No rule chooses the version for these."""
+    """The regions whose replication rules do not match the version."""
     filters: tuple[str, ...] = ()
-    """The fingerprints of the filters that the feeds go by, in the order of their regions."""
+    """The fingerprints of the filters that the feeds use, in the order of their regions."""
 
 
 @frozen
@@ -217,7 +218,7 @@ class Sighting:
     delivery: Delivery
     reason: str
     left_out: bool = False
-    """No rule chooses it for the region."""
+    """None of the region's replication rules matches it."""
     dated: Stamp
     has_replacement: bool = False
     """It closes a conflict record whose contents were kept."""
@@ -230,15 +231,16 @@ class Sighting:
 
 @frozen
 class TreeAnswer:
-    """Nodes without versions are left out."""
+    """Nodes of a Merkle tree, omitting those that cover no versions."""
 
     nodes: tuple[TreeNode, ...]
 
 
 @frozen
 class SumTree(ShardQuery[TreeAnswer]):
-    """Asks for the leaves of `branches`, or without any for all branches. Refused: Unavailable geo.not_shared until
-    the bucket is shared under this identity and all its versions have entries.
+    """Asks for the Merkle leaves under `branches`, or for all branch nodes if none are given.
+
+    Fails with Unavailable geo.not_shared until the bucket replicates under this identity and all versions have entries.
     """
 
     bucket: str
