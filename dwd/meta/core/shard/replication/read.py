@@ -71,7 +71,7 @@ _PAGE = f"SELECT {entries.COLUMNS} {_OF_KEY} AND slot >= ? ORDER BY slot LIMIT ?
 
 
 def answer(reader: Reader, query: queries.SharedQuery) -> object:  # noqa: C901, PLR0911, PLR0912 - a table
-    """Raises Unavailable while the shard's active version has no tables for replicated buckets."""
+    """Runs a replication query. Raises Unavailable if the shard's version has no replication tables yet."""
     if not schema.are_kept(reader):
         raise Unavailable("meta.version_needed", f"regions need version {schema.VERSION} of a shard")
     if isinstance(query, SurveyQuery):
@@ -80,9 +80,9 @@ def answer(reader: Reader, query: queries.SharedQuery) -> object:  # noqa: C901,
         return read_conflicts.answer(reader, query)
     match query:
         case queries.FindEntries():
-            found = (_entry(reader, query.bucket, slot) for slot in query.slots)
+            matches = (_find_entry(reader, query.bucket, slot) for slot in query.slots)
             (horizon,) = reader.row("SELECT horizon FROM shares WHERE bucket = ?", (query.bucket,)) or (0,)
-            return queries.EntriesAnswer(entries=tuple(filter(None, found)), horizon=horizon)
+            return queries.EntriesAnswer(entries=tuple(filter(None, matches)), horizon=horizon)
         case queries.FindRelatives():
             return filters.relatives(reader, query)
         case queries.GetKeyState():
@@ -90,35 +90,37 @@ def answer(reader: Reader, query: queries.SharedQuery) -> object:  # noqa: C901,
         case queries.GetDelivery():
             return delivery(reader, query)
         case queries.GetParcel():
-            entry = _entry(reader, query.bucket, query.slot)
-            parcel = None if entry is None else _parcel(reader, query.bucket, entry, query.offset)
+            entry = _find_entry(reader, query.bucket, query.slot)
+            parcel = None if entry is None else _load_parcel(reader, query.bucket, entry, query.offset)
             return queries.ParcelAnswer(parcel=parcel)
         case queries.FeedPage():
-            return _feed_page(reader, query)
+            return _read_feed_page(reader, query)
         case queries.ListShares():
-            return _shares(reader, query)
+            return _list_shares(reader, query)
         case queries.DueDebts():
-            return _due_debts(reader, query)
+            return _list_due_retries(reader, query)
         case queries.GetArrived():
             return queries.ArrivedAnswer(offset=inbound.arrived(reader, query))
         case queries.GetBacklogs():
-            return _backlogs(reader, query.bucket, without_parked=query.without_parked)
+            return _sum_backlogs(reader, query.bucket, without_parked=query.without_parked)
         case _:
             assert_never(query)
 
 
-def _entry(reader: Reader, bucket: str, slot: Slot) -> SharedEntry | None:
+def _find_entry(reader: Reader, bucket: str, slot: Slot) -> SharedEntry | None:
     return (drafts.as_entry if is_draft(slot.name) else entries.find)(reader, bucket, slot)
 
 
-def _shares(reader: Reader, query: queries.ListShares) -> queries.SharesAnswer:
-    which = "bucket = ?" if query.bucket else "bucket > ?"
-    statement = f"{_SHARES} WHERE {which} ORDER BY bucket LIMIT ?"
+def _list_shares(reader: Reader, query: queries.ListShares) -> queries.SharesAnswer:
+    condition = "bucket = ?" if query.bucket else "bucket > ?"
+    statement = f"{_SHARES} WHERE {condition} ORDER BY bucket LIMIT ?"
     rows = list(reader.rows(statement, (query.bucket or query.after, QUERY_PAGE_MAX)))
-    return queries.SharesAnswer(shares=tuple(_share(reader, row) for row in rows), more=len(rows) == QUERY_PAGE_MAX)
+    return queries.SharesAnswer(
+        shares=tuple(_load_share(reader, row) for row in rows), more=len(rows) == QUERY_PAGE_MAX
+    )
 
 
-def _share(reader: Reader, row: Row) -> Share:
+def _load_share(reader: Reader, row: Row) -> Share:
     bucket, created, identity, own, head, adopting = row
     stable = feed.stable_tombstones(reader, bucket, 1)
     return Share(
@@ -144,7 +146,7 @@ def _share(reader: Reader, row: Row) -> Share:
     )
 
 
-def _feed_page(reader: Reader, query: queries.FeedPage) -> queries.FeedAnswer:
+def _read_feed_page(reader: Reader, query: queries.FeedPage) -> queries.FeedAnswer:
     (until,) = reader.row("SELECT head FROM shares WHERE bucket = ?", (query.bucket,)) or (query.after,)
     parcels: list[Parcel] = []
     weight = 0
@@ -156,7 +158,7 @@ def _feed_page(reader: Reader, query: queries.FeedPage) -> queries.FeedAnswer:
             if filters.leave_out(reader, query.bucket, rules, entry):
                 parcels.append(Parcel(entry=entry, left_out=True))
             else:
-                parcels.append(_light_parcel(reader, query.bucket, entry))
+                parcels.append(_load_parcel_if_inline(reader, query.bucket, entry))
             weight += parcels[-1].weight
         if count >= STEP_ROWS or weight > PAGE_BYTES_MAX:
             # Entries of two shards that were merged may share a position. Then the next page begins with both.
@@ -168,29 +170,29 @@ def _feed_page(reader: Reader, query: queries.FeedPage) -> queries.FeedAnswer:
     return queries.FeedAnswer(parcels=tuple(parcels), until=until, sifted=sifted)
 
 
-def _light_parcel(reader: Reader, bucket: str, entry: SharedEntry) -> Parcel:
+def _load_parcel_if_inline(reader: Reader, bucket: str, entry: SharedEntry) -> Parcel:
     if entry.source == HERE and entry.size <= INLINE_BYTES_MAX:
-        parcel = _parcel(reader, bucket, entry, 0)
+        parcel = _load_parcel(reader, bucket, entry, 0)
         if not parcel.blocks:
             return parcel
     return Parcel(entry=entry)
 
 
-def _parcel(reader: Reader, bucket: str, entry: SharedEntry, offset: int) -> Parcel:
+def _load_parcel(reader: Reader, bucket: str, entry: SharedEntry, offset: int) -> Parcel:
     if entry.register.deleted:
         return Parcel(entry=entry)
     slot, limit = entry.slot, queries.PARCEL_BLOCKS_MAX
-    got = read_objects.get(
+    result = read_objects.get(
         reader, GetObject(bucket=bucket, key=slot.key, version=slot.name, offset=offset, limit=limit)
     )
-    row = got.object
+    row = result.object
     if row is None:
         raise InvariantViolation("an entry references a missing version", bucket=bucket)
-    return Parcel(entry=entry, content=content_of(reader, row), inline=got.inline, blocks=got.blocks)
+    return Parcel(entry=entry, content=content_of(reader, row), inline=result.inline, blocks=result.blocks)
 
 
 def content_of(reader: Reader, row: ObjectRow) -> Content:
-    """Returns what a row says, with the parts of its manifest."""
+    """Converts an object row to `Content`, and adds the parts of its manifest."""
     parts = read_objects.sized_parts(reader, row.manifest) if row.part_count else []
     return Content(
         size=row.size,
@@ -205,7 +207,7 @@ def content_of(reader: Reader, row: ObjectRow) -> Content:
     )
 
 
-def _due_debts(reader: Reader, query: queries.DueDebts) -> queries.DebtsAnswer:
+def _list_due_retries(reader: Reader, query: queries.DueDebts) -> queries.DebtsAnswer:
     rows = reader.rows(
         "SELECT key, slot, changed, due, reason, parked, forced FROM debts"
         f" WHERE bucket = ? AND region = ? AND large = ? AND due <= ? AND {bounds.own_rows(reader)}"
@@ -223,11 +225,11 @@ def _due_debts(reader: Reader, query: queries.DueDebts) -> queries.DebtsAnswer:
         )
         for key, name, changed, due, reason, parked, forced in rows
     )
-    found = [(debt, entry) for debt in debts if (entry := entries.find(reader, query.bucket, debt.slot))]
-    return queries.DebtsAnswer(debts=tuple(debt for debt, _ in found), entries=tuple(entry for _, entry in found))
+    pairs = [(debt, entry) for debt in debts if (entry := entries.find(reader, query.bucket, debt.slot))]
+    return queries.DebtsAnswer(debts=tuple(debt for debt, _ in pairs), entries=tuple(entry for _, entry in pairs))
 
 
-def _backlogs(reader: Reader, bucket: str, *, without_parked: bool) -> queries.BacklogsAnswer:
+def _sum_backlogs(reader: Reader, bucket: str, *, without_parked: bool) -> queries.BacklogsAnswer:
     feeds = list(reader.rows("SELECT region, cursor, sifted FROM feeds WHERE bucket = ? ORDER BY region", (bucket,)))
     backlog = _BACKLOG.format(own=bounds.own_rows(reader))
     return queries.BacklogsAnswer(
@@ -255,9 +257,9 @@ def key_state(reader: Reader, query: GetKeyState) -> KeyStateAnswer:
     if not query.identity or (share := reader.row(_READY, (query.bucket, query.identity))) is None:
         return KeyStateAnswer(ready=False)
     key = query.key.encode()
-    which = (query.bucket, merkle.leaf_of(key), key)
-    floor = query.floor or (reader.row(_NEWEST, which) or (NULL_VERSION,))[0]
-    page = [entries.entry_of(row) for row in reader.rows(_PAGE, (*which, floor, KEY_PAGE_MAX + 1))]
+    row_key = (query.bucket, merkle.leaf_of(key), key)
+    floor = query.floor or (reader.row(_NEWEST, row_key) or (NULL_VERSION,))[0]
+    page = [entries.entry_of(row) for row in reader.rows(_PAGE, (*row_key, floor, KEY_PAGE_MAX + 1))]
     below = (Slot(key=query.key, name=name) for name in sorted({NULL_VERSION, query.version}) if name < floor)
     named = [entry for slot in below if (entry := entries.find(reader, query.bucket, slot))]
     next_floor = page.pop().slot.name if len(page) > KEY_PAGE_MAX else 0

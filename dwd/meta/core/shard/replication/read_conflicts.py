@@ -32,7 +32,7 @@ WHERE bucket = ? AND {own} ORDER BY number
 
 
 def answer(reader: Reader, query: asked.ConflictQuery) -> object:
-    """Returns the answer that the query names."""
+    """Lists or counts the open conflicts, or lists past decisions."""
     own = bounds.own_rows(reader)
     match query:
         case asked.ConflictsPage():
@@ -62,8 +62,8 @@ def answer(reader: Reader, query: asked.ConflictQuery) -> object:
 
 
 def find(reader: Reader, bucket: str, slot: Slot) -> asked.ConflictRecord | None:
-    """Returns the record in a slot, unless it is closed or its bucket is being forgotten."""
-    entry, own = entries.find(reader, bucket, slot), _own(reader, bucket)
+    """Returns the record in a slot, unless it is closed or its bucket's replication state is being deleted."""
+    entry, own = entries.find(reader, bucket, slot), _read_own_region(reader, bucket)
     lost = read_objects.head(reader, HeadObject(bucket=bucket, key=slot.key, version=slot.name)).object
     if entry is None or lost is None or not own:
         return None
@@ -90,7 +90,7 @@ def find(reader: Reader, bucket: str, slot: Slot) -> asked.ConflictRecord | None
     )
 
 
-def _own(reader: Reader, bucket: str) -> RegionId:
+def _read_own_region(reader: Reader, bucket: str) -> RegionId:
     (own,) = reader.row("SELECT own FROM shares WHERE bucket = ?", (bucket,)) or (0,)
     return RegionId(own)
 

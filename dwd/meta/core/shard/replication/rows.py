@@ -11,7 +11,7 @@ from dwd.base.versions import UNLOCKED, Lock
 from dwd.meta.core.shard.rows import PlacedBlock
 
 HERE = RegionId(0)
-"""The source of an entry that no other region sent."""
+"""The `source` of an entry that was written in this region."""
 
 
 @frozen
@@ -45,7 +45,7 @@ class ContentPart:
 
 @frozen
 class Content:
-    """All that a region needs of a version besides its bytes."""
+    """A version's metadata, as another region needs it."""
 
     size: int
     etag: str
@@ -59,7 +59,7 @@ class Content:
 
     @property
     def list_sizes(self) -> tuple[int, ...]:
-        """The bytes of each block list: one a part, or one for all."""
+        """The size of each block list: one per part, or a single one if the object has no parts."""
         return tuple(part.size for part in self.parts) or (self.size,)
 
 
@@ -72,7 +72,7 @@ class Parcel:
     inline: bytes | None = field(default=None, repr=False)
     blocks: tuple[PlacedBlock, ...] = ()
     left_out: bool = False
-    """No rule chooses it for the region. It is offered without content, in case the region holds the key."""
+    """None of the region's rules matches it. It is offered without content, in case the region holds the key."""
 
     @property
     def weight(self) -> int:
@@ -93,7 +93,7 @@ class Debt:
     parked: bool = False
     """The region refused it: it is a dead letter."""
     forced: bool = False
-    """An operator wants it taken even though the region may have deleted it long ago."""
+    """An operator forced its delivery, even though the region may have deleted it long ago."""
 
 
 @frozen
@@ -105,7 +105,7 @@ class Feed:
     small_due_unix_ms: int | None
     large_due_unix_ms: int | None
     filters: str = ""
-    """The fingerprint of the filters that it goes by."""
+    """The fingerprint of the region's replication filters."""
 
 
 @frozen
@@ -116,7 +116,7 @@ class Share:
     created: Stamp
     identity: int
     own: RegionId
-    """0 while the bucket is being forgotten."""
+    """This region's ID, or 0 while the bucket's replication state is being deleted."""
     head: Stamp
     adopting: bool
     """Some objects from before it was replicated have no entries yet."""
@@ -127,7 +127,7 @@ class Share:
 
 @frozen
 class Backlog:
-    """What a region lacks of a bucket. `oldest` is the time of the first such change; `parked` are dead letters."""
+    """A bucket's changes that a region still lacks. `oldest` is the earliest's time; `parked` counts dead letters."""
 
     bucket: str
     region: RegionId

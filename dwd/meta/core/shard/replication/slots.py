@@ -65,7 +65,7 @@ def vacate(shard: Shard, bucket: str, slot: Slot, found: versions.Version, at: A
 def describe(
     shard: Shard, bucket: str, slot: Slot, found: versions.Version, headers: bytes, lock: Lock, at: At
 ) -> None:
-    """Gives a version other headers and another lock. Conflict records have no lock."""
+    """Replaces a version's headers and lock. Conflict records have no lock."""
     key = slot.key.encode()
     shard.trackers.touch(bucket, key, slot.name)
     if is_displaced(slot.name):
@@ -88,31 +88,34 @@ def refill(
     keep_as: int,
     notifies: bool = True,
 ) -> None:
-    """Changes the rows of the slot, and with them what clients see of the key. That is an event if it `notifies`."""
+    """Replaces the slot's version with `coming`, or deletes it, and updates the key's latest version.
+
+    With `notifies`, it also emits a bucket notification event.
+    """
     key = slot.key.encode()
     shard.trackers.touch(bucket, key, slot.name, deleted=coming is None)
     visible = not is_displaced(slot.name)
     versioned = visible and versioning is not Versioning.OFF
     if versioned:
         versions.keep_current(shard, bucket, key)
-    found = find(shard.tx, bucket, slot)
-    if found is not None:
-        vacate(shard, bucket, slot, found, at, keep_as=keep_as)
+    existing = find(shard.tx, bucket, slot)
+    if existing is not None:
+        vacate(shard, bucket, slot, existing, at, keep_as=keep_as)
     if coming is not None:
         content, new = coming
         if versioned or not visible:
             insert(shard, bucket, slot, content, new, at)
         else:
             objects.write(shard, bucket, key, new, None, At(index=at.index, stamp=content.modified))
-    elif found is not None and not found.stored:
+    elif existing is not None and not existing.stored:
         objects.remove_row(shard, bucket, key, at)
     if versioned:
         versions.show_latest(shard, bucket, key, at)
-    if notifies and visible and (coming or found) and shard.outbox.watches(bucket):
-        shard.outbox.add(bucket, key, _change(slot.name if versioned else CURRENT, coming))
+    if notifies and visible and (coming or existing) and shard.outbox.watches(bucket):
+        shard.outbox.add(bucket, key, _describe_change(slot.name if versioned else CURRENT, coming))
 
 
-def _change(version: int, coming: tuple[Content, objects.NewObject] | None) -> ObjectChange:
+def _describe_change(version: int, coming: tuple[Content, objects.NewObject] | None) -> ObjectChange:
     if coming is None:
         return ObjectChange(Event.DELETED, version)
     content, new = coming

@@ -39,7 +39,7 @@ def values_of(headers: bytes, lock: Lock) -> dict[str, str]:
 
 
 def headers_with(headers: bytes, notes: Notes) -> bytes:
-    """Returns the headers with the tags and the access that the notes say."""
+    """Returns the headers with their tags and ACL replaced by those in the notes."""
     latest = {note.name: note.value for note in notes.kept}
     tags = {name.removeprefix(TAG): value for name, value in latest.items() if name.startswith(TAG)}
     parts = split_headers(headers)
@@ -58,7 +58,7 @@ def compliance_until(notes: Notes) -> int:
 
 
 def compliance_left(notes: Notes, now_unix_ms: int) -> str | None:
-    """Returns the note that carries a running compliance past an edit of the retention."""
+    """Returns the note that preserves an unexpired compliance retention when the retention is edited, or None."""
     until_unix_ms = compliance_until(notes)
     return f"{LockMode.COMPLIANCE.value} {until_unix_ms}" if until_unix_ms > now_unix_ms else None
 
@@ -83,5 +83,5 @@ def check(headers: bytes, notes: Notes) -> None:
 
 
 def _retentions(notes: Notes) -> list[tuple[int, LockMode]]:
-    told = (note.value.split() for note in notes.kept if note.name in _DATED)
-    return [(int(until), LockMode(int(mode))) for mode, until in told]
+    pairs = (note.value.split() for note in notes.kept if note.name in _DATED)
+    return [(int(until), LockMode(int(mode))) for mode, until in pairs]

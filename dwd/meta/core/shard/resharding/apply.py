@@ -15,7 +15,7 @@ from dwd.raft.core.types import Configuration, MemberRole
 
 
 def apply(shard: Shard, command: commands.ReshardingCommand, at: At) -> Receipt:
-    """Raises the DwError the command earned, before its first write."""
+    """Applies a split or merge command. Any DwError is raised before the first write."""
     count = 0
     if len(getattr(command, "names", ())) > commands.NAMES_MAX:
         raise InvalidArgument("meta.limit", f"at most {commands.NAMES_MAX} names")
@@ -38,8 +38,8 @@ def apply(shard: Shard, command: commands.ReshardingCommand, at: At) -> Receipt:
 
 
 def data_voters(configuration: Configuration) -> Configuration:
-    """Returns what the children of a shard begin with: its voters that have its rows."""
-    return Configuration(members=tuple(one for one in configuration.voters() if one.role is MemberRole.VOTER))
+    """Returns the initial configuration of a shard's children: its voters without the witnesses."""
+    return Configuration(members=tuple(voter for voter in configuration.voters() if voter.role is MemberRole.VOTER))
 
 
 def _close(shard: Shard, command: commands.CloseShard, at: At) -> None:
@@ -48,6 +48,6 @@ def _close(shard: Shard, command: commands.CloseShard, at: At) -> None:
         if shard.tx.row("SELECT 1 FROM bounds WHERE called_off >= ?", (command.resharding,)):
             raise Conflict("meta.called_off", "the split or merge was called off")
         bounds.require_trimmed(shard.tx)
-        if at.configuration.is_joint or {one.node for one in voters.members} != set(command.voters):
+        if at.configuration.is_joint or {voter.node for voter in voters.members} != set(command.voters):
             raise Busy("meta.voters_differ", "the voters of the shard are changing")
     shard.close(command.resharding, encode_configuration(voters), at)

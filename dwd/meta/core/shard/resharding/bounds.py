@@ -1,4 +1,4 @@
-"""Which keys are a shard's own, and whether it still serves them.
+"""Tracks which keys a shard owns, and whether it still serves them.
 
 A child of a split begins as a copy of its parent, and *trims* the rows of its sibling afterwards. Until then every
 statement that goes over many keys has to leave those out: by `keys_of` where it goes by key, else by `own_rows`.
@@ -18,9 +18,9 @@ OWN = (
     "(+{bucket}, +{key}) >= (SELECT start_bucket, start_key FROM trimming)"
     " AND (+{bucket}, +{key}) < (SELECT end_bucket, end_key FROM trimming)"
 )
-"""Holds for own rows while the shard trims. The plus signs keep SQLite from choosing its index by this."""
+"""Selects the shard's own rows while it trims. The plus signs stop SQLite from using it to choose an index."""
 INSIDE = "(+bucket, +key) >= (?, ?) AND (+bucket, +key) < (?, ?)"
-"""Holds for the rows within the bounds whose `as_columns` it is given."""
+"""Selects the rows within a range. Bind its parameters to `Bounds.as_columns()`."""
 
 
 class Bounds(NamedTuple):
@@ -33,7 +33,7 @@ class Bounds(NamedTuple):
         return self.start <= bucket.encode() + b"\0" + key < self.end
 
     def keys_of(self, bucket: str) -> tuple[bytes, bytes]:
-        """Returns the first key of the bucket that lies inside, and the first one behind. Both are equal for none."""
+        """Returns the range [first, end) of the bucket's keys within the bounds. It may be empty."""
         prefix = bucket.encode() + b"\0"
 
         def among_keys(bound: bytes) -> bytes:
@@ -44,7 +44,7 @@ class Bounds(NamedTuple):
     def as_columns(self) -> tuple[str | bytes, ...]:
         """Returns the bucket and the key of the start, and those of the end."""
         ends = [(bound, *bound.partition(b"\0")[::2]) for bound in (self.start, self.end)]
-        return tuple(one for bound, bucket, key in ends for one in (LAST if bound == LAST else bucket.decode(), key))
+        return tuple(part for bound, bucket, key in ends for part in (LAST if bound == LAST else bucket.decode(), key))
 
     def meets(self, bucket: str) -> bool:
         """Returns whether any key of the bucket lies inside."""
@@ -77,7 +77,7 @@ def keys_of(reader: Reader, bucket: str) -> tuple[bytes, bytes]:
 
 
 def stretch(reader: Reader, bucket: str, prefix: bytes, after: bytes, delimiter: bytes = b"") -> tuple[bytes, bytes]:
-    """Returns [first, end) of the own keys that a listing behind `after` goes over."""
+    """Returns the range [first, end) of this shard's keys that a listing after `after` must scan."""
     first, end = keys_of(reader, bucket)
     return max(first, first_after(after, prefix, delimiter)), min(end, successor(prefix))
 
@@ -94,6 +94,6 @@ def is_closed(reader: Reader) -> bool:
 
 
 def closed(group: int = 0) -> WrongShard:
-    """Returns the answer of a closed shard to every command and question. The shard does not say its `group`."""
+    """Returns the error for any command or query to a closed shard. The shard itself leaves `group` at 0."""
     message = "the shard was split or merged, and its keys moved to other shards"
     return WrongShard("meta.wrong_shard", message, hint="try again", group=group)

@@ -1,4 +1,4 @@
-"""Commands and questions of splits and merges. A resharding is named by the group id of its first child."""
+"""Commands and queries for splits and merges. A resharding's ID is the group ID of its first child."""
 
 from __future__ import annotations
 
@@ -8,9 +8,9 @@ from dwd.meta.core.query import ShardQuery
 from dwd.meta.core.shard.rows import PlacedBlock
 
 NAMES_MAX = 1_000
-"""One command or query carries at most so many names."""
+"""The most block names in one command or query."""
 KEY_ELSEWHERE = "meta.key_elsewhere"
-"""The code of the Conflict for a command whose second key went to another shard since it was made."""
+"""The Conflict code for a command with two keys, if a split has since moved one to another shard."""
 
 
 @frozen
@@ -27,28 +27,31 @@ class CloseShard:
 
 @frozen
 class CallOff:
-    """Has the first parent refuse CloseShard for this resharding, however late that comes."""
+    """Cancels a resharding. The first parent then rejects its CloseShard, however late that arrives."""
 
     resharding: int
 
 
 @frozen
 class TrimShard:
-    """Takes about `limit` rows of the sibling away. Receipt.count, .more."""
+    """Deletes about `limit` of the sibling's rows that a split left here. The receipt has `count` and `more`."""
 
     limit: int
 
 
 @frozen
 class EndClaims:
-    """No other shard uses these names any more. Receipt.count: claims ended. Refused: Busy meta.shard_trimming."""
+    """Releases the references held for other shards, which no longer use these blocks.
+
+    Receipt.count is the number released. Fails with Busy meta.shard_trimming.
+    """
 
     names: tuple[BlockId, ...]
 
 
 @frozen
 class ForgetNames:
-    """Forgets unused foreign names. Their claims have ended, or are some other shard's to end."""
+    """Deletes unused references to other shards' blocks. Their claims have ended, or another shard will end them."""
 
     names: tuple[BlockId, ...]
 
@@ -58,7 +61,7 @@ ReshardingCommand = CloseShard | CallOff | TrimShard | EndClaims | ForgetNames
 
 @frozen
 class ShardStanding:
-    """How far a shard is with splits and merges. `trimmed` counts rows while it trims.
+    """A shard's progress in a split or merge. `trimmed` counts the rows removed by a running trim.
 
     `configuration` is encoded. That of a closed shard is the one that its children begin with. `closed_for`
     names the resharding that has closed it, and is 0 while it is open.
@@ -73,12 +76,12 @@ class ShardStanding:
 
 @frozen
 class GetShardStanding(ShardQuery[ShardStanding]):
-    """The one question that a closed shard answers."""
+    """Asks for the shard's resharding status. It is the only query that a closed shard answers."""
 
 
 @frozen
 class MedianAnswer:
-    """`key` is the shard key of the middle one among `keys`; it is empty unless there are two."""
+    """The number of keys and the median shard key, which is empty if there are fewer than two."""
 
     keys: int
     key: bytes = b""
@@ -86,7 +89,7 @@ class MedianAnswer:
 
 @frozen
 class FindMedian(ShardQuery[MedianAnswer]):
-    """Asks where the keys that have objects are cut in halves. It goes over all of them."""
+    """Asks for the median object key, as a split point. It scans all objects."""
 
 
 @frozen
@@ -96,14 +99,14 @@ class ClaimedAnswer:
 
 @frozen
 class FindClaimed(ShardQuery[ClaimedAnswer]):
-    """Asks where the bytes of these names lie, in their order. Raises NotFound meta.no_such_manifest."""
+    """Asks for the locations of these blocks, in the order given. Raises NotFound meta.no_such_manifest."""
 
     names: tuple[BlockId, ...]
 
 
 @frozen
 class ForeignName:
-    """The shard of (bucket, key) has the row."""
+    """A reference to a block whose row is in another shard, the one that owns (bucket, key)."""
 
     name: BlockId
     bucket: str
@@ -117,7 +120,7 @@ class ForeignNames:
 
 @frozen
 class ListUnusedNames(ShardQuery[ForeignNames]):
-    """Asks for a page of the foreign names that nothing here uses any more. A shard that trims tells none."""
+    """Asks for a page of the foreign names that nothing here uses any more. A shard that trims returns none."""
 
     after: BlockId
 

@@ -1,4 +1,4 @@
-"""Foreign names and claims: how objects go on sharing blocks once a cut lies between their keys.
+"""Lets objects keep sharing blocks after a split has put their keys in different shards.
 
 The row of a block, and those of a bundle's members, stay with the key beside the fragments. So one shard alone repairs
 and collects it. Another shard counts its own references in a *foreign name*, and for all of those together the owner
@@ -27,7 +27,7 @@ class ForeignRow(NamedTuple):
 
 
 def find(reader: Reader, name: BlockId) -> ForeignRow | None:
-    """Returns a foreign name that is in use."""
+    """Returns this shard's reference to another shard's block, or None unless it is in use."""
     statement = "SELECT * FROM foreign_names WHERE name = ? AND refs > 0"
     row = reader.row(statement, (name,)) if schema.are_kept(reader) else None
     return None if row is None else ForeignRow(*row)
@@ -39,10 +39,10 @@ def keep(tx: Tx, row: ForeignRow) -> None:
 
 def change_refs(tx: Tx, name: BlockId, change: int) -> None:
     """Counts references to a name that has no row here, and so must be foreign."""
-    found = find(tx, name)
-    if found is None:
+    row = find(tx, name)
+    if row is None:
         raise InvariantViolation("an object references a missing block", block=name.hex())
-    keep(tx, found._replace(refs=found.refs + change))
+    keep(tx, row._replace(refs=row.refs + change))
 
 
 def is_claimed(reader: Reader, name: BlockId) -> bool:

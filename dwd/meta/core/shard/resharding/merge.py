@@ -1,6 +1,6 @@
-"""Makes one shard of the copies of two closed ones: `prepare` on both, then `absorb` into the left one.
+"""Merges the copies of two closed shards: `prepare` runs on both, then `absorb` on the left one.
 
-Invariant: every replica makes the same of it, so whatever is numbered here is numbered in the order of a primary key.
+Invariant: every replica must get the same result, so new numbers are always assigned in primary key order.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ DISJOINT = (
     *("blocks", "renamed", "block_classes", "gc", "members", "bundles", "claims"),
     *("entries", "debts", "votes", "news"),
 )
-"""Tables in which no row of one parent stands in the other, once both are prepared."""
+"""Tables in which the parents have no rows in common after `prepare`."""
 COMBINED = {
     "spent_bundles": "NOTHING",
     "fences": "UPDATE SET epoch = max(epoch, excluded.epoch)",
@@ -43,14 +43,14 @@ COMBINED = {
         objects = objects + excluded.objects, bytes = bytes + excluded.bytes, uploads = uploads + excluded.uploads,
         packed = packed + excluded.packed, stored = stored + excluded.stored""",
 }
-"""Tables in which both may have a row of one primary key, and what is done then."""
+"""Tables in which both parents may have the same primary key, each with its ON CONFLICT action."""
 EMPTIED = ("closing", "trimming", "drains", "vigils", "touches")
-"""Tables that the child begins without rows in. A restore then has to begin again."""
+"""Tables that start empty in the child. A running restore must therefore start again."""
 BY_HAND = (
     *("bounds", "sessions", "answered", "migrations"),
     *(*merge_followers.TABLES, *merge_changelog.TABLES, *merge_outbox.TABLES),
 )
-"""The rest. A test holds that these four name every table of a shard."""
+"""Tables with their own merge code. A test checks that these four lists cover every table of a shard."""
 
 _NAMING_INLINE = ("objects", "versions", "displaced", "drafts", "history")
 _ANSWERS = """
@@ -61,9 +61,9 @@ FROM (SELECT * FROM main.answered UNION ALL SELECT * FROM other.answered) GROUP 
 
 
 def prepare(left: Tx, right: Tx, at: At) -> None:
-    """Finishes what both have begun to give up, and leaves to the left one what both have got from one ancestor."""
-    one, other = Shard(left), Shard(right)
-    for shard in (one, other):
+    """Finishes both parents' pending deletions, and leaves rows from a common ancestor only in the left one."""
+    left_shard, right_shard = Shard(left), Shard(right)
+    for shard in (left_shard, right_shard):
         if shard.trims():
             raise InvariantViolation("a shard was closed while it was being trimmed")
         for (hold,) in list(shard.tx.rows("SELECT hold FROM holds ORDER BY hold")):
@@ -73,24 +73,24 @@ def prepare(left: Tx, right: Tx, at: At) -> None:
     if has_version(left, INHERITED_VERSION):
         # A split claims nothing for the history. Without a claim, giving up a manifest below would collect its blocks.
         for (name,) in list(left.rows("SELECT name FROM foreign_names WHERE refs > 0 ORDER BY name")):
-            references.claim(other, name)
+            references.claim(right_shard, name)
     for manifest, refs in list(right.rows("SELECT manifest, refs FROM manifests ORDER BY manifest")):
         left.run("UPDATE manifests SET refs = refs + ? WHERE manifest = ?", (refs, manifest))
         if left.changed():
             right.run("UPDATE manifests SET refs = 1 WHERE manifest = ?", (manifest,))
-            drain.release_manifest(other, manifest)
-    _drain(other, at)
-    given_up = [block for (block,) in right.rows("SELECT block FROM gc")]
-    twice = tuple(block for block in given_up if left.row("SELECT 1 FROM gc WHERE block = ?", (block,)))
-    blocks.ack_gc(other, AckGc(blocks=twice), at)
-    one.flush()
-    other.flush()
+            drain.release_manifest(right_shard, manifest)
+    _drain(right_shard, at)
+    garbage = [block for (block,) in right.rows("SELECT block FROM gc")]
+    duplicates = tuple(block for block in garbage if left.row("SELECT 1 FROM gc WHERE block = ?", (block,)))
+    blocks.ack_gc(right_shard, AckGc(blocks=duplicates), at)
+    left_shard.flush()
+    right_shard.flush()
 
 
 def absorb(tx: Tx, bounds: Bounds, cut: bytes, at: At) -> LogIndex:
-    """Takes in the right parent, which is attached as `other`. `at` lies behind the last entry of both.
+    """Merges in the right parent, which is attached as `other`. `at` follows the last entry of both.
 
-    Returns the log index at which the child begins: inline bytes are known by such, and need new ones.
+    Returns the child's first log index. Inline data uses log indexes as IDs, so renumbering it consumes some.
     """
     index = _renumber_inline(tx, at.index)
     merge_followers.absorb(tx, Bounds(bounds.start, cut), Bounds(cut, bounds.end), At(index=index, stamp=at.stamp))
@@ -129,7 +129,9 @@ def _renumber_inline(tx: Tx, after: LogIndex) -> LogIndex:
 
 
 def _take_back(shard: Shard, bounds: Bounds) -> None:
-    """Foreign names that are own again count in their rows. They stay as unused ones, so that their claims end.
+    """Moves reference counts from foreign names back to the blocks that are now local.
+
+    The foreign names remain with a count of 0, so that their claims get released.
 
     A name that only the history uses has no claim. It stays foreign if its owner has trimmed that history already.
     """

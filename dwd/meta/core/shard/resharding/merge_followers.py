@@ -1,6 +1,6 @@
 """Carries the positions of other regions, webhooks and the federation config from two shards into their child.
 
-Each goes on from the parent in which it was furthest behind. So it may get something twice, and never misses anything.
+Each resumes from the parent in which it was furthest behind. So it may get something twice, and never misses anything.
 The left parent is `main`, the right one `other`; the rows of objects and entries are not joined yet.
 """
 
@@ -31,14 +31,14 @@ FROM other.decisions WHERE bucket = ?1
 def absorb(tx: Tx, left: Bounds, right: Bounds, at: At) -> None:
     """Writes the child's rows of TABLES into `main`. `at` is where the child begins."""
     for (bucket,) in list(tx.rows("SELECT bucket FROM main.shares UNION SELECT bucket FROM other.shares")):
-        _share(tx, bucket, [side for side, held in zip(_SIDES, (left, right), strict=True) if held.meets(bucket)])
+        _merge_share(tx, bucket, [side for side, span in zip(_SIDES, (left, right), strict=True) if span.meets(bucket)])
     for bucket, leaf, digest, versions in list(tx.rows("SELECT * FROM other.leaves")):
         entries.add_to_leaf(tx, bucket, leaf, int.from_bytes(digest), versions)
     _merge_bucket_configs(tx, right)
-    _cursors(tx, at)
+    _merge_cursors(tx, at)
 
 
-def _share(tx: Tx, bucket: str, holders: list[str]) -> None:
+def _merge_share(tx: Tx, bucket: str, holders: list[str]) -> None:
     shares = _rows(
         tx, "created, identity, own, head, horizon, walk_key IS NULL FROM {}.shares WHERE bucket = ?", bucket
     )
@@ -51,7 +51,7 @@ def _share(tx: Tx, bucket: str, holders: list[str]) -> None:
     everywhere = shares.keys() >= set(holders)
     regions = "SELECT region FROM main.feeds WHERE bucket = ?1 UNION SELECT region FROM other.feeds WHERE bucket = ?1"
     for (region,) in list(tx.rows(regions, (bucket,))):
-        _feed(tx, bucket, region, {side: row[3] for side, row in shares.items()})
+        _merge_feed(tx, bucket, region, {side: row[3] for side, row in shares.items()})
     identity = identities[0] if len(set(identities)) == 1 else 0  # the sender then offers the bucket again
     tx.run(
         "INSERT OR REPLACE INTO main.shares VALUES (?, ?, ?, ?, ?, ?, ?, 0)",
@@ -61,7 +61,7 @@ def _share(tx: Tx, bucket: str, holders: list[str]) -> None:
     tx.run(_DECISIONS, (bucket, decided))
 
 
-def _feed(tx: Tx, bucket: str, region: int, heads: dict[str, int]) -> None:
+def _merge_feed(tx: Tx, bucket: str, region: int, heads: dict[str, int]) -> None:
     feeds = _rows(tx, "cursor, filters, sifted FROM {}.feeds WHERE bucket = ? AND region = ?", bucket, region)
     reached, filters, sifted = zip(*feeds.values(), strict=True)
     if feeds.keys() == heads.keys() and len(set(filters)) == 1:
@@ -86,14 +86,14 @@ def _merge_bucket_configs(tx: Tx, right: Bounds) -> None:
         tx.run("INSERT OR REPLACE INTO main.write_gate SELECT * FROM other.write_gate")
 
 
-def _cursors(tx: Tx, at: At) -> None:
-    """Walks over a bucket start over. Those who follow the change feed go on."""
+def _merge_cursors(tx: Tx, at: At) -> None:
+    """Merges the cursors. Bucket scans start over, and readers of the change feed resume."""
     tx.run("DELETE FROM main.cursors WHERE bucket != ?", (cursors.NO_BUCKET,))
     last = {side: (tx.row(_LAST_CHANGE.format(side)) or (0,))[0] for side in _SIDES}
     names = "SELECT name FROM main.cursors UNION SELECT name FROM other.cursors WHERE bucket = ?"
     for (name,) in list(tx.rows(names, (cursors.NO_BUCKET,))):
-        kept = _rows(tx, "value FROM {}.cursors WHERE bucket = ? AND name = ?", cursors.NO_BUCKET, name)
-        places = {side: place for side, (value,) in kept.items() if (place := cursors.decode_place(value))}
+        values = _rows(tx, "value FROM {}.cursors WHERE bucket = ? AND name = ?", cursors.NO_BUCKET, name)
+        places = {side: place for side, (value,) in values.items() if (place := cursors.decode_place(value))}
         behind = [place for side, place in places.items() if place[0] < last[side]] or [(at.index, at.stamp)]
         value = cursors.encode_place(min(index for index, _ in behind), min(stamp for _, stamp in behind))
         tx.run("INSERT OR REPLACE INTO main.cursors VALUES (?, ?, ?)", (cursors.NO_BUCKET, name, value))

@@ -1,4 +1,4 @@
-"""Answers about splits and merges."""
+"""Answers the queries for splits and merges."""
 
 from __future__ import annotations
 
@@ -15,19 +15,19 @@ _UNUSED = "SELECT name, bucket, key FROM foreign_names WHERE refs = 0 AND name >
 
 
 def answer(reader: Reader, query: commands.ReshardingQuery) -> object:
-    """Raises what the query names."""
+    """Runs a resharding query, and raises the errors that it documents."""
     if len(getattr(query, "names", ())) > commands.NAMES_MAX:
         raise InvalidArgument("meta.limit", f"at most {commands.NAMES_MAX} names")
     match query:
         case commands.GetShardStanding():
-            return _standing(reader)
+            return _read_status(reader)
         case commands.FindMedian():
-            return _median(reader)
+            return _find_median(reader)
         case commands.FindClaimed():
             return commands.ClaimedAnswer(blocks=tuple(read_objects.place(reader, b"".join(query.names), 0, 0, b"")))
         case commands.ListUnusedNames():
-            tells = schema.are_kept(reader) and bounds.trimming_to(reader) is None
-            rows = reader.rows(_UNUSED, (query.after, commands.NAMES_MAX)) if tells else ()
+            can_list = schema.are_kept(reader) and bounds.trimming_to(reader) is None
+            rows = reader.rows(_UNUSED, (query.after, commands.NAMES_MAX)) if can_list else ()
             return ForeignNames(names=tuple(ForeignName(name=n, bucket=b, key=k.decode()) for n, b, k in rows))
         case commands.FindUsedNames():
             bounds.require_trimmed(reader)
@@ -37,7 +37,7 @@ def answer(reader: Reader, query: commands.ReshardingQuery) -> object:
             assert_never(query)
 
 
-def _standing(reader: Reader) -> commands.ShardStanding:
+def _read_status(reader: Reader) -> commands.ShardStanding:
     ((configuration, version),) = reader.rows("SELECT configuration, version FROM position")
     if version < schema.VERSION:
         return commands.ShardStanding(configuration=configuration, version=version)
@@ -52,7 +52,7 @@ def _standing(reader: Reader) -> commands.ShardStanding:
     )
 
 
-def _median(reader: Reader) -> commands.MedianAnswer:
+def _find_median(reader: Reader) -> commands.MedianAnswer:
     bounds.require_trimmed(reader)
     ((keys,),) = reader.rows("SELECT count(*) FROM objects")
     middle = reader.row(_MIDDLE, (keys // 2,)) if keys > 1 else None

@@ -59,7 +59,7 @@ CREATE TABLE claims (                  -- each holds one reference, for all othe
 
 
 def upgrade(tx: Tx) -> None:
-    """Makes the tables of a shard; control has none. A shard that was never split has no rows of others."""
+    """Creates the tables, in shards only. A shard that was never split starts with unlimited bounds."""
     if has_table(tx, "objects"):
         for statement in _STATEMENTS:
             tx.run(statement)

@@ -1,6 +1,6 @@
-"""Makes the copy of a closed shard one of its two children. All rows stay for now, and `trim` does the rest.
+"""Turns a copy of a closed shard into one of its two children. `trim` later removes the sibling's rows.
 
-Invariant: every replica makes the same of it. Nothing here goes over all rows but one count of the bucket that is cut.
+Invariant: every replica gets the same result. The only full scan recounts the bucket that contains the split point.
 """
 
 from __future__ import annotations
@@ -24,15 +24,15 @@ UPDATE buckets SET
 WHERE bucket = ?1
 """
 _BY_BUCKET = {"shares": "own != 0", "feeds": "TRUE", "cursors": "TRUE"}
-"""Both children keep these rows of a bucket that is cut, and go on from where their parent stood.
+"""Per-bucket tables, each with the condition for deleting the rows of buckets outside the child's range.
 
-Of other buckets, the rows go that meet the condition. A share that is half forgotten stays until that is done, because
-its leaves no longer add up to the entries that the trim takes out of them.
+Both children keep the rows of the bucket that is split, and resume from them. A partly deleted share stays until its
+deletion ends, because its Merkle leaves no longer match the entries that the trim subtracts.
 """
 
 
 def become_child(tx: Tx, bounds: Bounds, cut: bytes) -> None:
-    """`cut` is the one of the bounds that the parent did not have."""
+    """Narrows the shard to `bounds` and starts trimming. `cut` is the split point, one of the two bounds."""
     tx.run("DELETE FROM closing")
     tx.run("UPDATE bounds SET start = ?, end = ?", bounds)
     tx.run(
@@ -41,8 +41,8 @@ def become_child(tx: Tx, bounds: Bounds, cut: bytes) -> None:
     )
     if not has_version(tx, INHERITED_VERSION):
         tx.run("UPDATE holds SET broken = 1")
-    for table, goes in _BY_BUCKET.items():
-        tx.run_many(f"DELETE FROM {table} WHERE bucket = ? AND {goes}", _outside(tx, table, bounds))
+    for table, condition in _BY_BUCKET.items():
+        tx.run_many(f"DELETE FROM {table} WHERE bucket = ? AND {condition}", _outside(tx, table, bounds))
     if outbox.exists(tx):
         tx.run_many("DELETE FROM subscriptions WHERE bucket = ?", _outside(tx, "subscriptions", bounds))
     tx.run_many(
@@ -56,6 +56,6 @@ def become_child(tx: Tx, bounds: Bounds, cut: bytes) -> None:
 
 
 def _outside(tx: Tx, table: LiteralString, bounds: Bounds) -> list[tuple[str]]:
-    """Returns the buckets of which the child has no key. Cursors of no bucket, those of webhooks, stay."""
-    found = tx.rows(f"SELECT DISTINCT bucket FROM {table} WHERE bucket != ''")
-    return [(bucket,) for (bucket,) in found if not bounds.meets(bucket)]
+    """Returns the table's buckets that lie outside `bounds`. Webhook cursors have no bucket, and are skipped."""
+    buckets = tx.rows(f"SELECT DISTINCT bucket FROM {table} WHERE bucket != ''")
+    return [(bucket,) for (bucket,) in buckets if not bounds.meets(bucket)]

@@ -1,9 +1,9 @@
-"""TrimShard: a child of a split takes its sibling's rows away, a few with each command.
+"""Applies TrimShard, by which the child of a split deletes its sibling's rows in batches.
 
-The sibling still has the objects that go here. So every own block that they name gets a claim before they let go of it,
-and nothing is collected by a trim. Objects, bytes and uploads were counted again at the split, and stay as they are.
+The sibling still has the objects that are deleted here. So each local block that they reference is claimed for it
+first, and a trim collects no blocks. Object, byte and upload counts were corrected at the split, and do not change.
 
-Invariant: no other command makes a row outside the bounds in a table whose stage is done.
+Invariant: once a table is trimmed, no other command adds a row outside the bounds to it.
 """
 
 from __future__ import annotations
@@ -27,28 +27,28 @@ from dwd.meta.core.shard.state import Shard
 from dwd.meta.core.tx import At, Row, has_version
 
 LOOKS_A_ROW = 8
-"""So many rows are looked at for the cost of one that goes."""
+"""How many rows can be scanned for the cost of deleting one."""
 
 _OWN = OWN.format(bucket="bucket", key="key")
 _OWN_IN_ERA = OWN.format(bucket="(SELECT bucket FROM pacts WHERE pacts.era = walked.era)", key="key")
 _CURSOR = ("after_1", "after_2", "after_3", "after_4")
 
 Remove = Callable[[Shard, Row, At], int]
-"""Is given a row's primary key and further columns before the row goes. Returns how many more rows it touched."""
+"""A hook that gets a row's primary key and columns before its deletion. Returns the extra rows it touched."""
 
 
-def _nothing_else(_shard: Shard, _row: Row, _at: At) -> int:
+def _do_nothing(_shard: Shard, _row: Row, _at: At) -> int:
     return 0
 
 
 @frozen(kw_only=False)
 class _Ends:
-    """A table in the order of (bucket, key): the sibling's rows lie at its ends."""
+    """Trims a table that is sorted by (bucket, key), so the sibling's rows are at its ends."""
 
     table: LiteralString
     primary_key: LiteralString
     columns: LiteralString = "0"
-    remove: Remove = _nothing_else
+    remove: Remove = _do_nothing
 
     def step(self, shard: Shard, budget: int, at: At) -> tuple[int, bool]:
         """Returns the rows touched, and whether some may be left."""
@@ -68,16 +68,16 @@ class _Ends:
 
 @frozen(kw_only=False)
 class _Walk:
-    """A table in another order: all its rows are looked at. Unless it `deletes`, `remove` sees to the row itself."""
+    """Trims a table by scanning all its rows. If `deletes` is False, `remove` must handle the row itself."""
 
     table: LiteralString
     primary_key: LiteralString
     columns: LiteralString = "0"
-    remove: Remove = _nothing_else
+    remove: Remove = _do_nothing
     stays: LiteralString = _OWN
     deletes: bool = True
     since: int = 0
-    """The active version from which on the table exists."""
+    """The first shard version that has the table."""
 
     def step(self, shard: Shard, budget: int, at: At) -> tuple[int, bool]:
         """Returns the rows touched, and whether some may be left."""
@@ -138,13 +138,13 @@ def _delete(shard: Shard, table: LiteralString, primary_key: LiteralString, row:
     shard.tx.run(f"DELETE FROM {table} WHERE ({primary_key}) = ({placeholders(width)})", row[:width])
 
 
-def _latest(shard: Shard, row: Row, at: At) -> int:
-    """The bytes belong to the row in `versions`, where there is one."""
+def _trim_latest(shard: Shard, row: Row, at: At) -> int:
+    """Releases a current object's data, unless a row in `versions` owns it."""
     versioned = shard.tx.row("SELECT 1 FROM versions WHERE bucket = ? AND key = ?", row[:2])
-    return 0 if versioned else _content(shard, row, at)
+    return 0 if versioned else _trim_content(shard, row, at)
 
 
-def _content(shard: Shard, row: Row, at: At) -> int:
+def _trim_content(shard: Shard, row: Row, at: At) -> int:
     inline_id, named, manifest = row[3:]
     if inline_id is not None:
         shard.tx.run("DELETE FROM inline_data WHERE id = ?", (inline_id,))
@@ -152,77 +152,82 @@ def _content(shard: Shard, row: Row, at: At) -> int:
         drain.queue(shard, drain.DrainKind.CLAIM, manifest)
     names = extents.names(named or b"")
     for name in names:
-        _let_go(shard, name, at)
+        _drop_reference(shard, name, at)
     return len(names)
 
 
-def _let_go(shard: Shard, name: BlockId, at: At) -> None:
-    """Most blocks are the sibling's, and nothing else here has ever named them: they leave no foreign name."""
-    found = references.take_out(shard, name)
-    if found is None:
+def _drop_reference(shard: Shard, name: BlockId, at: At) -> None:
+    """Drops a trimmed object's reference, and claims the block if it is local.
+
+    Most blocks belong to the sibling and have no other reference here, so they leave no foreign name.
+    """
+    foreign_row = references.take_out(shard, name)
+    if foreign_row is None:
         references.claim(shard, name)
         references.release(shard, name, at)
-    elif found.refs > 1:
-        foreign.keep(shard.tx, found._replace(refs=found.refs - 1))
+    elif foreign_row.refs > 1:
+        foreign.keep(shard.tx, foreign_row._replace(refs=foreign_row.refs - 1))
 
 
-def _upload(shard: Shard, row: Row, _at: At) -> int:
+def _trim_upload(shard: Shard, row: Row, _at: At) -> int:
     drain.queue(shard, drain.DrainKind.CLAIM, row[2])
     return 0
 
 
-def _leased_list(shard: Shard, row: Row, _at: At) -> int:
-    """It names only blocks that were written for its own key."""
+def _trim_leased_list(shard: Shard, row: Row, _at: At) -> int:
+    """Discards a staged list. It needs no claims, because all its blocks were written for its own key."""
     drain.give_up_list(shard, row[0])
     return 0
 
 
-def _claim(shard: Shard, row: Row, at: At) -> int:
-    """A claim from before this split goes with its block."""
+def _trim_claim(shard: Shard, row: Row, at: At) -> int:
+    """Ends a claim from an earlier split if its block now belongs to the sibling."""
     references.disown(shard, row[0])
     return 0 if references.is_own(shard, row[0]) else references.end_claim(shard, row[0], at)
 
 
-def _block(shard: Shard, row: Row, _at: At) -> int:
-    """What is left of the sibling's blocks is in use here."""
+def _trim_block(shard: Shard, row: Row, _at: At) -> int:
+    """Converts a remaining block of the sibling into foreign names, because it is still in use here."""
     name = row[2]
     inside = [member for (member,) in shard.tx.rows("SELECT name FROM members WHERE bundle = ?", (name,))]
-    for one in inside or [name]:
-        references.disown(shard, one)
+    for used_name in inside or [name]:
+        references.disown(shard, used_name)
     return len(inside)
 
 
-def _entry(shard: Shard, row: Row, _at: At) -> int:
+def _trim_entry(shard: Shard, row: Row, _at: At) -> int:
     entries.uncount(shard.tx, row[0], entries.entry_of(row[4:]))
     return 1
 
 
-def _event(shard: Shard, row: Row, _at: At) -> int:
+def _trim_event(shard: Shard, row: Row, _at: At) -> int:
     shard.outbox.count(row[0], row[1], -1, -row[4])
     return 0
 
 
 _BYTES = "inline_id, blocks, manifest"
 STAGES = (
-    _Ends("objects", "bucket, key, version", _BYTES, _latest),
-    _Ends("versions", "bucket, key, stamp", _BYTES, _content),
-    _Ends("displaced", "bucket, key, stamp", _BYTES, _content),
-    _Ends("drafts", "bucket, key, stamp", _BYTES, _content),
-    _Ends("uploads", "bucket, key, upload", remove=_upload),
-    _Walk("lists", "list", remove=_leased_list, stays=f"held OR ({_OWN})", deletes=False),
+    _Ends("objects", "bucket, key, version", _BYTES, _trim_latest),
+    _Ends("versions", "bucket, key, stamp", _BYTES, _trim_content),
+    _Ends("displaced", "bucket, key, stamp", _BYTES, _trim_content),
+    _Ends("drafts", "bucket, key, stamp", _BYTES, _trim_content),
+    _Ends("uploads", "bucket, key, upload", remove=_trim_upload),
+    _Walk("lists", "list", remove=_trim_leased_list, stays=f"held OR ({_OWN})", deletes=False),
     _Claims(),
-    _Walk("claims", "name", remove=_claim, stays="FALSE", deletes=False),
-    _Walk("blocks", "place, block", "coalesce(name, block)", _block, deletes=False),
+    _Walk("claims", "name", remove=_trim_claim, stays="FALSE", deletes=False),
+    _Walk("blocks", "place, block", "coalesce(name, block)", _trim_block, deletes=False),
     _Ends("tombstones", "bucket, key"),
     _Ends("restores", "bucket, key, version"),
     _Ends("debts", "bucket, key, slot, region"),
-    _Walk("entries", "bucket, leaf, key, slot", entries.COLUMNS, _entry),
+    _Walk("entries", "bucket, leaf, key, slot", entries.COLUMNS, _trim_entry),
     _Walk("completed_uploads", "upload"),
     _Walk("decisions", "bucket, number"),
     _Walk("touches", "job, bucket, key, name"),
     _Walk("votes", "era, key", stays=_OWN_IN_ERA),
     _Walk("news", "era, region, key", stays=_OWN_IN_ERA),
-    _Walk("outbox", "bucket, webhook, position, key", "length(key) + length(details)", _event, since=OUTBOX_VERSION),
+    _Walk(
+        "outbox", "bucket, webhook, position, key", "length(key) + length(details)", _trim_event, since=OUTBOX_VERSION
+    ),
     _Walk("outbox_drafts", "bucket, key, replicated, dot", since=OUTBOX_VERSION),
 )
-"""A trim takes these in order. A shard keeps its place among them, so a released order never changes."""
+"""The stages of a trim, in order. A shard stores its stage by index, so a released order must never change."""
