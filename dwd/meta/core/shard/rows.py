@@ -1,4 +1,4 @@
-"""Rows of a shard as values."""
+"""Immutable types for the rows of a shard's tables."""
 
 from __future__ import annotations
 
@@ -12,18 +12,18 @@ from dwd.base.versions import CURRENT, UNLOCKED, Lock
 
 @frozen
 class OwnedBlock:
-    """A block and the (bucket, key) written beside its fragments: the key that first stored it, also after a copy."""
+    """A block and the owner recorded with its fragments. That is the key that first stored it, even after a copy."""
 
     stored: StoredBlock
     bucket: str
     key: str
     storage_class: str = ""
-    """For which it is stored, where the question was about that; empty: the standard one."""
+    """The block's storage class, if the query provides it. Empty means the standard class."""
 
 
 @frozen
 class ObjectRow:
-    """An object without its bytes. `data` is what reads pass back to fetch them."""
+    """An object's metadata, without its data."""
 
     bucket: str
     key: str
@@ -41,11 +41,11 @@ class ObjectRow:
     sealing: bytes = field(default=b"", repr=False)
     """The key envelope, with the wrapped key. It is opaque here."""
     version: int = CURRENT
-    """Its name: a stamp or NULL_VERSION; CURRENT where no versions were asked for."""
+    """The version ID: a stamp or NULL_VERSION. It is CURRENT if the query asked for no version."""
     marker: bool = False
     """It is a delete marker, and has no bytes."""
     latest: bool = False
-    """Of the versions in a listing: none of its key is newer."""
+    """In a version listing, whether this is the key's newest version."""
     lock: Lock = UNLOCKED
 
 
@@ -58,7 +58,7 @@ class UploadRow:
     headers: bytes
     checksum: str
     sealing: bytes = field(default=b"", repr=False)
-    """Of the object it becomes."""
+    """The key envelope of the resulting object."""
 
 
 @frozen
@@ -86,7 +86,7 @@ class PartRow:
 
 @frozen
 class GcRow:
-    """A block nobody refers to any more. Its fragments lie where its last row said."""
+    """An unreferenced block that awaits garbage collection, with the last known locations of its fragments."""
 
     stored: StoredBlock
     since: Stamp
@@ -94,8 +94,9 @@ class GcRow:
 
 @frozen
 class PlacedBlock:
-    """An extent at its place: it covers [offset, end) of the object, the bytes from `within` of what was written as
-    one: the object, or a part, whose salt comes along.
+    """An extent that covers the bytes [offset, end) of an object.
+
+    `within` is its offset in its part, or in the object if there are no parts. `salt` is that part's encryption salt.
     """
 
     offset: int
@@ -105,11 +106,11 @@ class PlacedBlock:
     start: int = 0
     """Where the extent begins among the plain bytes of its block."""
     length: int = 0
-    """How many of them it has; 0 stands for the whole block."""
+    """The extent's plaintext length. A value of 0 means the whole block."""
     member: BundleMember | None = None
-    """Where `owned` is a bundle: the part of it that counts as the extent's block. The rest belongs to others."""
+    """If `owned` is a bundle, the range of it that acts as this extent's block. The rest belongs to other objects."""
     foreign: bool = False
-    """Another shard has the row, and `owned` only says its name, owner and length. `MetaClient` hands out none such."""
+    """Another shard has the row, so `owned` has only a name, owner and length. `MetaClient` never returns these."""
 
     @property
     def content(self) -> StoredBlock | BundleMember:
@@ -118,14 +119,15 @@ class PlacedBlock:
 
     @property
     def end(self) -> int:
-        """Returns the first byte of the object behind the extent."""
+        """The extent's exclusive end offset in the object."""
         return self.offset + (self.length or self.content.plain_length)
 
 
 @frozen
 class Change:
-    """One item of the change feed: (bucket, key), or a version of it, took this state at `changed`. `stamp` is when it
-    was written: a later change of metadata keeps it. A delete marker is `deleted` and has a `version`.
+    """One item of the change feed: the state that a key or version reached at log index `changed`.
+
+    `stamp` is when it was written, and metadata changes keep it. A delete marker is `deleted` and has a `version`.
     """
 
     changed: LogIndex
@@ -148,14 +150,14 @@ class Usage:
     bytes: int
     uploads: int
     packed: int = 0
-    """Bytes of objects that lie in blocks, each block once."""
+    """The plaintext bytes stored in blocks, counting shared blocks once."""
     stored: int = 0
-    """What compression and encryption made of them, before they were coded into fragments."""
+    """The same bytes after compression and encryption, but before erasure coding or replication."""
 
 
 @frozen
 class Room:
-    """The most that the bucket may hold in this shard after the command, all versions counted."""
+    """A bucket's quota in this shard: the most it may hold after the command, including all versions."""
 
     bytes: int
     objects: int

@@ -1,4 +1,4 @@
-"""What the commands of a shard share: the transaction, the counts of a batch, the epochs and seals of buckets.
+"""State shared by a shard's commands: the transaction, the batch's counters, and bucket epochs.
 
 Counts (usage per bucket, blocks per layout, totals) are summed up in memory and written once a batch. A row whose
 counts are all zero does not exist, so the tables depend on the entries alone, not on how they were cut into batches.
@@ -36,7 +36,7 @@ _OPEN = (0, False)
 
 
 class Shard:
-    """One batch after another on one database; only the batch's own thread touches it."""
+    """The state of one shard while it applies batches. Only the thread that applies the batch may use it."""
 
     def __init__(self, tx: Tx) -> None:
         self.tx = tx
@@ -48,13 +48,13 @@ class Shard:
         self._holdings: dict[holdings.HoldingKey, int] = {}
         self._holdings_counted: bool | None = None
         self._classes_kept: bool | None = None
-        self._depots_known: bool | None = None
+        self._has_remote_tiers: bool | None = None
         self._bundles_kept: bool | None = None
         self._counters: dict[str, int] = {}
         self._gates: dict[str, tuple[int, bool]] = {}
         self._regions: dict[str, RegionId] = {}
-        self._admitted = 0
-        self._pacts: frozenset[str] | None = None
+        self._admitted_epoch = 0
+        self._strong_buckets: frozenset[str] | None = None
         self._refusal: str | None = None
         self._layout_fence: int | None = None
         self._bounds: Bounds | None = None
@@ -64,7 +64,7 @@ class Shard:
     def use(
         self, bucket: str, *, objects: int = 0, size: int = 0, uploads: int = 0, packed: int = 0, stored: int = 0
     ) -> None:
-        """`packed` of the bytes of objects became `stored` bytes of blocks."""
+        """Adjusts a bucket's usage. `packed` is plaintext in blocks, and `stored` its compressed, encrypted size."""
         counts = self._usage.setdefault(bucket, [0, 0, 0, 0, 0])
         counts[0] += objects
         counts[1] += size
@@ -73,19 +73,21 @@ class Shard:
         counts[4] += stored
 
     def used(self, bucket: str) -> tuple[int, int]:
-        """(objects, bytes) of the bucket now, what this batch did among them."""
+        """Returns the bucket's object and byte counts, including this batch's changes."""
         row = self.tx.row("SELECT objects, bytes FROM buckets WHERE bucket = ?", (bucket,)) or (0, 0)
         counts = self._usage.get(bucket, (0, 0))
         return row[0] + counts[0], row[1] + counts[1]
 
     def use_layout(self, epoch: LayoutEpoch, blocks: int) -> None:
-        """Rows of `blocks` and `gc` that name the layout. Those of `gc` whose blocks lie in remote tiers do not count:
-        deleting them takes no layout, and their remote may never answer again.
+        """Adjusts the number of rows in `blocks` and `gc` that reference the layout.
+
+        Garbage blocks in remote tiers do not count. Deleting them needs no layout, and their remote may be gone for
+        good.
         """
         self._layouts[epoch] = self._layouts.get(epoch, 0) + blocks
 
     def hold(self, stored: StoredBlock, bucket: str, blocks: int) -> None:
-        """Rows of `blocks` of the bucket that look like this one."""
+        """Adjusts the bucket's count of blocks with the same profile and health as `stored`."""
         key = holdings.key_of(stored, bucket)
         self._holdings[key] = self._holdings.get(key, 0) + blocks
 
@@ -93,7 +95,7 @@ class Shard:
         self._counters[counter] = self._counters.get(counter, 0) + change
 
     def flush(self) -> None:
-        """Write the counts of the batch."""
+        """Writes the counters that the batch changed."""
         tx = self.tx
         self.history.flush()
         self.outbox.flush()
@@ -131,16 +133,16 @@ class Shard:
             self._counters.clear()
 
     def keeps_classes(self) -> bool:
-        """Whether the active version knows for which storage class blocks are stored."""
+        """Returns whether the active version supports storage classes."""
         if self._classes_kept is None:
             self._classes_kept = classes.are_kept(self.tx)
         return self._classes_kept
 
     def has_remote_tiers(self) -> bool:
-        """Whether the active version knows that storage classes may have remote tiers."""
-        if self._depots_known is None:
-            self._depots_known = classes.has_remote_tiers(self.tx)
-        return self._depots_known
+        """Returns whether the active version supports remote tiers."""
+        if self._has_remote_tiers is None:
+            self._has_remote_tiers = classes.has_remote_tiers(self.tx)
+        return self._has_remote_tiers
 
     def keeps_bundles(self) -> bool:
         """Returns whether the active version lets small objects share blocks."""
@@ -169,17 +171,17 @@ class Shard:
         return self._closed
 
     def close(self, resharding_id: int, voters: bytes, at: At) -> None:
-        """Carries out CloseShard."""
+        """Closes the shard permanently for a split or merge."""
         self.tx.run("INSERT INTO closing VALUES (1, ?, ?, ?, ?)", (resharding_id, at.index, at.stamp, voters))
         self._closed = True
 
     def require_own(self, bucket: str, key: bytes) -> None:
-        """Raises Conflict KEY_ELSEWHERE."""
+        """Raises Conflict KEY_ELSEWHERE if the key belongs to another shard."""
         if not self.bounds().holds(bucket, key):
             raise Conflict(KEY_ELSEWHERE, "the shard was split between the keys of the request", hint="try again")
 
     def region_for(self, bucket: str) -> RegionId:
-        """Returns the number of this region where the bucket is shared with others, else 0."""
+        """Returns this region's ID if the bucket is replicated to other regions, or else 0."""
         known = self._regions.get(bucket)
         if known is None:
             row = (
@@ -191,11 +193,11 @@ class Shard:
         return known
 
     def sharing_changed(self, bucket: str) -> None:
-        """Forgets what `region_for` has found."""
+        """Invalidates the cached result of `region_for`."""
         self._regions.pop(bucket, None)
 
     def layout_fence(self) -> int:
-        """New blocks must not use layouts below this one."""
+        """Returns the oldest layout epoch that new blocks may use."""
         if self._layout_fence is None:
             row = self.tx.row("SELECT value FROM counters WHERE name = 'layout_fence'")
             self._layout_fence = 0 if row is None else int(row[0])
@@ -224,23 +226,25 @@ class Shard:
         return known
 
     def set_write_gate(self, revision: int, refusal: str) -> None:
-        """Carries out SetWriteGate."""
+        """Blocks local writes with the message `refusal`, or allows them if it is empty. Needs a newer revision."""
         self.tx.run(
             "INSERT INTO write_gate VALUES (1, ?1, ?2)"
             " ON CONFLICT DO UPDATE SET revision = ?1, refusal = ?2 WHERE revision < ?1",
             (revision, refusal),
         )
-        self._refusal = self._pacts = None
+        self._refusal = self._strong_buckets = None
 
     def named_by_pacts(self) -> frozenset[str]:
         """Returns the names of the strong buckets."""
-        if self._pacts is None:
+        if self._strong_buckets is None:
             statement = "SELECT bucket FROM pacts WHERE era > 0 AND state IS NOT NULL"
-            self._pacts = frozenset(row[0] for row in (self.tx.rows(statement) if schema.are_kept(self.tx) else ()))
-        return self._pacts
+            self._strong_buckets = frozenset(
+                row[0] for row in (self.tx.rows(statement) if schema.are_kept(self.tx) else ())
+            )
+        return self._strong_buckets
 
     def admit(self, bucket: str, key: bytes, epoch: int) -> None:
-        """Admits a write that this region makes. Raises Unavailable geo.region_closed, and as `admit_copy` does."""
+        """Checks that a local write is allowed. Raises Unavailable geo.region_closed, or as `admit_copy` does."""
         if self._refusal is None:
             row = self.tx.row("SELECT refusal FROM write_gate") if schema.are_kept(self.tx) else None
             self._refusal = "" if row is None else row[0]
@@ -249,8 +253,9 @@ class Shard:
         self.admit_copy(bucket, key, epoch)
 
     def admit_copy(self, bucket: str, key: bytes, epoch: int) -> None:
-        """Raises unless someone who saw the bucket at `epoch` may change (bucket, key). That is enough for a version
-        which exists already, in another region or storage class.
+        """Raises unless a proposer that read the bucket at `epoch` may change the key.
+
+        This check suffices for a version that already exists in another region or storage class.
         """
         if not 0 < len(key) <= KEY_BYTES_MAX:
             raise InvalidArgument("meta.key_length", f"a key has 1 to {KEY_BYTES_MAX} bytes of UTF-8")
@@ -262,16 +267,16 @@ class Shard:
             raise Conflict("meta.bucket_stale", f"bucket {bucket} changed meanwhile", epoch=newest)
         if sealed and epoch == newest:
             raise Busy("meta.bucket_sealed", f"bucket {bucket} is being deleted")
-        self._admitted = epoch
+        self._admitted_epoch = epoch
 
     def close_behind(self, bucket: str) -> None:
-        """Refuse from now on who saw the bucket earlier than the sender of the command that was admitted last."""
-        if self.gate(bucket)[0] < self._admitted:
-            self.set_gate(bucket, self._admitted, sealed=False)
+        """Raises the bucket's epoch to that of the last admitted command, so that staler writers are rejected."""
+        if self.gate(bucket)[0] < self._admitted_epoch:
+            self.set_gate(bucket, self._admitted_epoch, sealed=False)
 
 
 def check_facts(*, size: int, etag: str, headers: bytes, checksum: str) -> None:
-    """Bounds of what a client says about an object or part."""
+    """Raises InvalidArgument if the metadata of an object or part exceeds its limits."""
     if size < 0:
         raise InvalidArgument("meta.size", "a size is not negative")
     if len(headers) > HEADERS_BYTES_MAX:
@@ -287,6 +292,6 @@ def check_sealing(sealing: bytes, salt: bytes = b"") -> None:
 
 
 def require_one(changed: int, what: str) -> None:
-    """A statement that must have changed one row."""
+    """Raises InvariantViolation unless a statement changed exactly one row."""
     if changed != 1:
         raise InvariantViolation(f"{what}: {changed} rows changed instead of one")

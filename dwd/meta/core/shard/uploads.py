@@ -58,10 +58,10 @@ def _find(shard: Shard, bucket: str, key: bytes, upload: str) -> _Upload | None:
 
 
 def _require(shard: Shard, bucket: str, key: bytes, upload: str) -> _Upload:
-    found = _find(shard, bucket, key, upload)
-    if found is None:
+    state = _find(shard, bucket, key, upload)
+    if state is None:
         raise NotFound("objects.no_such_upload", "the upload does not exist; it may have been completed or aborted")
-    return found
+    return state
 
 
 def create_upload(shard: Shard, command: CreateUpload, at: At) -> Receipt:
@@ -107,7 +107,7 @@ def put_part(shard: Shard, command: PutPart, at: At) -> Receipt:
 
 
 def share_part(shard: Shard, command: SharePart, at: At) -> Receipt:
-    """Carries out SharePart."""
+    """Creates an upload's part from a range of an existing object, by sharing its blocks."""
     key = command.key.encode()
     shard.admit(command.bucket, key, command.bucket_epoch)
     check_facts(size=command.size, etag=command.etag, headers=b"", checksum="")
@@ -116,13 +116,13 @@ def share_part(shard: Shard, command: SharePart, at: At) -> Receipt:
     staged = lists.find_or_new(shard, command.staged, command.bucket, key)
     if upload.sealing or not staged.new:
         raise InvalidArgument("meta.not_shareable", "extents are shared into a new list of an upload without a seal")
-    shared = _source_extents(shard, command)
+    shared = _read_source_extents(shard, command)
 
     lists.hold_shared(shard, staged, shared, command.size, at)
     return _replace_part(shard, command, "", at)
 
 
-def _source_extents(shard: Shard, command: SharePart) -> list[extents.Extent]:
+def _read_source_extents(shard: Shard, command: SharePart) -> list[extents.Extent]:
     """Returns the extents of the source, cut to the range. Raises Conflict, InvalidArgument."""
     shard.require_own(command.bucket, command.source_key.encode())
     first, end = command.offset, command.offset + command.size
@@ -142,13 +142,13 @@ def _source_extents(shard: Shard, command: SharePart) -> list[extents.Extent]:
             "meta.not_shareable",
             "the range is not one row of extents without a seal; put it anew",  # stored text
         )
-    found = []
+    shared = []
     for placed in source.blocks:
         stored, skipped = placed.content, max(0, first - placed.offset)
         length = min(end, placed.end) - placed.offset - skipped
         name = stored.block if placed.member or placed.foreign else blocks.name_of(shard, stored.block)
-        found.append(extents.Extent(name, placed.start + skipped, 0 if length == stored.plain_length else length))
-    return found
+        shared.append(extents.Extent(name, placed.start + skipped, 0 if length == stored.plain_length else length))
+    return shared
 
 
 def _check_number(number: int) -> None:
@@ -157,7 +157,7 @@ def _check_number(number: int) -> None:
 
 
 def _replace_part(shard: Shard, command: PutPart | SharePart, checksum: str, at: At) -> Receipt:
-    """Makes the command's list the part of its number."""
+    """Stores the command's block list as the part, and queues any previous list for deletion."""
     old = shard.tx.row("SELECT list FROM parts WHERE upload = ? AND number = ?", (command.upload, command.number))
     if old is not None:
         drain.queue(shard, drain.DrainKind.LIST, old[0])
@@ -173,7 +173,7 @@ def _replace_part(shard: Shard, command: PutPart | SharePart, checksum: str, at:
 
 
 def complete_upload(shard: Shard, command: CompleteUpload, at: At) -> Receipt:
-    """Flips the object to the chosen parts; part rows go by Drain. A repeat that finds its own work done succeeds."""
+    """Creates the object from the chosen parts, and queues the part rows for deletion. It is idempotent."""
     key = command.key.encode()
     shard.admit(command.bucket, key, command.bucket_epoch)
     upload = _find(shard, command.bucket, key, command.upload)
@@ -196,8 +196,8 @@ def complete_upload(shard: Shard, command: CompleteUpload, at: At) -> Receipt:
         "DELETE FROM uploads WHERE bucket = ? AND key = ? AND upload = ?", (command.bucket, key, command.upload)
     )
     shard.use(command.bucket, uploads=-1)
-    for other in others:
-        drain.queue(shard, drain.DrainKind.LIST, other)
+    for unused_list in others:
+        drain.queue(shard, drain.DrainKind.LIST, unused_list)
     drain.queue(shard, drain.DrainKind.PARTS, command.upload)
     new = objects.NewObject(
         size=size,
@@ -226,7 +226,7 @@ def complete_upload(shard: Shard, command: CompleteUpload, at: At) -> Receipt:
 
 
 def _answer_again(shard: Shard, command: CompleteUpload, old: objects.Present | None, at: At) -> Receipt:
-    """To a client that did not get its answer, or did not believe it."""
+    """Returns the receipt for a retried completion. Raises NotFound if there is no sign of an earlier one."""
     query = FindCompleted(bucket=command.bucket, key=command.key, upload=command.upload)
     receipt = completed_uploads.answer_again(shard, query, command.etag, at)
     if receipt is not None:
@@ -237,7 +237,7 @@ def _answer_again(shard: Shard, command: CompleteUpload, old: objects.Present | 
 
 
 def _choose(shard: Shard, upload: str, parts: Sequence[ChosenPart]) -> tuple[list[tuple[int, int, int]], list[int]]:
-    """(number, list, size) of the chosen parts in order, and the lists of those not chosen. Raises InvalidArgument."""
+    """Returns (number, list, size) of each chosen part, and the lists of the others. Raises InvalidArgument."""
     if not 1 <= len(parts) <= PARTS_MAX:
         raise InvalidArgument("objects.invalid_part", f"an upload is completed with 1 to {PARTS_MAX} parts")
     present = {
@@ -252,12 +252,12 @@ def _choose(shard: Shard, upload: str, parts: Sequence[ChosenPart]) -> tuple[lis
         if part.number <= before:
             raise InvalidArgument("objects.invalid_part_order", "parts must come in ascending order", part=part.number)
         before = part.number
-        found = present.pop(part.number, None)
-        if found is None or found[1] != part.etag or (part.checksum and found[2] != part.checksum):
+        stored = present.pop(part.number, None)
+        if stored is None or stored[1] != part.etag or (part.checksum and stored[2] != part.checksum):
             raise InvalidArgument(
                 "objects.invalid_part", f"part {part.number} is not there or is not the one named", part=part.number
             )
-        chosen.append((part.number, found[3], found[0]))
+        chosen.append((part.number, stored[3], stored[0]))
     for number, _, size in chosen[:-1]:
         if size < PART_BYTES_MIN:
             raise InvalidArgument(
@@ -267,7 +267,7 @@ def _choose(shard: Shard, upload: str, parts: Sequence[ChosenPart]) -> tuple[lis
                 size=size,
                 size_min=PART_BYTES_MIN,
             )
-    return chosen, [found[3] for _, found in sorted(present.items())]
+    return chosen, [stored[3] for _, stored in sorted(present.items())]
 
 
 def abort_upload(shard: Shard, command: AbortUpload, at: At) -> Receipt:

@@ -73,42 +73,42 @@ def _place_all(shard: Shard, command: PlaceVersions, at: At) -> Receipt:
     placements = command.placements
     if len(placements) > PLACEMENTS_MAX:
         raise InvalidArgument("restore.malformed", f"at most {PLACEMENTS_MAX} versions are placed at a time")
-    blocks.check_new(shard, [one.block for one in placements if one.block is not None], at)
-    for one in placements:
-        _check(shard, command, one, at)
-    due = [_is_due(shard, command, one) for one in placements]
-    for one in compress(placements, due):
-        inbound.check(shard, _arriving(command, one), one.content, at)
+    blocks.check_new(shard, [placement.block for placement in placements if placement.block is not None], at)
+    for placement in placements:
+        _check(shard, command, placement, at)
+    due = [_is_due(shard, command, placement) for placement in placements]
+    for placement in compress(placements, due):
+        inbound.check(shard, _build_merge_command(command, placement), placement.content, at)
 
     count, shard.trackers.placing = 0, command.job
     changed: set[str] = set()
     try:
-        for number, one in enumerate(placements):
-            key = one.slot.key
-            if due[number] and (key not in changed or (not one.over and _is_due(shard, command, one))):
-                _place(shard, command, one, -(at.index * PLACEMENTS_MAX + number), at)
+        for number, placement in enumerate(placements):
+            key = placement.slot.key
+            if due[number] and (key not in changed or (not placement.over and _is_due(shard, command, placement))):
+                _place(shard, command, placement, -(at.index * PLACEMENTS_MAX + number), at)
                 changed.add(key)
                 count += 1
-            elif one.block is not None:
-                blocks.add(shard, (one.block,), command.bucket, key.encode(), one.storage_class)
-                references.release(shard, one.block.block, at)
+            elif placement.block is not None:
+                blocks.add(shard, (placement.block,), command.bucket, key.encode(), placement.storage_class)
+                references.release(shard, placement.block.block, at)
     finally:
         shard.trackers.placing = 0
     return Receipt(index=at.index, stamp=at.stamp, count=count)
 
 
-def _check(shard: Shard, command: PlaceVersions, one: VersionPlacement, at: At) -> None:
-    content = one.content
-    shard.admit(command.bucket, one.slot.key.encode(), command.bucket_epoch)
+def _check(shard: Shard, command: PlaceVersions, placement: VersionPlacement, at: At) -> None:
+    content = placement.content
+    shard.admit(command.bucket, placement.slot.key.encode(), command.bucket_epoch)
     version_notes.check(content.headers, UNEDITED)
-    if one.slot.name not in {NULL_VERSION, content.modified} or content.modified <= LATEST:
+    if placement.slot.name not in {NULL_VERSION, content.modified} or content.modified <= LATEST:
         raise InvalidArgument("restore.malformed", "a version is named by the stamp that it was written at")
-    if one.repairs and (one.over or content.marker):
+    if placement.repairs and (placement.over or content.marker):
         raise InvalidArgument("restore.malformed", "a repair changes only the bytes of a version")
-    plain = one.slot.name == NULL_VERSION and not content.marker and content.lock == UNLOCKED
+    plain = placement.slot.name == NULL_VERSION and not content.marker and content.lock == UNLOCKED
     if command.versioning is Versioning.OFF and not plain:
         raise InvalidArgument("restore.needs_versioning", f"bucket {command.bucket} keeps no versions")
-    if max(content.modified, one.over) >= local_writes.dotted(shard, command.bucket, at).stamp:
+    if max(content.modified, placement.over) >= local_writes.dotted(shard, command.bucket, at).stamp:
         raise Unavailable(
             "restore.clock_behind",
             "a saved version is younger than this cluster's time, and would hide what clients write",
@@ -116,37 +116,42 @@ def _check(shard: Shard, command: PlaceVersions, one: VersionPlacement, at: At) 
         )
 
 
-def _is_due(shard: Shard, command: PlaceVersions, one: VersionPlacement) -> bool:
-    bucket, key = command.bucket, one.slot.key.encode()
-    if trackers.is_touched(shard.tx, command.job, bucket, key, LATEST if one.over else one.slot.name):
+def _is_due(shard: Shard, command: PlaceVersions, placement: VersionPlacement) -> bool:
+    bucket, key = command.bucket, placement.slot.key.encode()
+    if trackers.is_touched(shard.tx, command.job, bucket, key, LATEST if placement.over else placement.slot.name):
         return False
-    if one.repairs:
-        row = read_objects.head(shard.tx, HeadObject(bucket=bucket, key=one.slot.key, version=one.slot.name)).object
-        return row is not None and replace(content_of(shard.tx, row), sealing=one.content.sealing) == one.content
-    if not one.over:
-        return occupant(shard.tx, bucket, one.slot, one.content.modified) is None
+    if placement.repairs:
+        row = read_objects.head(
+            shard.tx, HeadObject(bucket=bucket, key=placement.slot.key, version=placement.slot.name)
+        ).object
+        return (
+            row is not None
+            and replace(content_of(shard.tx, row), sealing=placement.content.sealing) == placement.content
+        )
+    if not placement.over:
+        return occupant(shard.tx, bucket, placement.slot, placement.content.modified) is None
     latest = versions.find(shard.tx, bucket, key, LATEST)
-    return latest is not None and latest.stamp == one.over
+    return latest is not None and latest.stamp == placement.over
 
 
-def _place(shard: Shard, command: PlaceVersions, one: VersionPlacement, inline_id: int, at: At) -> None:
-    bucket, key, content = command.bucket, one.slot.key.encode(), one.content
-    new = replace(inbound.take(shard, _arriving(command, one), content, at), inline_id=inline_id)
-    if not one.over or command.versioning is Versioning.OFF:
+def _place(shard: Shard, command: PlaceVersions, placement: VersionPlacement, inline_id: int, at: At) -> None:
+    bucket, key, content = command.bucket, placement.slot.key.encode(), placement.content
+    new = replace(inbound.take(shard, _build_merge_command(command, placement), content, at), inline_id=inline_id)
+    if not placement.over or command.versioning is Versioning.OFF:
         slots.refill(
             shard,
             bucket,
-            one.slot,
+            placement.slot,
             (content, new),
             at,
             versioning=command.versioning,
             keep_as=0,
-            notifies=not one.repairs,
+            notifies=not placement.repairs,
         )
-        if one.repairs:  # other regions have this version already
+        if placement.repairs:  # other regions have this version already
             return
         dotted = local_writes.dotted(shard, bucket, at)
-        local_writes.written(shard, bucket, key, one.slot.name, dotted, size=content.size, etag=content.etag)
+        local_writes.written(shard, bucket, key, placement.slot.name, dotted, size=content.size, etag=content.etag)
         return
     # Also where versioning is suspended: a write there would take the place of the version called "null".
     old = objects.find(shard.tx, bucket, key)
@@ -156,19 +161,19 @@ def _place(shard: Shard, command: PlaceVersions, one: VersionPlacement, inline_i
         versions.write(shard, bucket, key, new, old, at, versioning=Versioning.ENABLED, lock=content.lock)
 
 
-def _arriving(command: PlaceVersions, one: VersionPlacement) -> MergeRemote:
+def _build_merge_command(command: PlaceVersions, placement: VersionPlacement) -> MergeRemote:
     """Describes the data for `inbound`, which receives it like data from another region."""
     return MergeRemote(
         bucket=command.bucket,
-        key=one.slot.key,
+        key=placement.slot.key,
         bucket_epoch=command.bucket_epoch,
         created=Stamp(0),
         versioning=command.versioning,
-        slot=one.slot.name,
-        register=Register(dot=staging_dot(command.job, over=bool(one.over))),
+        slot=placement.slot.name,
+        register=Register(dot=staging_dot(command.job, over=bool(placement.over))),
         source=HERE,
         vouched=Stamp(0),
-        inline=one.inline,
-        block=one.block,
-        storage_class=one.storage_class,
+        inline=placement.inline,
+        block=placement.block,
+        storage_class=placement.storage_class,
     )

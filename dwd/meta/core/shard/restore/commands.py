@@ -30,7 +30,7 @@ class OpenVigil:
 
 @frozen
 class CloseVigil:
-    """Ends a tracker, and forgets some notes of trackers that have ended. Receipt.more: others are left."""
+    """Closes a change tracker, and deletes a batch of closed trackers' rows. Receipt.more is set if some may remain."""
 
     job: JobId
 
@@ -45,13 +45,13 @@ class StageSaved:
 
 @frozen
 class VersionPlacement:
-    """A version for an empty slot. Its bytes are `inline`, one `block`, or were staged.
+    """A version to restore into an empty slot. Its data is `inline`, one `block`, or was staged.
 
-    With `over` it goes over the key's latest version instead, if that still has this stamp. Where the bucket keeps
-    versions it then becomes a new one, and nothing is lost.
+    With `over`, it supersedes the key's latest version instead, if that still has this stamp. In a versioned bucket it
+    becomes a new version, so nothing is lost.
 
-    With `repairs` it gives its bytes to the version in the slot, if that is the same in all else. So it breaks no lock.
-    Only daemons that know REPAIR_VERSION heed this.
+    With `repairs`, it replaces only the data of an otherwise identical version, so it breaks no lock. Daemons before
+    REPAIR_VERSION ignore this flag.
     """
 
     slot: Slot
@@ -65,8 +65,9 @@ class VersionPlacement:
 
 @frozen
 class PlaceVersions:
-    """Places versions, but none that is there already or that others changed meanwhile. The blocks of those go
-    to the collector. Receipt.count: how many were placed.
+    """Restores versions, skipping those that already exist or that clients changed meanwhile.
+
+    The blocks of skipped versions are garbage collected. Receipt.count is the number restored.
 
     Refused: InvalidArgument; Conflict meta.no_vigil; Busy geo.content_needed; Unavailable restore.clock_behind.
     """
@@ -80,7 +81,7 @@ class PlaceVersions:
 
 @frozen
 class SoughtVersion:
-    """A slot, or LATEST. Where the slot is empty, a version of the key with the stamp `modified` stands in for it."""
+    """A version to look up, or LATEST. If it is missing, the key's version with the stamp `modified` is used."""
 
     slot: Slot
     modified: int = 0
@@ -88,7 +89,7 @@ class SoughtVersion:
 
 @frozen
 class InspectedVersion:
-    """What a shard has where a version was sought."""
+    """The result of looking up one version."""
 
     touched: bool
     """Others changed the version since the tracker opened. For LATEST: they changed any version of the key."""
@@ -98,12 +99,12 @@ class InspectedVersion:
     """It was there before the tracker opened."""
     inline: bytes | None = field(default=None, repr=False)
     blocks: tuple[PlacedBlock, ...] = ()
-    """The first few."""
+    """The version's first few blocks."""
 
 
 @frozen
 class InspectionAnswer:
-    """Answers for as many of the first sought versions as fit a page. `watching`: the job has a tracker."""
+    """Results for as many of the requested versions as fit in a page. `watching` means that the job has a tracker."""
 
     found: tuple[InspectedVersion, ...]
     watching: bool
@@ -112,7 +113,7 @@ class InspectionAnswer:
 
 @frozen
 class InspectVersions(ShardQuery[InspectionAnswer]):
-    """With `whole`, inline bytes and blocks come too."""
+    """Asks for the current state of versions that a restore will write. `whole` adds inline data and blocks."""
 
     job: JobId
     bucket: str
@@ -126,5 +127,5 @@ PlacingCommand = OpenVigil | CloseVigil | StageSaved | PlaceVersions
 
 
 def staging_dot(job: JobId, *, over: bool) -> Stamp:
-    """Returns what sets a job's staged lists apart. It lies far below every dot of a region."""
+    """Returns a pseudo-dot that makes a job's staged list IDs unique. It is far below any real dot."""
     return Stamp(job << 1 | over)

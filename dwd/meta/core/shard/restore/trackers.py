@@ -3,7 +3,7 @@
     vigils    job | bucket, prefix, since (a log index)
     touches   job, bucket, key, name
 
-Version 13 of a shard. Tables and commands call a change tracker by its released name, "vigil".
+It needs shard version 13. Tables and commands call a change tracker by its released name, "vigil".
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ class ChangeTrackers:
         self.placing = 0
 
     def touch(self, bucket: str, key: bytes, name: int, *, deleted: bool = False) -> None:
-        """Notes that a version was written, edited or deleted."""
+        """Records that a version was written, edited or deleted."""
         for job, watched, prefix in self._rows():
             wanted = job != self.placing and (deleted or job < DELETIONS_ONLY)
             if wanted and watched in {"", bucket} and key.startswith(prefix):
@@ -53,14 +53,14 @@ class ChangeTrackers:
         self._known = None
 
     def close(self, jobs: Iterable[int], *, below: int = 0) -> None:
-        """Ends the trackers of these jobs, and of all jobs `below`. Their notes stay until `forget`."""
+        """Ends the trackers of these jobs, and of all jobs `below`. Their rows stay until `forget`."""
         if self._rows():
             self._tx.run("DELETE FROM vigils WHERE job < ?", (below,))
             self._tx.run_many("DELETE FROM vigils WHERE job = ?", [(job,) for job in jobs])
             self._known = None
 
     def forget(self) -> bool:
-        """Forgets some notes of trackers that have ended, and returns whether there were any."""
+        """Deletes a batch of a closed tracker's rows, and returns whether there were any."""
         job = 0
         while row := self._tx.row("SELECT job FROM touches WHERE job > ? ORDER BY job LIMIT 1", (job,)):
             job = row[0]
@@ -72,8 +72,8 @@ class ChangeTrackers:
 
     def _rows(self) -> list[Row]:
         if self._known is None:
-            kept = has_version(self._tx, VERSION)
-            self._known = list(self._tx.rows("SELECT job, bucket, prefix FROM vigils ORDER BY job")) if kept else []
+            exists = has_version(self._tx, VERSION)
+            self._known = list(self._tx.rows("SELECT job, bucket, prefix FROM vigils ORDER BY job")) if exists else []
         return self._known
 
 
@@ -91,5 +91,5 @@ def is_touched(reader: Reader, job: int, bucket: str, key: bytes, name: int) -> 
 
 def count(reader: Reader, job: int, limit: int) -> int:
     """Returns how many versions a tracker has noted, up to `limit`."""
-    ((found,),) = reader.rows("SELECT count(*) FROM (SELECT 1 FROM touches WHERE job = ? LIMIT ?)", (job, limit))
-    return int(found)
+    ((total,),) = reader.rows("SELECT count(*) FROM (SELECT 1 FROM touches WHERE job = ? LIMIT ?)", (job, limit))
+    return int(total)

@@ -1,4 +1,4 @@
-"""Every command about strong buckets to the function that carries it out, and what such a bucket refuses."""
+"""Dispatches the commands for strong (linearizable) buckets, and rejects writes that would bypass Paxos."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ _KEYS = {"votes": "key", "news": "region, key"}
 
 
 def apply(shard: Shard, command: commands.StrongCommand, at: At) -> Receipt:
-    """Raises the DwError the command earned, before its first write."""
+    """Applies a strong-bucket command. Any DwError is raised before the first write."""
     match command:
         case commands.CastVote():
             return votes.cast(shard.tx, command, at)
@@ -52,7 +52,7 @@ def apply(shard: Shard, command: commands.StrongCommand, at: At) -> Receipt:
 
 
 def admit(shard: Shard, command: ShardCommand) -> ShardCommand:
-    """Returns the command as it is to be carried out.
+    """Checks a command against the strong buckets, and returns it with its quota reduced by pending drafts.
 
     Raises for what would change an object of a strong bucket without a vote, and for a draft without its strong config.
     """

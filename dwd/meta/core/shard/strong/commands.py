@@ -1,5 +1,7 @@
-"""Commands and queries about strong buckets. Those that name an `era` are refused with Unavailable
-geo.strong_changing unless the shard has that strong-bucket config.
+"""Commands and queries for strong buckets, whose keys are linearizable across regions through Paxos.
+
+A `Pact` is such a bucket's config, and `era` is that config's epoch. A `Decree` is a Paxos value, and a draft is an
+undecided write. A request with an `era` that the shard lacks fails with Unavailable geo.strong_changing.
 """
 
 from __future__ import annotations
@@ -18,10 +20,10 @@ COUNT_VOTES_VERSION = 19
 
 @frozen
 class CastVote:
-    """Promises the ballot, or accepts `decree` under it. Receipt.existed: it did; .count: the highest promise.
+    """A Paxos prepare, or an accept if `decree` is set. `draft` is the write that the proposer wants decided.
 
-    `draft` is the one that the proposer wants judged. Refused: Unavailable geo.clock_ahead where that is from the
-    future, geo.strong_changing where the strong-bucket config is closing.
+    Receipt.existed says whether the vote was granted, and Receipt.count is the highest promise. Fails with Unavailable
+    geo.clock_ahead if the draft is from the future, or geo.strong_changing if the bucket's config is closing.
     """
 
     bucket: str
@@ -34,8 +36,9 @@ class CastVote:
 
 @frozen
 class EnactDecree:
-    """Notes that the decree was chosen, and shows it to clients. Receipt.existed: it or a later one is shown; else its
-    bytes are not here.
+    """Records that a Paxos value was chosen, and makes it visible to clients.
+
+    Receipt.existed is set if this value or a later one is visible. Otherwise its data is not in this region.
     """
 
     bucket: str
@@ -47,7 +50,7 @@ class EnactDecree:
 
 @frozen
 class DropDraft:
-    """Gives up a draft that was never put to the vote."""
+    """Discards a pending write that was never proposed."""
 
     bucket: str
     key: str
@@ -56,7 +59,7 @@ class DropDraft:
 
 @frozen
 class ClearNews:
-    """The region shows these ballots, or later ones."""
+    """Records that `region` has applied these ballots or later ones, so it need not be told of them."""
 
     bucket: str
     era: int
@@ -66,7 +69,7 @@ class ClearNews:
 
 @frozen
 class AdoptVotes:
-    """Takes over what another voter has, where that is later. `region` is this one."""
+    """Copies another acceptor's votes where they are newer than the local ones. `region` is this region."""
 
     bucket: str
     era: int
@@ -76,7 +79,7 @@ class AdoptVotes:
 
 @frozen
 class MarkPact:
-    """Sets the mark to the index of this command."""
+    """Sets a mark of a strong bucket's config to this command's log index."""
 
     bucket: str
     era: int
@@ -85,12 +88,12 @@ class MarkPact:
 
 @frozen
 class SweepPacts:
-    """Takes away some of the rows that strong-bucket configs have left behind."""
+    """Deletes a batch of the rows of strong-bucket configs that have ended."""
 
 
 @frozen
 class GetVote(ShardQuery[KeyVote]):
-    """Asks for the voter's row of a key."""
+    """Asks for the acceptor's state for one key."""
 
     bucket: str
     key: str
@@ -99,14 +102,14 @@ class GetVote(ShardQuery[KeyVote]):
 
 @frozen
 class VotesPage:
-    """At most VOTES_MAX, by key. Only an empty page is the last."""
+    """Up to VOTES_MAX votes in key order. Only an empty page marks the end."""
 
     votes: tuple[NamedVote, ...]
 
 
 @frozen
 class ListVotes(ShardQuery[VotesPage]):
-    """Asks for the voter's rows."""
+    """Asks for a page of the acceptor's state for a bucket's keys."""
 
     bucket: str
     era: int
@@ -115,7 +118,7 @@ class ListVotes(ShardQuery[VotesPage]):
 
 @frozen
 class UnusedVotesPage:
-    """`last` is the key to go on after, and empty at the end of the shard."""
+    """A count of votes for keys without an object. Continue after `last`, which is empty at the end of the shard."""
 
     rows: int
     last: str
@@ -132,7 +135,7 @@ class CountUnusedVotes(ShardQuery[UnusedVotesPage]):
 
 @frozen
 class GetPactMarks(ShardQuery[PactMarks]):
-    """Asks what MarkPact has set."""
+    """Asks for the marks of a strong bucket's config."""
 
     bucket: str
     era: int
@@ -140,19 +143,19 @@ class GetPactMarks(ShardQuery[PactMarks]):
 
 @frozen
 class Footing:
-    """What a proposer starts from: the object that is shown here, as a decree, and the log index of its row."""
+    """A proposer's starting state: the locally visible object as a Paxos value, and the log index of its row."""
 
     shown: Decree
     changed: int
     promised: int
     has_draft: bool
     draft_etag: str | None
-    """None for a deletion."""
+    """The draft's ETag, or None for a deletion."""
 
 
 @frozen
 class GetFooting(ShardQuery[Footing]):
-    """Asks for the footing of a key, and for one of its drafts."""
+    """Asks for a proposer's starting state for a key and one of its drafts."""
 
     bucket: str
     key: str
@@ -162,14 +165,14 @@ class GetFooting(ShardQuery[Footing]):
 
 @frozen
 class NewsPage:
-    """At most NEWS_MAX, by key. More may follow a full page."""
+    """Up to NEWS_MAX accepted ballots in key order. More may follow a full page."""
 
     news: tuple[KeyNews, ...]
 
 
 @frozen
 class ListNews(ShardQuery[NewsPage]):
-    """Asks what this voter has accepted, and the region is not known to show."""
+    """Asks for the ballots that this acceptor has accepted and that `region` may not have applied."""
 
     bucket: str
     era: int
@@ -180,7 +183,7 @@ class ListNews(ShardQuery[NewsPage]):
 
 @frozen
 class SiftNews(ShardQuery[NewsPage]):
-    """Asks which of these this region does not show yet."""
+    """Asks which of these ballots this region has not applied yet."""
 
     bucket: str
     era: int
@@ -197,7 +200,7 @@ class PactChores:
 
 @frozen
 class GetPactChores(ShardQuery[PactChores]):
-    """Asks what is left to tidy. Drafts from `before` count as old."""
+    """Asks for the pending cleanup of strong buckets. Drafts written before `before` count as old."""
 
     before: Stamp
 

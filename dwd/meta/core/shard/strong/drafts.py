@@ -1,4 +1,4 @@
-"""Drafts: writes into a strong bucket that wait for the outcome of their vote, with their bytes.
+"""Stores drafts: writes to a strong bucket, with their data, that Paxos has not decided yet.
 
 Invariants:
 * a draft has no entry, so no feed carries it, and no client can name it;
@@ -28,17 +28,17 @@ from dwd.meta.core.shard.strong.rows import Decree
 from dwd.meta.core.tx import At, Reader
 
 COUNTED_MAX = 1000
-"""So many drafts of a bucket count against its quota."""
+"""The most drafts that are counted against a bucket's quota."""
 _NOTHING = objects.NewObject(size=0, etag="", headers=b"", checksum="", part_count=0)
 
 
 def write(shard: Shard, bucket: str, key: str, new: objects.NewObject | None, at: At) -> int:
-    """Keeps a write of this region, or with None a deletion, as a draft. Returns its name."""
+    """Stores a local write as a draft, and returns its version ID. If `new` is None, the write is a deletion."""
     dot = entries.upcoming_dot(shard, bucket, at)
     shard.tx.run("UPDATE shares SET head = ? WHERE bucket = ?", (dot, bucket))
-    slot, kept = Slot(key=key, name=draft_name(dot)), new or _NOTHING
-    content = Content(size=kept.size, etag=kept.etag, modified=dot, marker=new is None)
-    slots.insert(shard, bucket, slot, content, kept, at)
+    slot, draft = Slot(key=key, name=draft_name(dot)), new or _NOTHING
+    content = Content(size=draft.size, etag=draft.etag, modified=dot, marker=new is None)
+    slots.insert(shard, bucket, slot, content, draft, at)
     if shard.outbox.watches(bucket):
         change = creation(CURRENT, new.size, new.etag, new.part_count) if new else ObjectChange(Event.DELETED, CURRENT)
         pending_events.hold_draft(shard, bucket, key.encode(), dot, change._replace(origin=at.origin))
@@ -46,16 +46,16 @@ def write(shard: Shard, bucket: str, key: str, new: objects.NewObject | None, at
 
 
 def room_left(reader: Reader, bucket: str, key: str, room: Room) -> Room:
-    """Returns what a quota leaves if the drafts of other keys take effect: a chosen one cannot be refused any more."""
+    """Returns the quota left after reserving space for other keys' drafts, which cannot be refused once chosen."""
     largest: dict[bytes, int] = {}
     statement = "SELECT key, size, marker FROM drafts WHERE bucket = ? ORDER BY key, stamp DESC LIMIT ?"
-    for other, size, marker in reader.rows(statement, (bucket, COUNTED_MAX)):
+    for draft_key, size, marker in reader.rows(statement, (bucket, COUNTED_MAX)):
         if not marker:
-            largest[other] = max(size, largest.get(other, 0))
+            largest[draft_key] = max(size, largest.get(draft_key, 0))
     largest.pop(key.encode(), None)
     more_bytes = more_objects = 0
-    for other, size in largest.items():
-        old = objects.find(reader, bucket, other)
+    for draft_key, size in largest.items():
+        old = objects.find(reader, bucket, draft_key)
         more_bytes += size if old is None else max(size - old.size, 0)
         more_objects += old is None
     return Room(bytes=room.bytes - more_bytes, objects=room.objects - more_objects)
@@ -79,29 +79,32 @@ def receive(shard: Shard, command: MergeRemote, at: At) -> Receipt:
 
 def as_entry(reader: Reader, bucket: str, slot: Slot) -> SharedEntry | None:
     """Returns what the replicator needs to send the draft like a version."""
-    found, dot = slots.find(reader, bucket, slot), draft_dot(slot.name)
-    if found is None:
+    draft, dot = slots.find(reader, bucket, slot), draft_dot(slot.name)
+    if draft is None:
         return None
-    size, etag = found.content.size, found.content.etag
+    size, etag = draft.content.size, draft.content.etag
     return SharedEntry(slot=slot, register=Register(dot=dot), size=size, etag=etag, changed=dot, since=dot, source=HERE)
 
 
 def show(shard: Shard, bucket: str, key: str, decree: Decree, at: At, *, notifies: bool) -> bool:
-    """Has clients see a chosen decree, unless the feed has brought it or a later one. False: its bytes are not here."""
+    """Makes a chosen Paxos value visible, unless replication already delivered it or a later one.
+
+    Returns False if its data is not in this region.
+    """
     slot = Slot(key=key, name=NULL_VERSION)
     old = entries.find(shard.tx, bucket, slot)
     if not decree.draft or (old is not None and old.register.dot >= decree.dot):
         return True
     new, coming = _NOTHING, None
     if decree.etag is not None:
-        found = slots.find(shard.tx, bucket, Slot(key=key, name=draft_name(decree.draft)))
-        if found is None or found.marker:
+        draft = slots.find(shard.tx, bucket, Slot(key=key, name=draft_name(decree.draft)))
+        if draft is None or draft.marker:
             return False
-        new = _copy_of(shard, found.content)
+        new = _copy_object(shard, draft.content)
         coming = (Content(size=new.size, etag=new.etag, modified=decree.dot), new)
     # If versioning was enabled while the bucket became strong, the feed keeps the null version among the others.
-    kept = shard.tx.row("SELECT 1 FROM versions WHERE bucket = ? AND key = ?", (bucket, key.encode()))
-    versioning = Versioning.SUSPENDED if kept else Versioning.OFF
+    versioned = shard.tx.row("SELECT 1 FROM versions WHERE bucket = ? AND key = ?", (bucket, key.encode()))
+    versioning = Versioning.SUSPENDED if versioned else Versioning.OFF
     slots.refill(shard, bucket, slot, coming, at, versioning=versioning, keep_as=0, notifies=notifies)
     register = Register(dot=decree.dot, vector=decree.vector, deleted=coming is None)
     entries.put(shard, bucket, slot, register, at, old=old, size=new.size, etag=new.etag)
@@ -109,7 +112,7 @@ def show(shard: Shard, bucket: str, key: str, decree: Decree, at: At, *, notifie
 
 
 def drop_judged(shard: Shard, bucket: str, key: str, decree: Decree, at: At) -> None:
-    """Gives up the drafts that a chosen decree is done with. `show` has had its turn with that decree."""
+    """Discards the drafts that a chosen Paxos value has decided. Call `show` first."""
     statement = "SELECT stamp FROM drafts WHERE bucket = ? AND key = ? ORDER BY stamp LIMIT ?"
     for (name,) in list(shard.tx.rows(statement, (bucket, key.encode(), STEP_ROWS))):
         if decree.is_done_with(draft_dot(name)):
@@ -117,24 +120,24 @@ def drop_judged(shard: Shard, bucket: str, key: str, decree: Decree, at: At) -> 
 
 
 def drop(shard: Shard, bucket: str, key: str, draft: Stamp, at: At) -> None:
-    """Gives a draft up, if it is here."""
+    """Discards a draft, if it exists here."""
     slot = Slot(key=key, name=draft_name(draft))
-    if draft > 0 and (found := slots.find(shard.tx, bucket, slot)):
-        slots.vacate(shard, bucket, slot, found, at)
+    if draft > 0 and (version := slots.find(shard.tx, bucket, slot)):
+        slots.vacate(shard, bucket, slot, version, at)
         pending_events.forget_draft(shard, bucket, key.encode(), draft)
 
 
-def _copy_of(shard: Shard, held: objects.Present) -> objects.NewObject:
-    (inline,) = shard.tx.row("SELECT data FROM inline_data WHERE id = ?", (held.inline_id,)) or (None,)
-    objects.share(shard, held)
+def _copy_object(shard: Shard, source: objects.Present) -> objects.NewObject:
+    (inline,) = shard.tx.row("SELECT data FROM inline_data WHERE id = ?", (source.inline_id,)) or (None,)
+    objects.share(shard, source)
     return objects.NewObject(
-        size=held.size,
-        etag=held.etag,
-        headers=held.headers,
-        checksum=held.checksum,
-        part_count=held.part_count,
-        sealing=held.sealing,
+        size=source.size,
+        etag=source.etag,
+        headers=source.headers,
+        checksum=source.checksum,
+        part_count=source.part_count,
+        sealing=source.sealing,
         inline=inline,
-        blocks=held.blocks,
-        manifest=held.manifest,
+        blocks=source.blocks,
+        manifest=source.manifest,
     )

@@ -1,4 +1,4 @@
-"""Answers about strong buckets."""
+"""Answers the queries for strong buckets."""
 
 from __future__ import annotations
 
@@ -28,51 +28,53 @@ _OLD = "SELECT key, stamp FROM drafts WHERE bucket = ? AND key >= ? AND key < ? 
 
 
 def answer(reader: Reader, query: commands.StrongQuery) -> object:
-    """Raises Unavailable if the shard has no tables for strong buckets, or lacks the named config."""
+    """Runs a query. Raises Unavailable if the shard has no strong-bucket tables, or lacks the named config."""
     if not schema.are_kept(reader):
         raise Unavailable("meta.version_needed", f"regions need version {schema.VERSION} of a shard")
     if isinstance(query, commands.GetPactChores):
-        return _chores(reader, query)
+        return _find_cleanup_work(reader, query)
     bucket_configs.require(reader, query.bucket, query.era)
-    return _of_pact(reader, query)
+    return _answer_for_bucket(reader, query)
 
 
-def _of_pact(reader: Reader, query: commands.PactQuery) -> object:  # noqa: PLR0911 - a table
+def _answer_for_bucket(reader: Reader, query: commands.PactQuery) -> object:  # noqa: PLR0911 - a table
     match query:
         case commands.GetVote():
             return votes.find(reader, query.era, query.key)
         case commands.GetFooting():
-            return _footing(reader, query)
+            return _read_proposer_state(reader, query)
         case commands.ListNews():
             keys = bounds.stretch(reader, query.bucket, query.prefix.encode(), query.after.encode())
             rows = reader.rows(_NEWS, (query.era, query.region, *keys, commands.NEWS_MAX))
             return commands.NewsPage(news=tuple(KeyNews(key=key.decode(), ballot=ballot) for key, ballot in rows))
         case commands.SiftNews():
-            unshown = (one for one in query.news if not reader.row(_SHOWN, (query.era, one.key.encode(), one.ballot)))
+            unshown = (
+                item for item in query.news if not reader.row(_SHOWN, (query.era, item.key.encode(), item.ballot))
+            )
             return commands.NewsPage(news=tuple(unshown))
         case commands.ListVotes():
-            return _votes(reader, query)
+            return _list_votes(reader, query)
         case commands.CountUnusedVotes():
-            return _unused(reader, query)
+            return _count_unused_votes(reader, query)
         case commands.GetPactMarks():
             return bucket_configs.marks(reader, query.era)
         case _:
             assert_never(query)
 
 
-def _votes(reader: Reader, query: commands.ListVotes) -> commands.VotesPage:
+def _list_votes(reader: Reader, query: commands.ListVotes) -> commands.VotesPage:
     own = bounds.stretch(reader, query.bucket, b"", query.after.encode())
     keys = [key.decode() for (key,) in reader.rows(_VOTED, (query.era, *own, commands.VOTES_MAX))]
     return commands.VotesPage(votes=tuple(NamedVote(key=key, vote=votes.find(reader, query.era, key)) for key in keys))
 
 
-def _unused(reader: Reader, query: commands.CountUnusedVotes) -> commands.UnusedVotesPage:
+def _count_unused_votes(reader: Reader, query: commands.CountUnusedVotes) -> commands.UnusedVotesPage:
     own = bounds.stretch(reader, query.bucket, b"", query.after.encode())
     ((rows, used, last),) = reader.rows(_UNUSED, (query.era, *own, commands.COUNTED_VOTES_MAX))
     return commands.UnusedVotesPage(rows=rows - used, last=last.decode() if rows == commands.COUNTED_VOTES_MAX else "")
 
 
-def _footing(reader: Reader, query: commands.GetFooting) -> commands.Footing:
+def _read_proposer_state(reader: Reader, query: commands.GetFooting) -> commands.Footing:
     bucket, key, shown = query.bucket, query.key, Decree()
     present = objects.find(reader, bucket, key.encode())
     if entry := entries.find(reader, bucket, Slot(key=key, name=NULL_VERSION)):
@@ -88,7 +90,7 @@ def _footing(reader: Reader, query: commands.GetFooting) -> commands.Footing:
     )
 
 
-def _chores(reader: Reader, query: commands.GetPactChores) -> commands.PactChores:
+def _find_cleanup_work(reader: Reader, query: commands.GetPactChores) -> commands.PactChores:
     known = list(reader.rows("SELECT bucket, state IS NULL FROM pacts WHERE era > 0 ORDER BY era"))
     drafts = tuple(
         OldDraft(bucket=bucket, key=key.decode(), draft=draft_dot(name))

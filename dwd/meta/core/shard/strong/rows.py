@@ -1,4 +1,4 @@
-"""What regions vote on, and what a voter remembers."""
+"""The Paxos values and acceptor state of strong buckets."""
 
 from __future__ import annotations
 
@@ -13,10 +13,10 @@ VERDICTS_MAX = 64
 
 
 class Fate(IntEnum):
-    """What became of a draft."""
+    """The outcome of a draft, which is a write that awaited a Paxos decision."""
 
     WITHDRAWN = 0
-    """Its writer was not heard of again."""
+    """Its writer stopped responding."""
     DONE_ON_NOTHING = 1
     DONE_ON_OBJECT = 2
     NOTHING_TO_MATCH = 3
@@ -27,7 +27,7 @@ class Fate(IntEnum):
 
 @frozen
 class DraftVerdict:
-    """The fate of the draft of that dot."""
+    """The outcome of one draft, which its dot identifies."""
 
     draft: Stamp
     fate: Fate
@@ -35,45 +35,45 @@ class DraftVerdict:
 
 @frozen
 class Decree:
-    """The state of one key. `dot` and `vector` are those of the register that shows it, alike in every region."""
+    """A Paxos value: the state of one key. Every region gives the key's register this `dot` and `vector`."""
 
     dot: Stamp = NO_DOT
     vector: Vector = ()
     etag: str | None = None
-    """None: there is no object."""
+    """The object's ETag, or None if the key has no object."""
     draft: Stamp = NO_DOT
-    """The draft that made it so. NO_DOT: the key is as it was before the bucket became strong."""
+    """The write that produced this state. NO_DOT means that the key is unchanged since the bucket became strong."""
     verdicts: tuple[DraftVerdict, ...] = ()
-    """The last VERDICTS_MAX, oldest first."""
+    """The outcomes of the last VERDICTS_MAX drafts, oldest first."""
     floor: Stamp = NO_DOT
-    """The highest draft whose outcome is forgotten. No draft up to it is judged any more."""
+    """The highest draft whose outcome was dropped from `verdicts`. Drafts up to it can no longer be decided."""
 
     def fate_of(self, draft: int) -> Fate | None:
-        """Returns the draft's fate while that is remembered."""
+        """Returns the draft's outcome, or None if it is undecided or no longer recorded."""
         return next((verdict.fate for verdict in self.verdicts if verdict.draft == draft), None)
 
     def is_done_with(self, draft: int) -> bool:
-        """Returns whether no later decree can judge the draft."""
+        """Returns whether the draft is decided, or too old to be decided."""
         return draft <= self.floor or self.fate_of(draft) is not None
 
 
 @frozen
 class KeyVote:
-    """What one voter has of one key. The numbers are ballots, and none is above the one before it."""
+    """An acceptor's state for one key. The numbers are ballots, with promised >= accepted >= chosen >= shown."""
 
     promised: int = 0
     accepted: int = 0
-    """That of `decree`."""
+    """The ballot under which `decree` was accepted."""
     chosen: int = 0
-    """The highest that it knows a majority to have accepted."""
+    """The highest ballot known to be accepted by a majority."""
     shown: int = 0
-    """The highest whose decree, or a later one, clients see in this region."""
+    """The highest ballot whose value, or a later one, is visible to clients in this region."""
     decree: Decree = Decree()
 
 
 @frozen
 class KeyNews:
-    """A decree about the key was accepted under this ballot."""
+    """A notice that a value for the key was accepted under this ballot."""
 
     key: str
     ballot: int
@@ -102,7 +102,7 @@ class PactMark(IntEnum):
     DOUBTED = 0
     """A node has started, and does not know whether the region has kept its votes."""
     VOUCHED = 1
-    """A running node knows that it has."""
+    """A running node confirms that the region has kept its votes."""
     RECOUNT = 2
     """Another voter may have forgotten the answers that proposers here are counting."""
     FOUNDED = 3

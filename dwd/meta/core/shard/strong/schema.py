@@ -44,7 +44,7 @@ CREATE TABLE news (
 
 
 def upgrade(tx: Tx) -> None:
-    """Makes the tables of a shard; control has none."""
+    """Creates the tables, in shards only."""
     if has_table(tx, "objects"):
         for statement in _STATEMENTS:
             tx.run(statement)

@@ -1,7 +1,7 @@
 """The acceptor of Paxos, for each key of a strong bucket.
 
 Invariants:
-* a ballot is promised once. So no two proposers get a majority for the same one, even if they draw the same;
+* a ballot is promised once. So no two proposers get a majority for the same one, even if they both choose it;
 * whatever is accepted stays in `news` for each holder, until that holder shows it or something later.
 """
 
@@ -28,18 +28,21 @@ _ANNOUNCE = "INSERT OR REPLACE INTO news VALUES (?, ?, ?, ?)"
 _NUMBER_MAX = DRAFTED >> 2
 """Dots and ballots stay below it, so that there is always a next one."""
 _AHEAD_MS_MAX = 15 * 60_000
-"""A decree drags all later dots of its bucket along. This is wide, so that a region whose clock is slow still reads."""
+"""How far ahead of the clock a value may be, since it pushes all later dots of its bucket forward.
+
+The limit is generous, so that a region with a slow clock can still read.
+"""
 
 
 def voted(vote: KeyVote, ballot: int, decree: Decree | None) -> KeyVote | None:
-    """Returns the voter's row after it has promised the ballot, or accepted the decree. None: it refuses."""
+    """Returns the acceptor's state after a promise, or after accepting `decree`. Returns None for a rejection."""
     if decree is None:
         return replace(vote, promised=ballot) if ballot > vote.promised else None
     return replace(vote, promised=ballot, accepted=ballot, decree=decree) if ballot >= vote.promised else None
 
 
 def cast(tx: Tx, command: CastVote, at: At) -> Receipt:
-    """Carries out CastVote."""
+    """Handles a Paxos prepare or accept for one key."""
     pact = bucket_configs.require(tx, command.bucket, command.era)
     if command.draft and pact.state is PactState.CLOSING:
         raise changing(command.bucket)
@@ -49,7 +52,7 @@ def cast(tx: Tx, command: CastVote, at: At) -> Receipt:
     after = voted(before, command.ballot, command.decree)
     if after is None:
         return Receipt(index=at.index, stamp=at.stamp, count=before.promised)
-    _keep(tx, pact.era, command.key, after)
+    _store_vote(tx, pact.era, command.key, after)
     if command.decree is not None:
         news = [(pact.era, region, command.key.encode(), command.ballot) for region in pact.holders]
         tx.run_many(_ANNOUNCE, news)
@@ -57,46 +60,51 @@ def cast(tx: Tx, command: CastVote, at: At) -> Receipt:
 
 
 def enact(shard: Shard, command: EnactDecree, at: At) -> Receipt:
-    """Carries out EnactDecree. What was chosen may be taken as accepted whatever was promised."""
+    """Applies a chosen value. It is safe to treat it as accepted, regardless of any promise."""
     pact, ballot = bucket_configs.require(shard.tx, command.bucket, command.era), command.ballot
     _check(ballot, command.decree, at)
     vote = find(shard.tx, pact.era, command.key)
     if ballot > vote.accepted:
         vote = replace(vote, promised=max(vote.promised, ballot), accepted=ballot, decree=command.decree)
     if shard.region_for(pact.bucket) in pact.holders and bucket_configs.era_of(shard, pact.bucket) == pact.era:
-        told = pending_events.release(shard, pact.bucket, command.key.encode(), command.decree)
-        if ballot > vote.shown and drafts.show(shard, pact.bucket, command.key, command.decree, at, notifies=not told):
+        sent = pending_events.release(shard, pact.bucket, command.key.encode(), command.decree)
+        if ballot > vote.shown and drafts.show(shard, pact.bucket, command.key, command.decree, at, notifies=not sent):
             vote = replace(vote, shown=ballot)
         drafts.drop_judged(shard, pact.bucket, command.key, command.decree, at)
-    _keep(shard.tx, pact.era, command.key, replace(vote, chosen=max(vote.chosen, ballot)))
+    _store_vote(shard.tx, pact.era, command.key, replace(vote, chosen=max(vote.chosen, ballot)))
     return Receipt(index=at.index, stamp=at.stamp, existed=vote.shown >= ballot)
 
 
 def adopt(tx: Tx, command: AdoptVotes, at: At) -> None:
-    """Carries out AdoptVotes. What this region does not show is news for it: the others may have cleared theirs."""
+    """Merges another acceptor's votes into the local ones.
+
+    Ballots that this region has not applied are added to `news`, because other acceptors may have cleared theirs.
+    """
     pact = bucket_configs.require(tx, command.bucket, command.era)
-    for one in command.votes:
-        _check(one.vote.promised, one.vote.decree, at)
-        if not 0 <= one.vote.chosen <= one.vote.accepted <= one.vote.promised:
+    for entry in command.votes:
+        _check(entry.vote.promised, entry.vote.decree, at)
+        if not 0 <= entry.vote.chosen <= entry.vote.accepted <= entry.vote.promised:
             raise InvalidArgument("geo.malformed", "the ballots of a vote are out of order")
-    for one in command.votes:
-        before, told = find(tx, pact.era, one.key), one.vote
-        after = replace(before, promised=max(before.promised, told.promised), chosen=max(before.chosen, told.chosen))
+    for entry in command.votes:
+        before, remote = find(tx, pact.era, entry.key), entry.vote
+        after = replace(
+            before, promised=max(before.promised, remote.promised), chosen=max(before.chosen, remote.chosen)
+        )
         behind = [region for region in pact.holders if region == command.region and before.shown < before.accepted]
-        if told.accepted > before.accepted:
-            after, behind = replace(after, accepted=told.accepted, decree=told.decree), list(pact.holders)
+        if remote.accepted > before.accepted:
+            after, behind = replace(after, accepted=remote.accepted, decree=remote.decree), list(pact.holders)
         if after != before:
-            _keep(tx, pact.era, one.key, after)
+            _store_vote(tx, pact.era, entry.key, after)
         for region in behind:
-            tx.run(_ANNOUNCE, (pact.era, region, one.key.encode(), after.accepted))
+            tx.run(_ANNOUNCE, (pact.era, region, entry.key.encode(), after.accepted))
 
 
 def clear_news(tx: Tx, command: ClearNews) -> None:
-    """Carries out ClearNews."""
+    """Deletes the notices of ballots that a region has applied."""
     bucket_configs.require(tx, command.bucket, command.era)
-    for one in command.news:
-        which = (command.era, command.region, one.key.encode(), one.ballot)
-        tx.run("DELETE FROM news WHERE era = ? AND region = ? AND key = ? AND ballot <= ?", which)
+    for notice in command.news:
+        parameters = (command.era, command.region, notice.key.encode(), notice.ballot)
+        tx.run("DELETE FROM news WHERE era = ? AND region = ? AND key = ? AND ballot <= ?", parameters)
 
 
 def find(reader: Reader, era: int, key: str) -> KeyVote:
@@ -105,12 +113,12 @@ def find(reader: Reader, era: int, key: str) -> KeyVote:
     if row is None:
         return KeyVote()
     dot, vector, etag, draft, floor, judged = json.loads(row[4])
-    fates = tuple(DraftVerdict(draft=one, fate=Fate(fate)) for one, fate in judged)
+    fates = tuple(DraftVerdict(draft=draft_dot, fate=Fate(fate)) for draft_dot, fate in judged)
     decree = Decree(dot=dot, vector=tuple(vector), etag=etag, draft=draft, floor=floor, verdicts=fates)
     return KeyVote(promised=row[0], accepted=row[1], chosen=row[2], shown=row[3], decree=decree)
 
 
-def _keep(tx: Tx, era: int, key: str, vote: KeyVote) -> None:
+def _store_vote(tx: Tx, era: int, key: str, vote: KeyVote) -> None:
     decree = vote.decree
     judged = [(verdict.draft, int(verdict.fate)) for verdict in decree.verdicts]
     parts = [decree.dot, decree.vector, decree.etag, decree.draft, decree.floor, judged]
