@@ -1,4 +1,4 @@
-"""What `dwd.objects` knows of the block store, and what a stored block's row says."""
+"""The block store interface that `dwd.objects` uses."""
 
 from __future__ import annotations
 
@@ -11,31 +11,33 @@ from dwd.runtime.files import Buffer
 
 
 class BlockStore(Protocol):
-    """Blocks of up to PACKED_BLOCK_BYTES_MAX over all devices of the region."""
+    """Stores blocks of up to PACKED_BLOCK_BYTES_MAX bytes across the region's devices."""
 
     async def write(self, data: Buffer, *, policy: Policy, owner: Owner, deadline: float) -> StoredBlock:
-        """Returns once every fragment is fsynced on a device. `deadline` in seconds of the monotonic clock.
-        Raises Busy (no placement survives one more loss), Unavailable, NoSpace, DeadlineExceeded. Where the policy
-        allows a fallback the row may say that another profile was `wanted`.
+        """Writes a block and returns its row once every fragment is fsynced. `deadline` is in monotonic seconds.
+
+        After a fallback, the row's `wanted` names the desired profile. Raises Busy if no placement survives one more
+        loss, Unavailable, NoSpace or DeadlineExceeded.
         """
         ...
 
     async def read(
         self, block: StoredBlock, *, owner: Owner, offset: int, length: int, deadline: float
     ) -> list[memoryview]:
-        """Verified bytes [offset, offset+length) in pieces. Raises Unavailable, Corrupt, DeadlineExceeded."""
+        """Returns the verified byte range in pieces. Raises Unavailable, Corrupt or DeadlineExceeded."""
         ...
 
     def validate(self, policy: Policy) -> None:
-        """Raises InvalidArgument blocks.unknown_profile, blocks.too_few_devices; Unavailable without a layout."""
+        """Checks that the cluster can satisfy the policy.
+
+        Raises InvalidArgument (blocks.unknown_profile, blocks.too_few_devices), or Unavailable without a layout.
+        """
         ...
 
     def wanted(self, policy: Policy, blocks: Sequence[StoredBlock]) -> tuple[StoredBlock, ...]:
-        """Rows of blocks written under another policy, to be committed under this one: each says what it should be."""
+        """Returns the rows of blocks written under another policy, with `wanted` set according to this one."""
         ...
 
     def discard(self, blocks: Sequence[StoredBlock]) -> None:
-        """Give up blocks that no command names: their fragments are deleted in the background, as far as devices
-        answer; the orphan sweep finds the rest. Returns at once.
-        """
+        """Schedules best-effort deletion of uncommitted blocks, without waiting. The orphan sweep does the rest."""
         ...

@@ -96,29 +96,29 @@ class BlockReader:
         if length <= 0 or offset >= block.length:
             return []
         if self.topology.layout_of(block.layout_epoch) is None:
-            await self._know_layout(block, deadline)
+            await self._wait_for_layout(block, deadline)
         profile = parse_scheme(block.profile)
         pieces = pieces_of(profile, block.length, offset, length)
         suspects: list[int] = [-1]
         for suspect in suspects:
-            gathering = _BlockRead(self, block, owner, profile, pieces, suspect, InFlight(self.tasks, self.clock))
-            views = await gathering.run(deadline)
+            attempt = _BlockRead(self, block, owner, profile, pieces, suspect, InFlight(self.tasks, self.clock))
+            views = await attempt.run(deadline)
             if offset > 0 or length < block.length or _checksum(views) == block.crc32c:
                 if suspect >= 0:
                     self.reports.add(block, owner, suspect, "wrong")
                 return views
-            suspects.extend(index for index in gathering.used if index not in suspects)
+            suspects.extend(index for index in attempt.used if index not in suspects)
         raise Corrupt(
             "blocks.block_checksum", f"checksum mismatch in block {block.block.hex()}", block=block.block.hex()
         )
 
-    async def _know_layout(self, block: StoredBlock, deadline: float) -> None:
+    async def _wait_for_layout(self, block: StoredBlock, deadline: float) -> None:
         """Waits briefly for a layout that a row names but the local control state lacks so far."""
         until = min(deadline, self.clock.monotonic() + LAYOUT_SECONDS)
-        known = False
-        while not known and self.clock.monotonic() < until:
+        is_known = False
+        while not is_known and self.clock.monotonic() < until:
             await asyncio.sleep(LAYOUT_LOOK_SECONDS)
-            known = self.topology.layout_of(block.layout_epoch) is not None
+            is_known = self.topology.layout_of(block.layout_epoch) is not None
 
     def order(self, where: Mapping[int, DeviceId]) -> list[int]:
         """Returns fragment indexes, best source first: responsive, not slow, near, then by the strategy."""
@@ -128,7 +128,7 @@ class BlockReader:
         for index in indexes:
             view = devices.get(where[index])
             loads.append(self.latencies.load(where[index], float(max(1, view.weight)) if view is not None else 1.0))
-        rank = {indexes[at]: position for position, at in enumerate(self._balancer.order(loads))}
+        rank = {indexes[choice]: position for position, choice in enumerate(self._balancer.order(loads))}
 
         def cost(index: int) -> tuple[bool, bool, bool, int]:
             device = where[index]
@@ -143,6 +143,7 @@ class BlockReader:
         return sorted(where, key=cost)
 
     def answers(self, device: DeviceId) -> bool:
+        """Returns whether the device is up and its circuit breaker allows a request."""
         view = self.topology.devices().get(device)
         return (
             view is not None
@@ -194,7 +195,7 @@ class _BlockRead:
     profile: Profile
     pieces: Sequence[Piece]
     suspect: int
-    """The fragment to do without, or -1."""
+    """The fragment to exclude as possibly corrupt, or -1."""
     _active: InFlight[_Request, Fetched]
     _got: dict[int, tuple[int, int, memoryview]] = field(default_factory=dict)
     _tried: set[int] = field(default_factory=set)
@@ -204,7 +205,7 @@ class _BlockRead:
     _degraded: bool = False
     _spare: bool = False
     """More requests than necessary may be in flight."""
-    _judged_at: float = -math.inf
+    _hedged_at: float = -math.inf
     """When slow requests were last hedged. A request that has become slow since must end the next wait at once."""
 
     @property
@@ -221,7 +222,7 @@ class _BlockRead:
             views = None
             while views is None:
                 await self._step(deadline)
-                views = self._direct() or self._rebuilt()
+                views = self._assemble_direct() or self._decode_pieces()
             for request in self._active.requests.values():
                 latencies.overtaken(request.device, request.began)
                 self.reader.probe_if_due(request.device, FragmentKey(self.block.block, request.index))
@@ -236,7 +237,7 @@ class _BlockRead:
 
     def _begin(self, deadline: float) -> None:
         wanted = [(p, self._where.get(p.index)) for p in self.pieces]
-        sluggish = self._slow_devices()
+        sluggish = self._find_slow_devices()
         direct = self.profile.kind is Kind.REED_SOLOMON
         if direct and all(d is not None and d not in sluggish and self.reader.answers(d) for _, d in wanted):
             for piece, _ in wanted:
@@ -244,38 +245,38 @@ class _BlockRead:
                 self._ask(piece.index, piece.start, self._hull[1] if padded else piece.end, deadline)
             return
         self._degraded = direct
-        self._widen(deadline, slow=0)
+        self._request_more(deadline, slow=0)
 
-    def _slow_devices(self) -> set[DeviceId]:
+    def _find_slow_devices(self) -> set[DeviceId]:
         """Returns the block's slow devices, and probes those that are due."""
-        reader, found = self.reader, set()
+        reader, slow = self.reader, set()
         for index, device in self._where.items():
             if reader.latencies.sluggish(device):
-                found.add(device)
+                slow.add(device)
                 reader.probe_if_due(device, FragmentKey(self.block.block, index))
-        return found
+        return slow
 
     async def _step(self, deadline: float) -> None:
         """Waits for an answer or for something to become slow, and acts on it."""
         if not self._active.requests:
-            raise self._hopeless()
+            raise self._unreadable_error()
         now = self.reader.clock.monotonic()
         if now >= deadline:
             raise DeadlineExceeded("blocks.deadline", "timed out reading the block")
-        asked = self._active.requests.values()
-        hedge_at = min((r.slow_at for r in asked if r.slow_at > self._judged_at), default=deadline)
+        pending = self._active.requests.values()
+        hedge_at = min((r.slow_at for r in pending if r.slow_at > self._hedged_at), default=deadline)
         await self._active.wait(max(0.0, min(deadline, hedge_at) - now), for_all=not self._spare)
         failed = False
         while ended := self._active.ended():
             failed |= not self._take(*ended)
         if not (failed or self._spare or self._active.requests):
             return
-        self._judged_at = now = self.reader.clock.monotonic()
+        self._hedged_at = now = self.reader.clock.monotonic()
         slow = sum(request.slow_at <= now for request in self._active.requests.values())
         self._degraded |= self.profile.kind is Kind.REED_SOLOMON and (failed or slow > 0)
         if self._degraded or failed or slow:
             self._spare = True
-            self._widen(deadline, slow=slow)
+            self._request_more(deadline, slow=slow)
 
     def _take(self, request: _Request, answer: asyncio.Future[Fetched], at: float) -> bool:
         """Records a response, and returns whether it is usable."""
@@ -283,10 +284,10 @@ class _BlockRead:
         if answer.cancelled():
             self.reader.latencies.gave_up(request.device)
             return False
-        if error is None and _fits(answer.result(), request, self.block):
+        if error is None and _matches_request(answer.result(), request, self.block):
             self.reader.latencies.answered(request.device, request.began, write=False, at=at)
-            known = self._got.get(request.index)
-            if known is None or request.end - request.start > known[1] - known[0]:
+            previous = self._got.get(request.index)
+            if previous is None or request.end - request.start > previous[1] - previous[0]:
                 self._got[request.index] = (request.start, request.end, answer.result().content)
             return True
         if error is not None and not isinstance(error, DwError):
@@ -303,7 +304,7 @@ class _BlockRead:
         self._errors.append(error or Corrupt("blocks.fragment_stale", "a fragment does not belong to this block"))
         return False
 
-    def _widen(self, deadline: float, *, slow: int) -> None:
+    def _request_more(self, deadline: float, *, slow: int) -> None:
         """Requests more fragments until enough have arrived or are in flight, not counting slow ones."""
         lo, hi = self._hull
         full = sum(start <= lo and end >= hi for start, end, _ in self._got.values())
@@ -334,19 +335,19 @@ class _BlockRead:
             ),
         )
 
-    def _direct(self) -> list[memoryview] | None:
+    def _assemble_direct(self) -> list[memoryview] | None:
         """Returns the wanted pieces if all are available without decoding."""
         if self.profile.kind is Kind.COPIES:
             return [content for _, _, content in self._got.values()][:1] or None
         views = []
         for piece in self.pieces:
-            got = self._got.get(piece.index)
-            if got is None or got[0] > piece.start or got[1] < piece.end:
+            fetched = self._got.get(piece.index)
+            if fetched is None or fetched[0] > piece.start or fetched[1] < piece.end:
                 return None
-            views.append(got[2][piece.start - got[0] : piece.end - got[0]])
+            views.append(fetched[2][piece.start - fetched[0] : piece.end - fetched[0]])
         return views
 
-    def _rebuilt(self) -> list[memoryview] | None:
+    def _decode_pieces(self) -> list[memoryview] | None:
         """Returns the wanted pieces if enough fragments are available to decode them."""
         lo, hi = self._hull
         full = {i: v[lo - s : hi - s] for i, (s, e, v) in self._got.items() if s <= lo and e >= hi}
@@ -357,7 +358,7 @@ class _BlockRead:
         columns = rebuild(self.profile, full, [p.index for p in self.pieces])
         return [memoryview(column)[p.start - lo : p.end - lo] for p, column in zip(self.pieces, columns, strict=True)]
 
-    def _hopeless(self) -> DwError:
+    def _unreadable_error(self) -> DwError:
         kinds = {error.code for error in self._errors}
         lost = all(isinstance(error, (NotFound, Corrupt)) for error in self._errors) and self._errors
         kind, views = Corrupt if lost else Unavailable, self.reader.topology.devices()
@@ -373,11 +374,11 @@ class _BlockRead:
         )
 
 
-def _fits(got: Fetched, request: _Request, block: StoredBlock) -> bool:
+def _matches_request(fetched: Fetched, request: _Request, block: StoredBlock) -> bool:
     """Returns whether a response matches the block and the fragment, and is complete."""
-    if mismatch(got.head, block) or got.head.key.index != request.index:
+    if mismatch(fetched.head, block) or fetched.head.key.index != request.index:
         return False
-    return len(got.content) == request.end - request.start
+    return len(fetched.content) == request.end - request.start
 
 
 def _checksum(views: Sequence[memoryview]) -> int:

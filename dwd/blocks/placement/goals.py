@@ -24,6 +24,6 @@ GOAL = Setting(
 
 
 def policy_of(bucket: BucketRow, settings: Stored) -> Policy:
-    """Returns all that the bucket asks of the block store: its own policy and its goal."""
+    """Returns the bucket's storage policy, including its survival goal."""
     goal = GOAL.of(settings, bucket=bucket.name)
     return bucket.policy if goal is Goal.NONE else replace(bucket.policy, goal=goal)

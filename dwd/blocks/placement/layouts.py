@@ -15,8 +15,9 @@ from dwd.meta.view import ControlView
 
 
 def widths_in_use(view: ControlView, layout: Layout | None, devices: Collection[LayoutDevice] = ()) -> tuple[int, ...]:
-    """Fragments of the profiles of all buckets and of new ones: the prefixes whose shares layouts hold. The copies of
-    small blocks lie where the first of them do; they are few bytes, and holding their shares too moves the many.
+    """Returns the fragment counts of all buckets' profiles and the default one, which layouts are balanced for.
+
+    Replicas of small blocks are ignored: they use few bytes, and balancing for them would move much more data.
 
     `auto` chooses for `devices`, those of the next layout, if they are given.
     """

@@ -1,4 +1,4 @@
-"""What a bucket's policy means on the cluster as it is: by its settings, and by the domains of a layout."""
+"""Resolves bucket policies against the cluster's settings and a layout's failure domains."""
 
 from __future__ import annotations
 
@@ -24,18 +24,18 @@ def class_policy(storage_class: str, bucket: Policy, stored: Stored) -> Policy:
     """
     if not storage_class:
         return bucket
-    profile = _class_place(storage_class, stored)
+    profile = _get_class_setting(storage_class, stored)
     return classes.class_policy(storage_class, bucket, "" if is_remote_tier(profile) else profile)
 
 
 def class_remote_tier(storage_class: str, stored: Stored) -> str:
     """Returns the scheme of the class's remote tier, or an empty string if it has none."""
-    scheme = _class_place(storage_class, stored)
+    scheme = _get_class_setting(storage_class, stored)
     return scheme if is_remote_tier(scheme) else ""
 
 
 def choice_on(policy: Policy, layout: Layout, stored: Stored) -> Choice:
-    """What the policy means on that layout. Raises InvalidArgument blocks.unknown_profile."""
+    """Resolves the policy to a profile for this layout. Raises InvalidArgument blocks.unknown_profile."""
     return choose(policy, layout_domains(layout), TIER.of(stored))
 
 
@@ -53,7 +53,7 @@ def predict_conversions(loads: Collection[Load], after: Layout) -> tuple[Load, .
 
 
 def predict_drain_conversions(loads: Collection[Load], after: Layout) -> tuple[Load, ...]:
-    """Omits conversions that only add parity. Without space for them, blocks move as they are and the drain ends."""
+    """Predicts conversions, except those that only add parity, since a drain can finish without them."""
     domains = layout_domains(after)
     return tuple(
         replace(load, converted=None)
@@ -70,7 +70,7 @@ def describe_conversions(loads: Collection[Load]) -> tuple[str, ...]:
 
 
 def layout_domains(layout: Layout) -> Domains:
-    """Of the devices that stand in the layout."""
+    """Returns the failure domains of the layout's devices."""
     return device_domains(layout.devices)
 
 
@@ -80,6 +80,6 @@ def device_domains(devices: Collection[Located]) -> Domains:
     return replace(nodes, racks=racks.zones) if racks.nodes > len(racks.zones) else nodes
 
 
-def _class_place(storage_class: str, stored: Stored) -> str:
+def _get_class_setting(storage_class: str, stored: Stored) -> str:
     setting = CLASS_PLACES.get(storage_class)
     return (setting and setting.of(stored)) or ""

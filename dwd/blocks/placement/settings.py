@@ -1,4 +1,4 @@
-"""The settings of the cluster that steer where and how blocks are stored."""
+"""The cluster settings that control where and how blocks are stored."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What is stored, by profile: what a change of layout would move, and what is at stake in it."""
+"""Totals the stored data by profile, to estimate the cost and risk of a layout change."""
 
 from __future__ import annotations
 

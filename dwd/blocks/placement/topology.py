@@ -1,5 +1,6 @@
-"""The cluster as the block store sees it: devices, who is up, and the layouts. Implemented over the node's copy of the
-control state; an in-memory fake serves the tests.
+"""The block store's view of the cluster: devices, their health, and layouts.
+
+It is implemented over the node's copy of the control state. Tests use an in-memory fake.
 """
 
 from __future__ import annotations
@@ -19,15 +20,16 @@ class DeviceHealth(Enum):
     UP = "up"
     """Takes reads and writes."""
     DOWN = "down"
-    """Its node does not answer, or it failed; what it holds may come back."""
+    """The device failed or its node is unreachable. Its data may come back."""
     LOST = "lost"
-    """Given up, by an operator or after its grace: what it held is rebuilt elsewhere."""
+    """Declared lost by an operator or after the grace period. Its data is rebuilt elsewhere."""
 
 
 @frozen
 class DeviceView:
-    """A device now. `down_since_ms`: Unix milliseconds, 0 while it is up. `changed_ms`: when it or its node last came
-    or went.
+    """A device's current state. Times are Unix milliseconds.
+
+    `down_since_ms` is 0 while it is up. `changed_ms` is when it or its node last went up or down.
     """
 
     device: DeviceId
@@ -39,13 +41,13 @@ class DeviceView:
     down_since_ms: int = 0
     changed_ms: int = 0
     spared_until_ms: int = 0
-    """Until then its node is in maintenance, and being down gets nothing rebuilt."""
+    """The end of its node's maintenance window. Until then, being down does not trigger a rebuild."""
     writable: bool = True
     """Takes new fragments while it is UP: it is neither draining nor read-only."""
 
     @property
     def placed(self) -> bool:
-        """Stands in new layouts: writable, of some weight, and not given up. Down or failed alone changes nothing."""
+        """Whether new layouts include the device. Being down is not enough to exclude it."""
         return self.writable and self.weight > 0 and self.health is not DeviceHealth.LOST
 
     def placement(self) -> LayoutDevice:
@@ -53,7 +55,7 @@ class DeviceView:
 
 
 class Topology(Protocol):
-    """Cheap to ask, always answered from memory; may be a moment old."""
+    """Provides the cluster's topology from memory. Calls are cheap, and results may be slightly stale."""
 
     @property
     def local_node(self) -> NodeId: ...
@@ -63,11 +65,11 @@ class Topology(Protocol):
         ...
 
     def layout(self) -> Layout:
-        """The newest. Raises Unavailable blocks.no_layout before the cluster has devices."""
+        """Returns the newest layout. Raises Unavailable blocks.no_layout before the cluster has devices."""
         ...
 
     def layout_of(self, epoch: LayoutEpoch) -> Layout | None:
-        """An older one that some block may still name."""
+        """Returns the layout of an epoch that blocks may still reference, or None if this node lacks it."""
         ...
 
     def goal(self, bucket: str) -> Goal:
@@ -81,5 +83,5 @@ def goal_domains(topology: Topology, goal: Goal) -> dict[DeviceId, Hashable]:
 
 
 def layout_devices(views: Sequence[DeviceView]) -> list[LayoutDevice]:
-    """What a new layout is made of."""
+    """Returns the devices that a new layout includes."""
     return [view.placement() for view in views if view.placed]

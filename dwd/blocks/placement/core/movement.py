@@ -1,16 +1,15 @@
-"""What a change of layout costs and risks: slots and bytes each device gives and takes, and the losses every profile
-survives before, while data moves, and after.
+"""Computes how much data a layout change moves, and the failure tolerance before, during and after the move.
 
-A block moves as a whole: its row changes once, when all its fragments are written at their new places and read back
-(`dwd.blocks.healing.repair`). So "during" some blocks lie as before and the others as after. Only a device that does
-not take what the layout gives it leaves fragments behind, until it does: "at worst" is the worst mixture of old and new
-places, fragment by fragment, and holds whichever devices that are, wherever moving stops.
+A block moves atomically: its row changes once all its fragments are written and read back
+(`dwd.blocks.healing.repair`). So "during" the move, each block has either its old or its new placement. Fragments stay
+behind only while their target device rejects writes. "At worst" covers that case with the worst mix of old and new
+locations, whichever devices stall and whenever they do.
 
-Losses survived are counted over whole domains of a level (zones, racks, nodes, devices): the most that may be lost at
-once, whichever they are, with every block of the profile still readable. The worst partition decides.
+Tolerance is the number of arbitrary zones, racks, nodes or devices that can fail together while every block stays
+readable. The worst partition determines it.
 
-Source of the search for the worst mixture: choosing f domains that cover most fragments is maximum coverage; the sum of
-the f largest domains bounds it from above, and only where that bound fails the sets are tried one by one.
+Finding the f domains that hold the most fragments is the maximum coverage problem. The sum of the f largest domains is
+an upper bound, and combinations are enumerated only if that bound is inconclusive.
 """
 
 from __future__ import annotations
@@ -29,7 +28,7 @@ from dwd.blocks.placement.core.profiles import Profile
 
 @frozen
 class Load:
-    """Plain bytes stored under a profile."""
+    """The bytes stored under a profile, before redundancy."""
 
     profile: Profile
     data_bytes: int
@@ -65,7 +64,10 @@ class Losses:
 
 @frozen
 class Survival:
-    """All but `after` are None for a first layout. `at_worst`: should devices stop taking data while it moves."""
+    """A profile's failure tolerance across a layout change. A first layout has only `after`.
+
+    `at_worst` applies if devices stop accepting data during the move.
+    """
 
     profile: Profile
     before: Losses | None
@@ -77,7 +79,7 @@ class Survival:
 
 @frozen
 class DeviceMovement:
-    """Slots are places of fragments (over the widest profile with data, or asked for); bytes as they lie on disk."""
+    """The change for one device. Slots are fragment positions of the widest profile, and bytes are as on disk."""
 
     device: DeviceId
     node: NodeId
@@ -88,7 +90,7 @@ class DeviceMovement:
 
 
 class Movement:
-    """From one layout to another, with what is stored. Pure; each answer is computed once, when it is asked for."""
+    """The effects of moving the stored data between two layouts. Properties are computed lazily and cached."""
 
     def __init__(self, before: Layout | None, after: Layout, loads: Sequence[Load]) -> None:
         self._before = before
@@ -96,33 +98,33 @@ class Movement:
         self._loads = tuple(loads)
         self._width = max((load.profile.fragments for load in loads), default=after.width)
         self._partitions = max(after.partitions, before.partitions if before is not None else 1)
-        known = {d.device: d for d in (*(before.devices if before is not None else ()), *after.devices)}
-        self._domains = [domains_by_device(known.values(), level) for level in _LEVELS]
+        devices = {d.device: d for d in (*(before.devices if before is not None else ()), *after.devices)}
+        self._domains = [domains_by_device(devices.values(), level) for level in _LEVELS]
 
     @cached_property
     def devices(self) -> tuple[DeviceMovement, ...]:
-        """Every device of either layout, by id."""
-        gives, takes = Counter[DeviceId](), Counter[DeviceId]()
-        held = Counter[DeviceId]()
-        holds = Counter[DeviceId]()
+        """The change for every device of either layout, sorted by id."""
+        outgoing, incoming = Counter[DeviceId](), Counter[DeviceId]()
+        slots_before = Counter[DeviceId]()
+        slots_after = Counter[DeviceId]()
         weights = self._bytes_of_ranks
-        for old, new in self._pairs(self._width):
-            held.update(old)
-            holds.update(new)
+        for old, new in self._iter_placements(self._width):
+            slots_before.update(old)
+            slots_after.update(new)
             for rank, device in enumerate(new):
                 if old and old[rank] != device:
-                    gives[old[rank]] += weights[rank]
-                    takes[device] += weights[rank]
+                    outgoing[old[rank]] += weights[rank]
+                    incoming[device] += weights[rank]
         nodes = {d.device: d.node for layout in (self._before, self._after) if layout for d in layout.devices}
         parts = self._partitions
         return tuple(
             DeviceMovement(
                 device=device,
                 node=nodes[device],
-                slots_before=held[device],
-                slots_after=holds[device],
-                bytes_in=takes[device] // parts,
-                bytes_out=gives[device] // parts,
+                slots_before=slots_before[device],
+                slots_after=slots_after[device],
+                bytes_in=incoming[device] // parts,
+                bytes_out=outgoing[device] // parts,
             )
             for device in sorted(nodes)
         )
@@ -133,19 +135,19 @@ class Movement:
 
     @cached_property
     def least_bytes(self) -> int:
-        """What any change to these shares must move: what each device ends with beyond what it had."""
+        """The minimum bytes that must move to reach the new shares: the sum of the devices' net gains."""
         if self._before is None:
             return 0
-        weights, more = self._bytes_of_ranks, Counter[DeviceId]()
-        for old, new in self._pairs(self._width):
+        weights, gains = self._bytes_of_ranks, Counter[DeviceId]()
+        for old, new in self._iter_placements(self._width):
             for rank, weight in enumerate(weights):
-                more[new[rank]] += weight
-                more[old[rank]] -= weight
-        return sum(gain for gain in more.values() if gain > 0) // self._partitions
+                gains[new[rank]] += weight
+                gains[old[rank]] -= weight
+        return sum(gain for gain in gains.values() if gain > 0) // self._partitions
 
     @cached_property
     def stored_bytes(self) -> int:
-        """What lies on all devices."""
+        """The total bytes on all devices, including redundancy."""
         return sum(self._bytes_of_ranks)
 
     @cached_property
@@ -154,7 +156,7 @@ class Movement:
 
     @cached_property
     def survivals(self) -> tuple[Survival, ...]:
-        """One for each profile of the loads, in their order."""
+        """The failure tolerance of each profile, in the order of the loads."""
         changes = dict.fromkeys((load.profile, load.converted) for load in self._loads)
         return tuple(self.survival(profile, converted) for profile, converted in changes)
 
@@ -164,26 +166,30 @@ class Movement:
         stored = Counter[DeviceId]()
         for load in self._loads:
             profile = load.converted or load.profile
-            for _, new in self._pairs(profile.fragments):
+            for _, new in self._iter_placements(profile.fragments):
                 stored.update(dict.fromkeys(new, load.data_bytes // profile.data))
         return {device: size // self._partitions for device, size in stored.items()}
 
     def survival(self, profile: Profile, converted: Profile | None = None) -> Survival:
         """Returns what the blocks survive. A conversion replaces a block at once, so it has no mixed placement."""
         if converted is not None and self._before is not None:
-            before = self._losses(profile.parity, {(old,) for old, _ in self._pairs(profile.fragments)})
-            after = self._losses(converted.parity, {(new,) for _, new in self._pairs(converted.fragments)})
+            before = self._compute_losses(
+                profile.parity, {(old,) for old, _ in self._iter_placements(profile.fragments)}
+            )
+            after = self._compute_losses(
+                converted.parity, {(new,) for _, new in self._iter_placements(converted.fragments)}
+            )
             during = before.least(after)
             return Survival(
                 profile=profile, before=before, during=during, at_worst=during, after=after, converted=converted
             )
-        pairs = list(set(self._pairs(profile.fragments)))
+        pairs = list(set(self._iter_placements(profile.fragments)))
         parity = profile.parity
-        after = self._losses(parity, ((new,) for _, new in pairs))
+        after = self._compute_losses(parity, ((new,) for _, new in pairs))
         if self._before is None:
             return Survival(profile=profile, before=None, during=None, at_worst=None, after=after)
-        before = self._losses(parity, ((old,) for old, _ in pairs))
-        mixed = self._losses(parity, ((old, new) for old, new in pairs if old != new))
+        before = self._compute_losses(parity, ((old,) for old, _ in pairs))
+        mixed = self._compute_losses(parity, ((old, new) for old, new in pairs if old != new))
         during = before.least(after)
         return Survival(profile=profile, before=before, during=during, at_worst=mixed.least(during), after=after)
 
@@ -191,7 +197,7 @@ class Movement:
     def _moved(self) -> tuple[int, int]:
         total = slots = 0
         weights = self._bytes_of_ranks
-        for old, new in self._pairs(self._width):
+        for old, new in self._iter_placements(self._width):
             for rank, weight in enumerate(weights):
                 if old and old[rank] != new[rank]:
                     total += weight
@@ -200,28 +206,28 @@ class Movement:
 
     @cached_property
     def _bytes_of_ranks(self) -> list[int]:
-        """Bytes on disk of fragment i of all blocks."""
+        """The total bytes on disk for each fragment index."""
         ranks = [0] * self._width
         for load in self._loads:
             for rank in range(load.profile.fragments):
                 ranks[rank] += load.data_bytes // load.profile.data
         return ranks
 
-    def _pairs(self, fragments: int) -> Iterator[tuple[tuple[DeviceId, ...], tuple[DeviceId, ...]]]:
-        """The places of a block's fragments in each partition (of the finer layout), before and after."""
+    def _iter_placements(self, fragments: int) -> Iterator[tuple[tuple[DeviceId, ...], tuple[DeviceId, ...]]]:
+        """Yields the old and new fragment locations for each partition of the finer layout."""
         for partition in range(self._partitions):
             yield (
                 _places(self._before, partition, self._partitions, fragments),
                 _places(self._after, partition, self._partitions, fragments),
             )
 
-    def _losses(self, parity: int, stripes: Iterable[tuple[Sequence[DeviceId], ...]]) -> Losses:
+    def _compute_losses(self, parity: int, stripes: Iterable[tuple[Sequence[DeviceId], ...]]) -> Losses:
         least = [parity] * len(_LEVELS)
         for stripe in stripes:
             for level, domains in enumerate(self._domains):
                 choices = [{domains[d] for d in places} for places in zip(*stripe, strict=True)]
                 if least[level]:
-                    least[level] = _survived(choices, parity, least[level])
+                    least[level] = _count_tolerated(choices, parity, least[level])
         return Losses(zones=least[0], racks=least[1], nodes=least[2], devices=least[3])
 
 
@@ -235,27 +241,30 @@ def _places(layout: Layout | None, partition: int, partitions: int, fragments: i
     return tuple(devices[i % len(devices)] for i in range(fragments))
 
 
-def _survived(choices: Sequence[set[Hashable]], parity: int, limit: int) -> int:
-    """The most domains, up to `limit`, any of which may be lost together; a fragment may be in any of its choices."""
+def _count_tolerated(choices: Sequence[set[Hashable]], parity: int, limit: int) -> int:
+    """Returns how many arbitrary domains, up to `limit`, can fail. Fragment i may be in any of `choices[i]`."""
     covers: dict[Hashable, int] = {}
     for fragment, domains in enumerate(choices):
         for domain in domains:
             covers[domain] = covers.get(domain, 0) | 1 << fragment
     sets = sorted(covers.values(), key=int.bit_count, reverse=True)
     survived = limit
-    while survived and sum(map(int.bit_count, sets[:survived])) > parity and _coverable(sets, survived, parity):
+    while survived and sum(map(int.bit_count, sets[:survived])) > parity and _can_cover(sets, survived, parity):
         survived -= 1
     return survived
 
 
-def _coverable(sets: Sequence[int], count: int, parity: int, union: int = 0, start: int = 0) -> bool:
-    """Whether some `count` of the sets, largest first, hold more than `parity` fragments together with `union`."""
-    held = union.bit_count()
-    if held > parity:
+def _can_cover(sets: Sequence[int], count: int, parity: int, union: int = 0, start: int = 0) -> bool:
+    """Returns whether `union` and some `count` of the bit sets cover more than `parity` fragments.
+
+    `sets` must be sorted largest first.
+    """
+    covered = union.bit_count()
+    if covered > parity:
         return True
-    for at in range(start, len(sets)):
-        if held + sum(map(int.bit_count, sets[at : at + count])) <= parity:
+    for index in range(start, len(sets)):
+        if covered + sum(map(int.bit_count, sets[index : index + count])) <= parity:
             return False
-        if _coverable(sets, count - 1, parity, union | sets[at], at + 1):
+        if _can_cover(sets, count - 1, parity, union | sets[index], index + 1):
             return True
     return False

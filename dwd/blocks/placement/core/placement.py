@@ -1,4 +1,4 @@
-"""Making layouts: which devices, how many partitions, what is kept of the layout before.
+"""Creates a layout from a set of devices, keeping as much of the previous layout as possible.
 
 `planner` fills the lists, `domain_tree` says what each device must and may hold.
 
@@ -27,11 +27,11 @@ from dwd.blocks.placement.core.planner import NONE, Planner
 from dwd.blocks.placement.core.profiles import FRAGMENTS_MAX
 
 HELD_FOR_DEFAULT = (6,)
-"""Profiles differ less from each other than from nothing: a first layout is balanced for six fragments."""
+"""A first layout is balanced for six fragments, which is a reasonable approximation for any profile."""
 SLOTS_PER_DEVICE = 100
-"""Partitions are halved while a device has fewer than so many slots, ..."""
+"""The partition count is doubled while devices average fewer slots than this."""
 SLOTS_FRAGMENTS = 6
-"""... of a profile so wide."""
+"""The number of fragments per block assumed for SLOTS_PER_DEVICE."""
 
 
 def plan_layout(
@@ -43,8 +43,10 @@ def plan_layout(
     width: int = FRAGMENTS_MAX,
     held_for: Iterable[int] = (),
 ) -> Layout:
-    """The layout of `devices` (those of weight 0 get nothing). `partitions` 0: as many as the cluster's size asks for.
-    `held_for`: the widths of the profiles in use. Raises InvalidArgument when none can hold data, or too many.
+    """Computes a layout for the devices with a positive weight.
+
+    If `partitions` is 0, it is derived from the cluster's size. `held_for` lists the fragment counts of the profiles in
+    use. Raises InvalidArgument if there are no usable devices, or too many.
     """
     table = tuple(sorted((d for d in devices if d.weight > 0), key=lambda d: d.device))
     if not table or len(table) > DEVICES_MAX or len({d.device for d in table}) != len(table):
@@ -56,14 +58,15 @@ def plan_layout(
         partitions=partitions,
         width=width,
         held_for=tuple(held_for) or HELD_FOR_DEFAULT,
-        kept=_kept(previous, table, partitions, width),
+        kept=_remap_previous(previous, table, partitions, width),
     )
     return Layout(epoch=epoch, partitions=partitions, width=width, devices=table, slots=pack_slots(planner.run()))
 
 
 def partitions_for(table: Sequence[LayoutDevice], width: int, present: int = 0) -> int:
-    """Enough for SLOTS_PER_DEVICE, as far as the layout still fits a command; never fewer than there are now.
-    Raises InvalidArgument.
+    """Returns a partition count of at least `present` that reaches SLOTS_PER_DEVICE, if that fits in a command.
+
+    Raises InvalidArgument if even the minimum does not fit.
     """
     partitions = max(present, PARTITIONS_DEFAULT)
     if encoded_bytes(table, partitions, width) > LAYOUT_BYTES_MAX:
@@ -81,16 +84,18 @@ def partitions_for(table: Sequence[LayoutDevice], width: int, present: int = 0) 
     return partitions
 
 
-def _kept(previous: Layout | None, table: Sequence[LayoutDevice], partitions: int, width: int) -> list[list[int]]:
-    """The previous lists as indexes into the new table, NONE where the device is gone."""
+def _remap_previous(
+    previous: Layout | None, table: Sequence[LayoutDevice], partitions: int, width: int
+) -> list[list[int]]:
+    """Returns the previous device lists as indexes into the new table, with NONE for removed devices."""
     if previous is None or previous.partitions > partitions:
         return [[NONE] * width for _ in range(partitions)]
     index: Mapping[DeviceId, int] = {d.device: i for i, d in enumerate(table)}
-    now = [index.get(d.device, NONE) for d in previous.devices]
+    new_indexes = [index.get(d.device, NONE) for d in previous.devices]
     factor = partitions // previous.partitions
     lists = []
     for partition in range(partitions):
         start = partition // factor * previous.width
-        old = [now[i] for i in previous.slots[start : start + previous.width]]
+        old = [new_indexes[i] for i in previous.slots[start : start + previous.width]]
         lists.append((old + [NONE] * width)[:width])
     return lists

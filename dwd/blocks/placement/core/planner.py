@@ -1,4 +1,4 @@
-"""Fills the lists of a layout rank by rank: every prefix is spread, balanced, and as it was before where it may be.
+"""Fills a layout's device lists rank by rank, keeping every prefix spread out, balanced and, if possible, unchanged.
 
 For each rank:
 1. a slot keeps the device it had wherever the failure domains allow it;
@@ -28,22 +28,22 @@ from dwd.blocks.placement.core.layout import LayoutDevice
 NONE = -1
 SLACK = 0.01
 CANDIDATES_MAX = 128
-"""Devices looked at for an open slot when each of them would do some harm."""
+"""The most devices examined for an open slot if each would displace later entries."""
 VAIN_MAX = 64
-"""Devices in a row that find nothing to take before the others are not tried any more."""
+"""A balancing pass stops after this many consecutive devices find no slot to take."""
 CHAIN_CHECKS_MAX = 60_000
-"""Moves looked at for one chain: all there are where lists name most devices; larger clusters have direct ways."""
+"""The most moves examined per augmenting path. It covers small clusters fully, and large ones have direct moves."""
 CHAIN_FAILURES_MAX = 8
-"""Of one rank; what cannot be balanced by then stays as it is."""
+"""Balancing of a rank stops after this many failed searches for an augmenting path."""
 HARM_MAX = 3
-"""More makes no difference."""
+"""The cap on the count of displaced entries when candidates are compared."""
 _ROUNDING = 1e-6
 _STRIDE = 0x9E37
 """Odd, so that steps of it visit all partitions, whose number is a power of two."""
 
 
 class Planner:
-    """One plan. `kept`: by partition and rank, the device it had, or NONE."""
+    """Computes one layout. `kept[partition][rank]` is the slot's previous device, or NONE."""
 
     def __init__(
         self,
@@ -57,70 +57,70 @@ class Planner:
         self._partitions, self._width, self._count = partitions, width, len(table)
         self._domains = Domains(table, width)
         widths = {min(width, max(1, n)) for n in held_for}
-        self._moving = max(widths, default=width)
-        """Ranks from here on hold nothing: they change for free."""
+        self._data_ranks = max(widths, default=width)
+        """Ranks from this one on store no fragments, so changing them moves no data."""
         self._targets = self._domains.targets(partitions, width, widths)
         self._preference = _Preference(table, self._domains, partitions)
         self._kept = kept
         self._fresh = all(device == NONE for row in kept for device in row)
         self._lists: list[list[int]] = [[NONE] * width for _ in range(partitions)]
         self._inside: list[dict[int, int]] = [{} for _ in range(partitions)]
-        """For each partition, entries of it each domain holds so far."""
+        """For each partition, the number of its entries assigned to each domain so far."""
         self._used = [0] * self._count
         self._lower: list[int] = []
         self._upper: list[int] = []
-        self._needy = 0
-        """Devices below their share, while open slots are filled."""
+        self._underfull_count = 0
+        """The number of devices below their share while open slots are filled."""
 
     def run(self) -> list[list[int]]:
         for rank in range(self._width):
             self._lower = [math.floor(t * (1 - SLACK) + _ROUNDING) for t in self._targets[rank]]
             self._upper = [math.ceil(t * (1 + SLACK) - _ROUNDING) for t in self._targets[rank]]
-            self._needy = 0
-            self._keep(rank)
-            self._needy = sum(have < low for have, low in zip(self._used, self._lower, strict=True))
+            self._underfull_count = 0
+            self._keep_previous(rank)
+            self._underfull_count = sum(have < low for have, low in zip(self._used, self._lower, strict=True))
             for partition in range(self._partitions):
                 if self._lists[partition][rank] == NONE:
                     self._take(partition, rank, self._choose(partition, rank))
             self._balance(rank)
         return self._lists
 
-    def _keep(self, rank: int) -> None:
+    def _keep_previous(self, rank: int) -> None:
         for partition, kept in enumerate(self._kept):
             device = kept[rank]
             if device != NONE and self._fits(partition, rank, device):
                 self._take(partition, rank, device)
 
     def _choose(self, partition: int, rank: int) -> int:
-        """For an open slot: who needs it most without harm, then whoever may have it, then the least overfull."""
-        best, least = NONE, HARM_MAX * 2 + 2
+        """Picks a device for an open slot, preferring few displaced entries, then devices below their share."""
+        best, best_cost = NONE, HARM_MAX * 2 + 2
         for device in islice(self._open_devices(partition, rank), CANDIDATES_MAX):
             if self._fresh:
                 return device
-            content = self._needy > 0 and self._used[device] >= self._lower[device]
-            cost = 2 * self._harm(partition, rank, device) + content
-            if cost < least:
-                best, least = device, cost
+            has_its_share = self._underfull_count > 0 and self._used[device] >= self._lower[device]
+            cost = 2 * self._count_displaced(partition, rank, device) + has_its_share
+            if cost < best_cost:
+                best, best_cost = device, cost
                 if not cost:
                     break
-        return best if best != NONE else self._any(partition, rank)
+        return best if best != NONE else self._choose_least_full(partition, rank)
 
     def _open_devices(self, partition: int, rank: int) -> Iterator[int]:
         """Returns the devices that fit and are not full, in order of preference."""
         inside, domains, used, upper = self._inside[partition], self._domains.all, self._used, self._upper
         fits: dict[int, bool] = {}
         for node in self._preference.nodes(partition):
-            parent, held = ROOT, rank
+            parent, parent_count = ROOT, rank
             for domain in self._domains.node_paths[node]:
-                here = inside.get(domain, 0)
+                count = inside.get(domain, 0)
                 fit = fits.get(domain)
                 if fit is None:
-                    fit = fits[domain] = here < domains[parent].levels[held + 1]
+                    fit = fits[domain] = count < domains[parent].levels[parent_count + 1]
                 if not fit:
                     break
-                parent, held = domain, here
+                parent, parent_count = domain, count
             else:
-                level = domains[parent].levels[held + 1]
+                level = domains[parent].levels[parent_count + 1]
                 members = [
                     device
                     for device in self._domains.members[node]
@@ -128,158 +128,158 @@ class Planner:
                 ]
                 yield from members if len(members) < 2 else self._preference.sorted(partition, members)
 
-    def _any(self, partition: int, rank: int) -> int:
-        """Nobody below its share fits: the least overfull of those that do."""
+    def _choose_least_full(self, partition: int, rank: int) -> int:
+        """Returns the least overfull device that fits. It is the fallback when all fitting devices are full."""
         fitting = [d for d in range(self._count) if self._fits(partition, rank, d)]
         return min(fitting, key=lambda d: (self._used[d] / max(1.0, self._targets[rank][d]), d))
 
     def _balance(self, rank: int) -> None:
         self._fill(rank)
         used, lower, upper = self._used, self._lower, self._upper
-        off = [device for device in range(self._count) if not lower[device] <= used[device] <= upper[device]]
-        holders = self._holders(rank) if off else []
+        unbalanced = [device for device in range(self._count) if not lower[device] <= used[device] <= upper[device]]
+        holders = self._map_holders(rank) if unbalanced else []
         failures = 0
-        for device in off:
+        for device in unbalanced:
             while failures < CHAIN_FAILURES_MAX and not lower[device] <= used[device] <= upper[device]:
-                failures += not self._chain(device, rank, holders, gives=used[device] > upper[device])
+                failures += not self._augment(device, rank, holders, gives=used[device] > upper[device])
 
     def _fill(self, rank: int) -> None:
-        """Devices below their share take slots: first harmlessly of those above theirs, then of whoever can give."""
+        """Moves slots to devices below their share, first from overfull devices and without displacing entries."""
         used, lower, upper = self._used, self._lower, self._upper
         middle = [max(low, math.floor(t)) for low, t in zip(lower, self._targets[rank], strict=True)]
-        self._pass(rank, upper, middle, harmless=True)
-        self._pass(rank, middle, lower, harmless=True)
+        self._transfer_slots(rank, upper, middle, harmless=True)
+        self._transfer_slots(rank, middle, lower, harmless=True)
         if any(have < low for have, low in zip(used, lower, strict=True)):
-            self._pass(rank, lower, lower, harmless=True)
-            self._pass(rank, lower, lower, harmless=False)
+            self._transfer_slots(rank, lower, lower, harmless=True)
+            self._transfer_slots(rank, lower, lower, harmless=False)
 
-    def _pass(self, rank: int, floors: Sequence[int], enough: Sequence[int], *, harmless: bool) -> None:
-        """Whoever has more than its floor gives to whoever has not enough."""
+    def _transfer_slots(self, rank: int, floors: Sequence[int], enough: Sequence[int], *, harmless: bool) -> None:
+        """Moves slots from devices that have more than `floors` to devices that have fewer than `enough`."""
         used, lists = self._used, self._lists
         spare = sum(max(0, have - floor) for have, floor in zip(used, floors, strict=True))
-        vain = 0
+        misses = 0
         for taker in range(self._count):
-            if not spare or vain >= VAIN_MAX:
+            if not spare or misses >= VAIN_MAX:
                 return
             if used[taker] >= enough[taker]:
                 continue
-            vain += 1
+            misses += 1
             for partition in self._walk(taker, rank):
                 giver = lists[partition][rank]
                 if used[giver] <= floors[giver] or giver == taker:
                     continue
-                if self._may(partition, rank, giver, taker, harmless=harmless):
+                if self._can_transfer(partition, rank, giver, taker, harmless=harmless):
                     self._replace(partition, rank, giver, taker)
                     spare -= 1
-                    vain = 0
+                    misses = 0
                     if used[taker] >= enough[taker] or not spare:
                         break
 
-    def _may(self, partition: int, rank: int, giver: int, taker: int, *, harmless: bool) -> bool:
+    def _can_transfer(self, partition: int, rank: int, giver: int, taker: int, *, harmless: bool) -> bool:
         self._release(partition, giver)
         fits = self._fits(partition, rank, taker)
-        fits = fits and not (harmless and self._harm(partition, rank, taker))
+        fits = fits and not (harmless and self._count_displaced(partition, rank, taker))
         self._hold(partition, giver)
         return fits
 
-    def _chain(self, start: int, rank: int, holders: list[set[int]], *, gives: bool) -> bool:
-        """One augmenting path: a gives a slot to b, b one to c ... from or to `start`, until somebody can bear it."""
-        came: dict[int, tuple[int, int]] = {start: (NONE, NONE)}
+    def _augment(self, start: int, rank: int, holders: list[set[int]], *, gives: bool) -> bool:
+        """Moves one slot from or to `start` along an augmenting path, and returns whether it found one."""
+        parents: dict[int, tuple[int, int]] = {start: (NONE, NONE)}
         queue = [start]
         budget = iter(range(CHAIN_CHECKS_MAX))
-        for at in queue:
-            for other, partition in self._neighbours(at, rank, holders, came, budget, gives=gives):
-                came[other] = (at, partition)
-                if self._used[other] < self._upper[other] if gives else self._used[other] > self._lower[other]:
-                    self._shift(other, rank, came, holders, gives=gives)
+        for device in queue:
+            for peer, partition in self._find_transfers(device, rank, holders, parents, budget, gives=gives):
+                parents[peer] = (device, partition)
+                if self._used[peer] < self._upper[peer] if gives else self._used[peer] > self._lower[peer]:
+                    self._apply_path(peer, rank, parents, holders, gives=gives)
                     return True
-                queue.append(other)
+                queue.append(peer)
         return False
 
-    def _neighbours(
+    def _find_transfers(
         self,
-        at: int,
+        device: int,
         rank: int,
         holders: list[set[int]],
-        came: dict[int, tuple[int, int]],
+        parents: dict[int, tuple[int, int]],
         budget: Iterator[int],
         *,
         gives: bool,
     ) -> Iterator[tuple[int, int]]:
-        """Who could take a slot of `at`, or give one to it, and which; what was moved anyway first, then what stays."""
-        own = sorted(holders[at], key=lambda p: (self._kept[p][rank] == at, p)) if gives else ()
+        """Yields each (device, partition) for a possible slot transfer. Slots that already moved are given first."""
+        own = sorted(holders[device], key=lambda p: (self._kept[p][rank] == device, p)) if gives else ()
         for harmless in (True,) if self._fresh else (True, False):
             if gives:
-                pairs = ((other, p) for p in own for other in range(self._count))
+                pairs = ((peer, p) for p in own for peer in range(self._count))
             else:
-                pairs = ((self._lists[p][rank], p) for p in self._walk(at, rank))
-            for other, partition in pairs:
-                if other in came:
+                pairs = ((self._lists[p][rank], p) for p in self._walk(device, rank))
+            for peer, partition in pairs:
+                if peer in parents:
                     continue
                 if next(budget, None) is None:
                     return
-                giver, taker = (at, other) if gives else (other, at)
-                if self._may(partition, rank, giver, taker, harmless=harmless):
-                    yield other, partition
+                giver, taker = (device, peer) if gives else (peer, device)
+                if self._can_transfer(partition, rank, giver, taker, harmless=harmless):
+                    yield peer, partition
 
-    def _shift(
-        self, end: int, rank: int, came: dict[int, tuple[int, int]], holders: list[set[int]], *, gives: bool
+    def _apply_path(
+        self, end: int, rank: int, parents: dict[int, tuple[int, int]], holders: list[set[int]], *, gives: bool
     ) -> None:
-        at, (before, partition) = end, came[end]
-        while before != NONE:
-            giver, taker = (before, at) if gives else (at, before)
+        device, (parent, partition) = end, parents[end]
+        while parent != NONE:
+            giver, taker = (parent, device) if gives else (device, parent)
             self._replace(partition, rank, giver, taker)
             holders[giver].discard(partition)
             holders[taker].add(partition)
-            at, (before, partition) = before, came[before]
+            device, (parent, partition) = parent, parents[parent]
 
-    def _holders(self, rank: int) -> list[set[int]]:
+    def _map_holders(self, rank: int) -> list[set[int]]:
         holders: list[set[int]] = [set() for _ in range(self._count)]
         for partition, row in enumerate(self._lists):
             holders[row[rank]].add(partition)
         return holders
 
     def _walk(self, device: int, rank: int) -> Iterator[int]:
-        """All partitions, in an order of the device's own."""
+        """Yields all partitions in a pseudorandom order that is specific to the device."""
         mask = self._partitions - 1
         start = self._preference.start(device, rank)
         for step in range(self._partitions):
             yield (start + step * _STRIDE) & mask
 
-    def _harm(self, partition: int, rank: int, device: int) -> int:
-        """Entries after this one that would have to move if `device` stood here, as far as anything lies there."""
-        if self._fresh or rank + 1 >= self._moving:
+    def _count_displaced(self, partition: int, rank: int, device: int) -> int:
+        """Counts the later data-bearing entries that would have to move if `device` took this slot."""
+        if self._fresh or rank + 1 >= self._data_ranks:
             return 0
-        later = self._kept[partition][rank + 1 : self._moving]
+        later = self._kept[partition][rank + 1 : self._data_ranks]
         if device in later:
             return 1
-        had = self._kept[partition][rank]
-        if had != NONE and self._domains.node_of[had] == self._domains.node_of[device]:
+        previous = self._kept[partition][rank]
+        if previous != NONE and self._domains.node_of[previous] == self._domains.node_of[device]:
             return 0
         inside = dict(self._inside[partition])
-        harm, held = 0, rank
+        displaced, held = 0, rank
         for entry in (device, *later):
             if entry != NONE and self._fits_in(inside, held, entry):
                 for domain in self._domains.paths[entry]:
                     inside[domain] = inside.get(domain, 0) + 1
             elif entry != NONE:
-                harm += 1
+                displaced += 1
                 continue
             held += 1
-        return min(harm, HARM_MAX)
+        return min(displaced, HARM_MAX)
 
     def _fits(self, partition: int, rank: int, device: int) -> bool:
         return self._fits_in(self._inside[partition], rank, device)
 
     def _fits_in(self, inside: dict[int, int], held: int, device: int) -> bool:
-        """Whether no domain would hold more of a list of `held` entries and this one than it must."""
+        """Returns whether adding the device to a list of `held` entries keeps every domain within its limit."""
         domains, parent = self._domains.all, ROOT
         for domain in self._domains.paths[device]:
-            here = inside.get(domain, 0)
+            count = inside.get(domain, 0)
             levels = domains[parent].levels
-            if here >= levels[min(held + 1, len(levels) - 1)]:
+            if count >= levels[min(held + 1, len(levels) - 1)]:
                 return False
-            parent, held = domain, here
+            parent, held = domain, count
         return True
 
     def _replace(self, partition: int, rank: int, giver: int, taker: int) -> None:
@@ -295,13 +295,13 @@ class Planner:
         for domain in self._domains.paths[device]:
             inside[domain] = inside.get(domain, 0) + 1
         self._used[device] += 1
-        self._needy -= self._used[device] == self._lower[device]
+        self._underfull_count -= self._used[device] == self._lower[device]
 
     def _release(self, partition: int, device: int) -> None:
         inside = self._inside[partition]
         for domain in self._domains.paths[device]:
             inside[domain] -= 1
-        self._needy += self._used[device] == self._lower[device]
+        self._underfull_count += self._used[device] == self._lower[device]
         self._used[device] -= 1
 
 
@@ -320,21 +320,21 @@ class _Preference:
         self._orders: dict[int, array[int]] = {}
 
     def sorted(self, partition: int, devices: list[int]) -> list[int]:
-        """Devices of one node."""
+        """Sorts the devices of one node by preference."""
         return sorted(devices, key=lambda device: self._score(partition, device))
 
     def start(self, device: int, rank: int) -> int:
         return self._variates[self._domains.node_of[device]][rank % self._partitions] + device * _STRIDE
 
     def nodes(self, partition: int) -> array[int]:
-        known = self._orders.get(partition)
-        if known is None:
+        order = self._orders.get(partition)
+        if order is None:
             scores = [
                 -math.log((variates[partition] + 1) / 2**32) / weight
                 for variates, weight in zip(self._variates, self._weights, strict=True)
             ]
-            known = self._orders[partition] = array("H", sorted(range(len(scores)), key=scores.__getitem__))
-        return known
+            order = self._orders[partition] = array("H", sorted(range(len(scores)), key=scores.__getitem__))
+        return order
 
     def _score(self, partition: int, device: int) -> float:
         seed = partition.to_bytes(4) + self._table[device].device.to_bytes(8)

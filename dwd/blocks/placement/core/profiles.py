@@ -4,7 +4,7 @@ A *profile* is what a bucket asks for; a *scheme* is what one block was really s
 They differ where a name is an alias (standard -> rs-6-3, raid6-4 -> rs-4-2), where `auto` chooses, and for small
 blocks: below `SMALL_BLOCK_BYTES` a Reed-Solomon profile stores M+1 copies, which survive the same losses with half
 the messages to write and one to read.
-Which profile a bucket's word means on a cluster: dwd.blocks.placement.core.choice.
+`dwd.blocks.placement.core.choice` resolves a bucket's policy to a profile.
 A block that is in a remote tier has that tier's scheme, and no fragments: nothing of it is on this cluster's devices.
 """
 
@@ -20,7 +20,7 @@ from dwd.base.limits import SMALL_BLOCK_BYTES
 from dwd.blocks.placement.core.remote_tiers import is_remote_tier
 
 COPIES_MAX = 5
-"""Copies a bucket may ask for."""
+"""The maximum number of replicas that a bucket can request."""
 DATA_FRAGMENTS_MAX = 20
 PARITY_FRAGMENTS_MAX = 6
 FRAGMENTS_MAX = DATA_FRAGMENTS_MAX + PARITY_FRAGMENTS_MAX
@@ -33,7 +33,7 @@ ALIASES = {
     "storage-optimised": "rs-10-2",
     "hyperscale": "rs-16-4",
 }
-"""Names in the literature."""
+"""Common names for Reed-Solomon profiles."""
 
 _NAME = re.compile(r"(none)|replica-(\d{1,2})|rs-(\d{1,2})-(\d{1,2})|raid6-(\d{1,2})|raidz3-(\d{1,2})")
 
@@ -42,14 +42,14 @@ class Kind(Enum):
     COPIES = "copies"
     REED_SOLOMON = "reed-solomon"
     DEPOT = "depot"
-    """On another S3 server: no fragments. Only schemes are of this kind, never what a bucket asks for."""
+    """Stored in a remote tier, without fragments. A bucket cannot request this kind as its profile."""
 
 
 @frozen
 class Profile:
-    """`data` fragments are plain slices of the block and rebuild it alone; any `data` of all fragments rebuild it too.
+    """A redundancy scheme. The first `data` fragments are slices of the block, and any `data` can rebuild it.
 
-    Copies are the case data = 1: every fragment is the block.
+    Replication is the case data = 1, where every fragment is the whole block.
     """
 
     name: str
@@ -71,7 +71,7 @@ class Profile:
 
     @property
     def overhead(self) -> float:
-        """Bytes on devices for a byte of data."""
+        """The bytes stored on devices per byte of data."""
         return self.fragments / self.data
 
     @property
@@ -84,13 +84,13 @@ class Profile:
         return "none" if self.parity == 0 else f"replica-{self.fragments}"
 
     def fragment_length(self, block_length: int) -> int:
-        """Bytes of each fragment of a block of that length; the last data fragments are padded with zeros."""
+        """Returns the size of each fragment of such a block. The last data fragments are padded with zeros."""
         return -(-block_length // self.data) if self.data else 0
 
 
 @lru_cache(maxsize=512)
 def parse_profile(name: str) -> Profile:
-    """The profile a bucket asks for; `auto` is none. Raises InvalidArgument blocks.unknown_profile."""
+    """Parses a requested profile name other than `auto`. Raises InvalidArgument blocks.unknown_profile."""
     profile = _parse(name, copies_max=COPIES_MAX)
     if profile is None:
         raise InvalidArgument(
@@ -113,14 +113,14 @@ def parse_scheme(name: str) -> Profile:
 
 
 @lru_cache(maxsize=512)
-def _small(profile: Profile) -> Profile:
+def _to_replicas(profile: Profile) -> Profile:
     return Profile(name=f"replica-{profile.parity + 1}", kind=Kind.COPIES, data=1, parity=profile.parity)
 
 
 def scheme_for(profile: Profile, block_length: int, *, small_block_bytes: int = SMALL_BLOCK_BYTES) -> Profile:
-    """How a block of that length is really stored under `profile`."""
+    """Returns the scheme for a block of this length. Small blocks are replicated instead of erasure-coded."""
     if profile.kind is Kind.REED_SOLOMON and block_length < small_block_bytes:
-        return _small(profile)
+        return _to_replicas(profile)
     return profile
 
 

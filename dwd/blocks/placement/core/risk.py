@@ -1,8 +1,8 @@
-"""What speaks against a change of layout: reasons to refuse it, and what people should know before they agree.
+"""Finds the reasons to reject a layout change, and the warnings to show before it is confirmed.
 
-A profile promises to survive the loss of as many devices as it has parity. Over nodes it may survive fewer, where there
-are not enough of them; a change may not take away from what is survived now while that is no more than the promise.
-Zones and racks are a bonus: losing some of it is told, and refused nowhere.
+A profile guarantees to survive as many device failures as it has parity fragments. With too few nodes, it survives
+fewer node failures. A change is rejected if it lowers device or node tolerance below both the guarantee and the current
+value. Lower zone or rack tolerance causes only a warning.
 """
 
 from __future__ import annotations
@@ -16,49 +16,49 @@ _HARD = frozenset({"nodes", "devices"})
 
 
 def refusals(movement: Movement) -> tuple[str, ...]:
-    """Why the change is made by force only."""
-    return tuple(text for survival in movement.survivals for text in _lowered(survival, hard=True))
+    """Returns the reasons why the change requires force."""
+    return tuple(text for survival in movement.survivals for text in _describe_drops(survival, hard=True))
 
 
 def warnings(movement: Movement) -> tuple[str, ...]:
-    """What is survived less over zones and racks, or only while data moves and devices stop taking it."""
-    told = [text for survival in movement.survivals for text in _lowered(survival, hard=False)]
+    """Returns warnings about lower zone or rack tolerance, and about lower tolerance if the move stalls."""
+    messages = [text for survival in movement.survivals for text in _describe_drops(survival, hard=False)]
     for survival in movement.survivals:
         if survival.during is not None and survival.at_worst is not None:
-            told += stuck(survival.profile.name, survival.during, survival.at_worst)
+            messages += stuck(survival.profile.name, survival.during, survival.at_worst)
         elif survival.before is None and survival.after.devices < survival.profile.parity:
-            told.append(
+            messages.append(
                 f"{survival.profile.name}: too few devices to survive {survival.profile.parity} losses; it "
                 f"survives {survival.after.devices}"
             )
-    return tuple(told)
+    return tuple(messages)
 
 
-def _lowered(survival: Survival, *, hard: bool) -> Iterator[str]:
+def _describe_drops(survival: Survival, *, hard: bool) -> Iterator[str]:
     if survival.before is None:
         return
     promise = survival.profile.parity
-    for level, before, after in _levels(survival.before, survival.after):
+    for level, before, after in _pair_levels(survival.before, survival.after):
         if (level in _HARD) is hard and after < min(before, promise):
             name = survival.profile.name
             yield f"{name}: tolerated losses of {level} drop from {before} to {after} (promised: {promise})"
 
 
 def stuck(name: str, during: Losses, at_worst: Losses) -> Iterator[str]:
-    """What moves that devices stop half-way would cost."""
-    found: dict[tuple[int, int], list[str]] = {}
-    for level, least, lowest in _levels(during, at_worst):
-        if lowest < least and level in _HARD:
-            found.setdefault((least, lowest), []).append(level)
-    for (least, lowest), levels in found.items():
+    """Yields warnings about the tolerance lost if devices stop accepting data during the move."""
+    levels_by_drop: dict[tuple[int, int], list[str]] = {}
+    for level, normal, worst in _pair_levels(during, at_worst):
+        if worst < normal and level in _HARD:
+            levels_by_drop.setdefault((normal, worst), []).append(level)
+    for (normal, worst), levels in levels_by_drop.items():
         yield (
             f"{name}: if a device stops accepting data during the move, tolerated losses of "
-            f"{' and '.join(levels)} may drop from {least} to {lowest} until the move resumes"
+            f"{' and '.join(levels)} may drop from {normal} to {worst} until the move resumes"
         )
 
 
-def _levels(first: Losses, second: Losses) -> Iterator[tuple[str, int, int]]:
-    """Racks are left out where they say no more than zones do."""
-    for field, one, other in zip(fields(Losses), astuple(first), astuple(second), strict=True):
-        if field.name != "racks" or (one, other) != (first.zones, second.zones):
-            yield field.name, one, other
+def _pair_levels(first: Losses, second: Losses) -> Iterator[tuple[str, int, int]]:
+    """Yields each level with both values. Omits racks if their values equal those of zones."""
+    for field, before, after in zip(fields(Losses), astuple(first), astuple(second), strict=True):
+        if field.name != "racks" or (before, after) != (first.zones, second.zones):
+            yield field.name, before, after

@@ -1,4 +1,4 @@
-"""Where a fragment goes when its own device cannot take it.
+"""Chooses a substitute device for a fragment whose assigned device cannot store it.
 
 Two rules hold for every block that is written, moved or repaired:
 
@@ -22,26 +22,26 @@ from dwd.base.ids import DeviceId, NodeId
 def one_more_loss(
     places: Sequence[DeviceId | None], intended: Sequence[DeviceId], nodes: Mapping[DeviceId, NodeId], parity: int
 ) -> bool:
-    """Whether the block as placed (None: nowhere) survives one more node; one more device where the layout itself
-    survives no node.
+    """Returns whether the block survives one more node failure. None in `places` marks a missing fragment.
 
-    With fewer devices than that takes nothing is stored: what cannot survive must not be acknowledged.
+    If the layout itself tolerates no node failure, it checks one device failure instead. A write that fails this check
+    must not be acknowledged.
     """
-    there = [device for device in places if device is not None]
-    missing = len(places) - len(there)
+    present = [device for device in places if device is not None]
+    missing = len(places) - len(present)
     if parity == 0:
         return not missing
     if one_node(intended, nodes) <= parity:
-        return one_node(there, nodes) + missing <= parity
-    return _fullest(there) + missing <= parity
+        return one_node(present, nodes) + missing <= parity
+    return _count_in_fullest(present) + missing <= parity
 
 
 def apart(intended: Iterable[DeviceId]) -> list[DeviceId | None]:
-    """The layout's places without second fragments on a device (a layout of few devices names some twice)."""
-    found: list[DeviceId | None] = []
+    """Replaces repeated devices with None. A layout repeats devices if it has fewer than there are fragments."""
+    distinct: list[DeviceId | None] = []
     for device in intended:
-        found.append(None if device in found else device)
-    return found
+        distinct.append(None if device in distinct else device)
+    return distinct
 
 
 def substitute(
@@ -54,29 +54,29 @@ def substitute(
     avoid: frozenset[DeviceId] = frozenset(),
     domains: Mapping[DeviceId, Hashable] | None = None,
 ) -> DeviceId | None:
-    """The best other device for fragment `index` of a block at `places`, in the layout's order of preference; None
-    where every device that could take it holds another fragment of the block. `domains` are those of the bucket's
-    survival goal: the emptiest of them comes first.
+    """Returns the best substitute for fragment `index`, or None if every usable device has another fragment.
+
+    It prefers the emptiest of the survival goal's `domains`, then the emptiest node, then the layout's `order`.
     """
     others = {device for i, device in enumerate(places) if i != index and device is not None}
     per_node = Counter(nodes.get(device, NodeId(0)) for device in others)
     domains = domains or {}
     per_domain = Counter(domains[device] for device in others if device in domains)
     best: tuple[int, int, int] | None = None
-    found: DeviceId | None = None
+    chosen: DeviceId | None = None
     for rank, device in enumerate(order):
         if device in avoid or device in others or device not in nodes or not usable(device):
             continue
         score = (per_domain[domains.get(device)], per_node[nodes[device]], rank)
         if best is None or score < best:
-            best, found = score, device
-    return found
+            best, chosen = score, device
+    return chosen
 
 
 def one_node(places: Iterable[DeviceId], nodes: Mapping[DeviceId, NodeId]) -> int:
-    """The most fragments of a block at `places` that go with one node."""
-    return _fullest(nodes.get(device, NodeId(0)) for device in places)
+    """Returns the largest number of the block's fragments on any single node."""
+    return _count_in_fullest(nodes.get(device, NodeId(0)) for device in places)
 
 
-def _fullest(domains: Iterable[int]) -> int:
+def _count_in_fullest(domains: Iterable[int]) -> int:
     return max(Counter(domains).values(), default=0)
