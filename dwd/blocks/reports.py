@@ -1,6 +1,6 @@
-"""What reads and writes noticed and repair should know: bounded, in memory, one entry a block.
+"""Buffers reports of damaged fragments for repair, in bounded memory with one entry per block.
 
-Losing an entry is no loss of data: metadata is the authority, and walking it finds the same. This only makes it quick.
+Losing a report loses no data, because a scan of the metadata finds the same damage. Reports only speed up repair.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ _BAD = metrics.counter(
 
 @frozen
 class Report:
-    """Fragments `indexes` of a block were missing or wrong where its row says they are."""
+    """Reports that the fragments `indexes` are missing or corrupt at the locations in the block's row."""
 
     block: StoredBlock
     owner: Owner
@@ -48,11 +48,11 @@ class Reports:
 
     def add(self, block: StoredBlock, owner: Owner, index: int, cause: str) -> None:
         _BAD.add(1, cause=cause)
-        known = self._reports.get(block.block)
-        if known is None and len(self._reports) >= REPORTS_MAX:
+        existing = self._reports.get(block.block)
+        if existing is None and len(self._reports) >= REPORTS_MAX:
             _DROPPED.add(1)
             return
-        indexes = (known.indexes if known else frozenset()) | {index}
+        indexes = (existing.indexes if existing else frozenset()) | {index}
         self._reports[block.block] = Report(block=block, owner=owner, indexes=indexes, cause=cause)
         changes.notify()
         if self.on_report is not None:
@@ -62,7 +62,7 @@ class Reports:
         return [self._reports.pop(block) for block in list(self._reports)[:limit]]
 
     def put_back(self, reports: Iterable[Report]) -> None:
-        """Those that could not be handed on; what was noticed meanwhile is newer."""
+        """Requeues reports that could not be delivered, unless the block has a newer report."""
         for report in reports:
             if report.block.block not in self._reports and len(self._reports) < REPORTS_MAX:
                 self._reports[report.block.block] = report

@@ -1,4 +1,4 @@
-"""The block store of a node: `BlockStore` over erasure coding, devices everywhere, and repair's eyes."""
+"""Encodes blocks, reads and writes their fragments, and reports damage to repair."""
 
 from __future__ import annotations
 
@@ -51,9 +51,9 @@ from dwd.runtime.observability import tracing
 from dwd.runtime.tasks import Tasks
 
 REFUSERS_SHOWN = 5
-"""Devices named in the refusal of a write."""
+"""The maximum number of devices listed in a write error."""
 BACKGROUND_BYTES_MAX = 64 * MIB
-"""Blocks and their fragments in memory of this node while it repairs, moves, re-encodes and samples them."""
+"""This node's memory limit for blocks that it is repairing, moving, re-encoding or sampling."""
 _STAMP_BYTES = 8
 _log = structlog.get_logger("dwd.blocks")
 
@@ -62,12 +62,12 @@ _log = structlog.get_logger("dwd.blocks")
 class StoreOptions:
     small_block_bytes: int = SMALL_BLOCK_BYTES
     tier: Callable[[], Tier] = lambda: TIER_DEFAULT
-    """The cluster's, for buckets that name none."""
+    """Returns the cluster's tier, which applies to buckets without their own."""
     read_balance: Strategy = Strategy.ADAPTIVE
 
 
 class ErasureBlockStore:
-    """Owned by one event loop. `close` ends what is under way."""
+    """Implements `BlockStore` on a single event loop. `close` cancels the operations in progress."""
 
     def __init__(
         self,
@@ -84,10 +84,10 @@ class ErasureBlockStore:
         self.leftovers = Leftovers()
         self.latencies = Latencies(clock)
         self.background = ByteBudget(clock, BACKGROUND_BYTES_MAX, name="blocks being repaired or re-encoded")
-        self._hide = self.latencies.show()
+        self._unregister_metrics = self.latencies.show()
         self._topology, self._clock, self._rng, self._fragments = topology, clock, rng, fragments
         self._options, self._tiers = options or StoreOptions(), depots
-        self._tasks = Tasks("blocks.store", _swallow)
+        self._tasks = Tasks("blocks.store", _log_task_failure)
         self._domains: tuple[Layout, Domains] | None = None
         self.reader = BlockReader(
             topology=topology,
@@ -108,7 +108,7 @@ class ErasureBlockStore:
         )
 
     async def write(self, data: Buffer, *, policy: Policy, owner: Owner, deadline: float) -> StoredBlock:
-        """As BlockStore.write. Also raises InvalidArgument: unknown profile, block empty or too long."""
+        """Implements `BlockStore.write`. Also raises InvalidArgument for an unknown profile or invalid size."""
         began = self._clock.monotonic()
         layout = self._topology.layout()
         wanted = self.scheme(self.choice(policy).profile, len(data))
@@ -134,7 +134,7 @@ class ErasureBlockStore:
                 crc32c=crc32c(data),
                 layout_epoch=self._topology.layout().epoch,
             )
-            await self._tier_of(stored).write(data, stored, owner=owner, deadline=deadline)
+            await self._require_tier_store(stored).write(data, stored, owner=owner, deadline=deadline)
             return stored
         goal = self._topology.goal(owner.bucket)
         return await self._write(data, scheme, self._topology.layout(), owner, deadline, goal, exactly=True)
@@ -155,15 +155,15 @@ class ErasureBlockStore:
             raise InvalidArgument("blocks.block_size", f"invalid block size: {len(data)} bytes")
         refusers: dict[DeviceId, WriteFault] = {}
         goals = (goal, Goal.NONE) if fall_back and goal is not Goal.NONE else (goal,)
-        ways = (
-            (scheme, replace(terms, goal=kept) if kept is not terms.goal else terms)
-            for kept in goals
-            for scheme, terms in self._ways(wanted, refusers, fall_back=fall_back, exactly=exactly)
+        attempts = (
+            (scheme, replace(rules, goal=target_goal) if target_goal is not rules.goal else rules)
+            for target_goal in goals
+            for scheme, rules in self._plan_attempts(wanted, refusers, fall_back=fall_back, exactly=exactly)
         )
-        for scheme, terms in ways:
+        for scheme, rules in attempts:
             encoded = encode_block(self.new_block_id(), scheme, data, layout, owner)
             try:
-                stored = await self._writer.write(encoded, layout, deadline, terms)
+                stored = await self._writer.write(encoded, layout, deadline, rules)
             except NoPlacement as error:
                 refusers.update(error.refusers)
                 continue
@@ -173,91 +173,94 @@ class ErasureBlockStore:
             return replace(stored, wanted=wanted.scheme)
         raise self._refusal(wanted, goal, refusers)
 
-    def _ways(
+    def _plan_attempts(
         self, wanted: Profile, refusers: Mapping[DeviceId, WriteFault], *, fall_back: bool, exactly: bool
     ) -> Iterator[tuple[Profile, WriteRules]]:
-        """How the block may be written, in the order that is tried: what survives as much as was promised, what does
-        once the devices out of reach are back, and what is weaker where that is allowed. Devices that failed lately
-        are asked where it cannot be done without. `refusers` fills meanwhile.
+        """Yields the schemes and rules to try, in order. The caller adds to `refusers` between attempts.
+
+        Fully durable schemes come first, then under-replicated writes that omit unreachable devices, then weaker
+        schemes if allowed. Recently failed devices are used only when necessary.
         """
 
-        def asking(takes: Callable[[DeviceId], bool]) -> Callable[[DeviceId], bool]:
+        def skip_refusers(takes: Callable[[DeviceId], bool]) -> Callable[[DeviceId], bool]:
             return lambda device: device not in refusers and takes(device)
 
-        careful, bold = asking(self._writer.usable), asking(self._writer.takes)
+        healthy, writable = skip_refusers(self._writer.usable), skip_refusers(self._writer.takes)
         layout = self.domains()
         fits = not shortfall(wanted, layout) if fall_back else layout.devices >= wanted.fragments
-        as_good = [*([wanted] if fits else []), *(() if exactly else stand_ins(wanted))]
-        for willing in (careful, bold):
-            for scheme in as_good:
-                if self._enough(scheme, willing) and (
-                    scheme is wanted or not shortfall(scheme, self._domains_of(willing))
+        durable = [*([wanted] if fits else []), *(() if exactly else stand_ins(wanted))]
+        for willing in (healthy, writable):
+            for scheme in durable:
+                if self._has_enough_devices(scheme, willing) and (
+                    scheme is wanted or not shortfall(scheme, self._find_domains(willing))
                 ):
                     yield scheme, WriteRules(willing=willing)
         if exactly:
             return
-        if as_good and as_good[-1].kind is Kind.COPIES:
-            yield as_good[-1], WriteRules(willing=careful, short=True)
-            yield as_good[-1], WriteRules(willing=bold, short=True)
+        if durable and durable[-1].kind is Kind.COPIES:
+            yield durable[-1], WriteRules(willing=healthy, short=True)
+            yield durable[-1], WriteRules(willing=writable, short=True)
         for scheme in weaker(wanted) if fall_back else ():
-            if not shortfall(scheme, self._domains_of(careful)):
-                yield scheme, WriteRules(willing=careful)
+            if not shortfall(scheme, self._find_domains(healthy)):
+                yield scheme, WriteRules(willing=healthy)
 
     def _refusal(self, wanted: Profile, goal: Goal, refusers: Mapping[DeviceId, WriteFault]) -> DwError:
-        """Why the block cannot be stored as promised now: which devices do not take it, and for what reason."""
-        known, why = self._topology.devices(), {}
+        """Builds the error for a failed write, listing the devices that cannot accept it and why."""
+        views, faults = self._topology.devices(), {}
         for device in self._topology.layout().devices:
             refused = refusers.get(device.device)
             reason = refused.value if refused is not None else self._writer.why_not(device.device)
-            if reason and device.device in known:
-                why[device.device] = reason
-        named = [f"device {hex_id(d)} on node {hex_id(known[d].node)} {why[d]}" for d in list(why)[:REFUSERS_SHOWN]]
-        more = f" and {len(why) - REFUSERS_SHOWN} more" if len(why) > REFUSERS_SHOWN else ""
+            if reason and device.device in views:
+                faults[device.device] = reason
+        details = [
+            f"device {hex_id(d)} on node {hex_id(views[d].node)} {faults[d]}" for d in list(faults)[:REFUSERS_SHOWN]
+        ]
+        more = f" and {len(faults) - REFUSERS_SHOWN} more" if len(faults) > REFUSERS_SHOWN else ""
         lacking = shortfall(wanted, self.domains())
-        reasons = "; ".join([*([lacking] if lacking else []), *named]) + more
-        besides = "" if goal is Goal.NONE else f" and the loss of a {goal}"
+        reasons = "; ".join([*([lacking] if lacking else []), *details]) + more
+        goal_text = "" if goal is Goal.NONE else f" and the loss of a {goal}"
         losses = counted(wanted.losses_survived, "loss", "losses")
         message = (
-            f"a {wanted.scheme} block written now would not survive {losses}{besides}: "
+            f"a {wanted.scheme} block written now would not survive {losses}{goal_text}: "
             f"{reasons or 'too few devices accept data'}"
         )
-        if WriteFault.FULL.value in why.values():
+        if WriteFault.FULL.value in faults.values():
             return NoSpace("blocks.no_space", message, hint="delete data or add capacity; see `dwctl device list`")
         return Busy(
             NO_PLACEMENT, message, hint="bring the devices back online, or use a profile that needs fewer devices"
         )
 
     def choice(self, policy: Policy) -> Choice:
-        """What the policy means now: on the devices of the layout."""
+        """Resolves the policy to a profile for the current layout."""
         return choose(policy, self.domains(), self._options.tier())
 
     def validate(self, policy: Policy) -> None:
-        """As BlockStore.validate."""
+        """Implements `BlockStore.validate`."""
         validate(policy, self.domains(), self._options.tier())
 
     def scheme(self, profile: Profile, length: int) -> Profile:
-        """How a block of that length is stored under the profile."""
+        """Returns the scheme that the profile uses for a block of this length."""
         return scheme_for(profile, length, small_block_bytes=self._options.small_block_bytes)
 
     def wanted(self, policy: Policy, blocks: Sequence[StoredBlock]) -> tuple[StoredBlock, ...]:
-        """As BlockStore.wanted."""
-        found = []
+        """Implements `BlockStore.wanted`."""
+        rows = []
         for stored in blocks:
             scheme = self.scheme(self.choice(policy).profile, stored.length).scheme
-            found.append(replace(stored, wanted="" if stored.profile == scheme else scheme))
-        return tuple(found)
+            rows.append(replace(stored, wanted="" if stored.profile == scheme else scheme))
+        return tuple(rows)
 
     def effective(self, policy: Policy, length: int) -> tuple[Profile, str]:
-        """What a block of that length should be stored as now, and what the row then says it should be."""
+        """Returns the scheme to use now, and the row's `wanted`, which is empty unless that is a fallback."""
         wanted = self.scheme(self.choice(policy).profile, length)
-        other = in_place_of(wanted, self.domains(), allow_fallback=policy.allow_fallback)
-        return (wanted, "") if other is None else (other, wanted.scheme)
+        fallback = in_place_of(wanted, self.domains(), allow_fallback=policy.allow_fallback)
+        return (wanted, "") if fallback is None else (fallback, wanted.scheme)
 
     def holds(self, scheme: Profile, goal: Goal = Goal.NONE) -> bool:
-        """Whether a block of this scheme could be written now as it should be: each fragment on a device of its own."""
+        """Returns whether the scheme can be written now, with one device per fragment and the goal met."""
         return all(
             not shortfall(scheme, domains) and keeps(goal, domains, data=scheme.data, parity=scheme.parity)
-            for domains in (self.domains(), self._domains_of(self._writer.usable))
+            for domains in (self.domains(), self._find_domains(self._writer.usable))
         )
 
     def better(self, row: StoredBlock, bucket: str) -> Profile | None:
@@ -273,32 +276,32 @@ class ErasureBlockStore:
         return next((scheme for scheme in stand_ins(wanted) if self.holds(scheme, goal)), None)
 
     def domains(self) -> Domains:
-        """Of the layout's devices. Raises Unavailable blocks.no_layout."""
+        """Returns the failure domains of the current layout. Raises Unavailable blocks.no_layout."""
         layout = self._topology.layout()
         if self._domains is None or self._domains[0] is not layout:
             self._domains = (layout, layout_domains(layout))
         return self._domains[1]
 
-    def _enough(self, scheme: Profile, willing: Callable[[DeviceId], bool]) -> bool:
-        """Whether there is a device for each fragment; looks at no more devices than that takes."""
+    def _has_enough_devices(self, scheme: Profile, willing: Callable[[DeviceId], bool]) -> bool:
+        """Returns whether there is a device for each fragment. It stops counting once it has enough."""
         takers = filter(willing, self._topology.devices())
         return sum(1 for _ in islice(takers, scheme.fragments)) == scheme.fragments
 
-    def _domains_of(self, willing: Callable[[DeviceId], bool]) -> Domains:
-        """Returns the failure domains of the devices that take data, those of no layout yet among them."""
+    def _find_domains(self, willing: Callable[[DeviceId], bool]) -> Domains:
+        """Returns the failure domains of the devices that accept data, including those not yet in a layout."""
         views = self._topology.devices().values()
         return device_domains([view for view in views if view.weight > 0 and willing(view.device)])
 
     async def read(
         self, block: StoredBlock, *, owner: Owner, offset: int, length: int, deadline: float
     ) -> list[memoryview]:
-        """As BlockStore.read."""
+        """Implements `BlockStore.read`."""
         began = self._clock.monotonic()
         try:
             with tracing.span("blocks.read", scheme=block.profile, bytes=length):
                 if is_remote_tier(block.profile):
-                    depot = self._tier_of(block)
-                    views = [await depot.read(block, owner=owner, offset=offset, length=length, deadline=deadline)]
+                    tier = self._require_tier_store(block)
+                    views = [await tier.read(block, owner=owner, offset=offset, length=length, deadline=deadline)]
                 else:
                     views = await self.reader.read(block, owner=owner, offset=offset, length=length, deadline=deadline)
         except DwError as error:
@@ -308,7 +311,7 @@ class ErasureBlockStore:
         telemetry.READ.add(length)
         return views
 
-    def _tier_of(self, block: StoredBlock) -> TierStore:
+    def _require_tier_store(self, block: StoredBlock) -> TierStore:
         if self._tiers is None:
             raise Unavailable(
                 AWAY, f"block {block.block.hex()} is stored in {block.profile}, which is not accessible from here"
@@ -316,11 +319,11 @@ class ErasureBlockStore:
         return self._tiers
 
     def discard(self, blocks: Sequence[StoredBlock]) -> None:
-        """As BlockStore.discard."""
-        away = [stored for stored in blocks if is_remote_tier(stored.profile)]
-        if away and self._tiers is not None:
+        """Implements `BlockStore.discard`."""
+        remote = [stored for stored in blocks if is_remote_tier(stored.profile)]
+        if remote and self._tiers is not None:
             with suppress(Busy, Unavailable):  # the sweep of remote tiers finds them
-                _ = self._tasks.spawn(self._tiers.delete(away), name="discard")
+                _ = self._tasks.spawn(self._tiers.delete(remote), name="discard")
         for stored in blocks:
             try:
                 where = locations(self._topology, stored)
@@ -334,7 +337,7 @@ class ErasureBlockStore:
         return BlockId(stamp.to_bytes(_STAMP_BYTES) + self._rng.token_bytes(BLOCK_ID_BYTES - _STAMP_BYTES))
 
     def repair_reader(self, purpose: Purpose) -> BlockReader:
-        """For repair, which goes when clients let it."""
+        """Returns a reader for repair. It never hedges, because devices throttle repair in favor of clients."""
         return BlockReader(
             topology=self._topology,
             fragments=self._fragments,
@@ -348,7 +351,7 @@ class ErasureBlockStore:
 
     async def close(self) -> None:
         await self._tasks.close()
-        self._hide()
+        self._unregister_metrics()
 
 
 def memory_of(scheme: Profile, length: int) -> int:
@@ -361,7 +364,7 @@ def memory_of(scheme: Profile, length: int) -> int:
 
 
 def encode_block(block: BlockId, profile: Profile, data: Buffer, layout: Layout, owner: Owner) -> Encoded:
-    """Cut, code and checksum a block. The contents are views of `data` where the scheme allows."""
+    """Splits, erasure-codes and checksums a block. Where possible, the fragments are views of `data`."""
     contents = encode(profile, data)
     are_copies = profile.kind is Kind.COPIES
     pages = [page_checksums(data)] * len(contents) if are_copies else list(map(page_checksums, contents))
@@ -383,6 +386,6 @@ def encode_block(block: BlockId, profile: Profile, data: Buffer, layout: Layout,
     return Encoded(block=block, profile=profile, length=len(data), crc32c=crc, heads=heads, contents=contents)
 
 
-def _swallow(task: str, error: BaseException) -> None:
-    """Reads and writes look at their own tasks; what fails after they stopped looking is worth a line, no more."""
+def _log_task_failure(task: str, error: BaseException) -> None:
+    """Logs at debug level only, because reads and writes handle the failures that still matter to them."""
     _log.debug("fragment request failed", task=task, error=str(error))

@@ -1,4 +1,4 @@
-"""What is measured of the blocks that this node writes and reads."""
+"""Metrics for the blocks that this node reads and writes."""
 
 from dwd.runtime.observability.metrics import Audience, counter, histogram
 

@@ -32,7 +32,7 @@ HOLDS_SECONDS: Mapping[WriteFault, float] = {WriteFault.FULL: 2.0, WriteFault.SI
 
 
 @frozen
-class _Noted:
+class _FaultRecord:
     fault: WriteFault
     until: float
     changed_ms: int
@@ -44,22 +44,22 @@ class WriteFaults:
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
-        self._noted: dict[DeviceId, _Noted] = {}
+        self._noted: dict[DeviceId, _FaultRecord] = {}
 
     @accept_former_keywords(setback="fault")
     def note(self, device: DeviceId, fault: WriteFault, *, changed_ms: int) -> None:
         until = self._clock.monotonic() + HOLDS_SECONDS[fault]
-        self._noted[device] = _Noted(fault=fault, until=until, changed_ms=changed_ms)
+        self._noted[device] = _FaultRecord(fault=fault, until=until, changed_ms=changed_ms)
 
     def of(self, device: DeviceId, *, changed_ms: int) -> WriteFault | None:
         """Returns the device's recent fault, or None if none still applies."""
-        noted = self._noted.get(device)
-        if noted is None:
+        record = self._noted.get(device)
+        if record is None:
             return None
-        if noted.changed_ms != changed_ms or self._clock.monotonic() >= noted.until:
+        if record.changed_ms != changed_ms or self._clock.monotonic() >= record.until:
             del self._noted[device]
             return None
-        return noted.fault
+        return record.fault
 
     def forget(self, device: DeviceId) -> None:
         """Clears the fault after a successful write."""
@@ -67,7 +67,7 @@ class WriteFaults:
 
 
 class Leftovers:
-    """Fragments that no row will name: deleted when somebody gets to it, found by the orphan sweep otherwise."""
+    """Queues unreferenced fragments for background deletion. The orphan sweep finds any that are dropped."""
 
     def __init__(self) -> None:
         self._queue: deque[tuple[DeviceId, FragmentKey]] = deque(maxlen=LEFTOVERS_MAX)

@@ -46,7 +46,7 @@ from dwd.runtime.observability.metrics import Audience
 from dwd.runtime.tasks import Tasks
 
 ATTEMPTS_MAX = 4
-"""Devices tried for one fragment."""
+"""The maximum number of devices tried per fragment."""
 LOOK_SECONDS = 1.0
 """How often a write checks that its pending devices are still up."""
 SILENT_FACTOR = 4.0
@@ -117,7 +117,7 @@ class BlockWriter:
         self.faults = WriteFaults(clock)
 
     async def write(self, encoded: Encoded, layout: Layout, deadline: float, terms: WriteRules) -> StoredBlock:
-        """Raises NoPlacement, Busy (a device has too much to do), DeadlineExceeded."""
+        """Writes the block and returns its row. Raises NoPlacement, Busy (overloaded device) or DeadlineExceeded."""
         return await _BlockWrite(self, encoded, layout, terms, InFlight(self.tasks, self.clock)).run(deadline)
 
     def usable(self, device: DeviceId) -> bool:
@@ -171,13 +171,13 @@ class _BlockWrite:
     _active: InFlight[_Sent, None]
     _intended: tuple[DeviceId, ...] = ()
     _places: list[DeviceId | None] = field(default_factory=list)
-    """None: the fragment is left out."""
-    _landed: set[int] = field(default_factory=set)
+    """The device of each fragment, or None if the fragment is omitted."""
+    _stored: set[int] = field(default_factory=set)
     _tried: dict[int, list[DeviceId]] = field(default_factory=dict)
     _refusers: dict[DeviceId, WriteFault] = field(default_factory=dict)
     _slow: set[DeviceId] = field(default_factory=set)
     _slowest: float = 0.0
-    """Seconds the slowest fragment took that landed."""
+    """The longest time that a successful fragment write took, in seconds."""
 
     async def run(self, deadline: float) -> StoredBlock:
         self._intended = self.layout.places(self.encoded.block, self.encoded.profile.fragments)
@@ -192,27 +192,27 @@ class _BlockWrite:
             self._abandon(keep_intended=False)
             raise
         self._abandon(keep_intended=True)
-        return self._row()
+        return self._build_row()
 
     def _is_done(self) -> bool:
-        return all(device is None or index in self._landed for index, device in enumerate(self._places))
+        return all(device is None or index in self._stored for index, device in enumerate(self._places))
 
     def _choose(self) -> None:
         """Assigns each fragment to its own device if possible, or else to one that has no other fragment."""
         willing = self.terms.willing
         self._places = [device if device is not None and willing(device) else None for device in apart(self._intended)]
-        if None not in self._places and self._keeps_goal(self._places):
+        if None not in self._places and self._meets_goal(self._places):
             return
         for index, device in enumerate(self._places):
             if device is None:
-                self._places[index] = self._find(index)
+                self._places[index] = self._find_substitute(index)
         self._require_tolerance()
 
     async def _step(self, deadline: float) -> None:
         now = self.writer.clock.monotonic()
         if now >= deadline:
             raise DeadlineExceeded("blocks.deadline", "the block could not be stored in time")
-        hedging = 2 * len(self._landed) >= len(self._places)
+        hedging = 2 * len(self._stored) >= len(self._places)
         slow_at = min((s.slow_at for s in self._active.requests.values()), default=deadline)
         on_time = now < slow_at and not self._slow
         until = min(deadline, slow_at if hedging or on_time else deadline, now + LOOK_SECONDS)
@@ -221,16 +221,16 @@ class _BlockWrite:
             self._take(*ended, deadline)
             hedging = False  # more answers may be right behind this one
         if self._active.requests:
-            self._give_up_those_down(deadline)
+            self._replace_down_devices(deadline)
         if hedging:
             self._hedge(deadline)
 
-    def _give_up_those_down(self, deadline: float) -> None:
-        """Devices that went down meanwhile are not waited for, however many they are."""
+    def _replace_down_devices(self, deadline: float) -> None:
+        """Abandons the writes to all devices that have gone down, and replaces those devices."""
         views = self.writer.topology.devices()
         for answer, sent in list(self._active.requests.items()):
             view = views.get(sent.device)
-            if sent.index not in self._landed and (view is None or view.health is not DeviceHealth.UP):
+            if sent.index not in self._stored and (view is None or view.health is not DeviceHealth.UP):
                 self._active.drop(answer)
                 self.writer.latencies.gave_up(sent.device)
                 self._refusers[sent.device] = WriteFault.SILENT
@@ -246,7 +246,7 @@ class _BlockWrite:
         if error is None:
             latencies.answered(sent.device, sent.began, write=True, at=at)
             self._slowest = max(self._slowest, at - sent.began)
-            self._land(sent)
+            self._mark_stored(sent)
             return
         if not isinstance(error, DwError) or isinstance(error, (NoSpace, Busy, Conflict)):
             latencies.gave_up(sent.device)
@@ -254,11 +254,11 @@ class _BlockWrite:
             latencies.failed(sent.device)
         if not isinstance(error, DwError):
             raise error
-        self._refuse(sent.device, WriteFault.FULL if isinstance(error, NoSpace) else WriteFault.FAILED, error)
-        if sent.index not in self._landed and not any(s.index == sent.index for s in self._active.requests.values()):
+        self._exclude(sent.device, WriteFault.FULL if isinstance(error, NoSpace) else WriteFault.FAILED, error)
+        if sent.index not in self._stored and not any(s.index == sent.index for s in self._active.requests.values()):
             self._replace(sent.index, deadline, error)
 
-    def _refuse(self, device: DeviceId, fault: WriteFault, error: DwError | None = None) -> None:
+    def _exclude(self, device: DeviceId, fault: WriteFault, error: DwError | None = None) -> None:
         """Excludes the device for this block. Later writes avoid it only if the device caused the error."""
         self._refusers[device] = fault
         if not isinstance(error, (Busy, Conflict)):
@@ -266,21 +266,21 @@ class _BlockWrite:
 
     def _replace(self, index: int, deadline: float, error: DwError | None = None) -> None:
         """Sends the fragment to another device. Raises NoPlacement, or the original error if that is just Busy."""
-        found = self._find(index) if len(self._tried.get(index, ())) < ATTEMPTS_MAX else None
-        if found is None and isinstance(error, Busy):
+        replacement = self._find_substitute(index) if len(self._tried.get(index, ())) < ATTEMPTS_MAX else None
+        if replacement is None and isinstance(error, Busy):
             raise error
-        self._places[index] = found
+        self._places[index] = replacement
         self._require_tolerance()
-        if found is not None:
-            self._send(index, found, deadline)
+        if replacement is not None:
+            self._send(index, replacement, deadline)
 
-    def _land(self, sent: _Sent) -> None:
-        if sent.index in self._landed:
+    def _mark_stored(self, sent: _Sent) -> None:
+        if sent.index in self._stored:
             return
-        self._landed.add(sent.index)
+        self._stored.add(sent.index)
         self._places[sent.index] = sent.device
-        for answer, other in list(self._active.requests.items()):
-            if other.index == sent.index:
+        for answer, request in list(self._active.requests.items()):
+            if request.index == sent.index:
                 answer.cancel()
 
     def _hedge(self, deadline: float) -> None:
@@ -289,12 +289,12 @@ class _BlockWrite:
         slow = [sent for sent in self._active.requests.values() if sent.slow_at <= now]
         self._slow.update(sent.device for sent in slow)
         for sent in slow:
-            other = self._find(sent.index, avoid=self._slow)
-            if other is not None and len(self._tried[sent.index]) < ATTEMPTS_MAX:
-                places = [other if i == sent.index else d for i, d in enumerate(self._places)]
-                if self._tolerant(places, self._second(sent.index)):
+            spare = self._find_substitute(sent.index, avoid=self._slow)
+            if spare is not None and len(self._tried[sent.index]) < ATTEMPTS_MAX:
+                places = [spare if i == sent.index else d for i, d in enumerate(self._places)]
+                if self._is_tolerant(places, self._list_hedges(sent.index)):
                     sent.slow_at = deadline
-                    self._send(sent.index, other, deadline)
+                    self._send(sent.index, spare, deadline)
                     continue
             silent_at = sent.began + max(latency.WRITE_SLOW_SECONDS_MAX, SILENT_FACTOR * self._slowest)
             if now < silent_at:
@@ -302,7 +302,7 @@ class _BlockWrite:
             elif sum(s.index == sent.index for s in self._active.requests.values()) > 1:
                 sent.slow_at = deadline
             else:
-                self._refuse(sent.device, WriteFault.SILENT)
+                self._exclude(sent.device, WriteFault.SILENT)
                 self._replace(sent.index, deadline)
 
     def _send(self, index: int, device: DeviceId, deadline: float) -> None:
@@ -319,12 +319,12 @@ class _BlockWrite:
         sent = _Sent(index, device, began, began + writer.latencies.write_slow_seconds(device))
         self._active.begin(sent, lambda: writer.fragments.put(fragment, deadline=deadline))
 
-    def _find(self, index: int, *, avoid: Collection[DeviceId] = ()) -> DeviceId | None:
+    def _find_substitute(self, index: int, *, avoid: Collection[DeviceId] = ()) -> DeviceId | None:
         devices = self.writer.topology.devices()
         order = self.layout.device_list(self.layout.partition_of(self.encoded.block))
         return substitute(
             index,
-            [*self._places, *self._second(index)],
+            [*self._places, *self._list_hedges(index)],
             dict.fromkeys(chain(order, sorted(devices))),
             {device: view.node for device, view in devices.items()},
             self.terms.willing,
@@ -332,32 +332,32 @@ class _BlockWrite:
             domains=goal_domains(self.writer.topology, self.terms.goal),
         )
 
-    def _second(self, besides: int) -> list[DeviceId]:
+    def _list_hedges(self, besides: int) -> list[DeviceId]:
         """Returns the devices of hedged writes in flight. Either write may win, so both devices count as taken."""
-        under_way = [s for s in self._active.requests.values() if s.index != besides and s.index not in self._landed]
-        return [s.device for s in under_way if s.device != self._places[s.index]]
+        pending = [s for s in self._active.requests.values() if s.index != besides and s.index not in self._stored]
+        return [s.device for s in pending if s.device != self._places[s.index]]
 
     def _require_tolerance(self) -> None:
-        """Raises NoPlacement."""
+        """Raises NoPlacement unless the current placement satisfies the write's rules."""
         missing = self._places.count(None)
-        if missing and not (self.terms.short and missing <= self._out_of_reach()):
+        if missing and not (self.terms.short and missing <= self._count_unreachable()):
             raise self._no_placement()
-        if not self._tolerant(self._places, self._second(-1)):
+        if not self._is_tolerant(self._places, self._list_hedges(-1)):
             raise self._no_placement()
 
-    def _out_of_reach(self) -> int:
+    def _count_unreachable(self) -> int:
         writer, refusers = self.writer, self._refusers
         return sum(
             refusers.get(d.device, WriteFault.FULL) is not WriteFault.FULL or writer.out_of_reach(d.device)
             for d in self.layout.devices
         )
 
-    def _tolerant(self, places: Sequence[DeviceId | None], second: Sequence[DeviceId]) -> bool:
+    def _is_tolerant(self, places: Sequence[DeviceId | None], second: Sequence[DeviceId]) -> bool:
         nodes = {device: view.node for device, view in self.writer.topology.devices().items()}
         every = [*places, *second]
-        return one_more_loss(every, self._intended, nodes, self.encoded.profile.parity) and self._keeps_goal(every)
+        return one_more_loss(every, self._intended, nodes, self.encoded.profile.parity) and self._meets_goal(every)
 
-    def _keeps_goal(self, places: Sequence[DeviceId | None]) -> bool:
+    def _meets_goal(self, places: Sequence[DeviceId | None]) -> bool:
         if self.terms.goal is Goal.NONE:
             return True
         views = self.writer.topology.devices()
@@ -376,11 +376,11 @@ class _BlockWrite:
             self.writer.latencies.gave_up(sent.device)
         for index, devices in self._tried.items():
             for device in devices:
-                used = index in self._landed and keep_intended and device == self._places[index]
+                used = index in self._stored and keep_intended and device == self._places[index]
                 if not used and not (keep_intended and device == self._intended[index]):
                     self.writer.leftovers.add(device, FragmentKey(self.encoded.block, index))
 
-    def _row(self) -> StoredBlock:
+    def _build_row(self) -> StoredBlock:
         handoffs = tuple(
             Handoff(index=index, device=device)
             for index, device in enumerate(self._places)

@@ -1,1 +1,1 @@
-"""Fragments over the wire: batched streams for small ones, calls of their own for large ones."""
+"""Transfers fragments between nodes on batched streams, with separate streams for small and large ones."""

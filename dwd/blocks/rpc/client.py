@@ -1,11 +1,12 @@
-"""Fragments of other nodes, on long-lived streams: small requests of many callers share one, large ones another.
+"""Sends fragment requests to other nodes on long-lived streams that many callers share.
 
-What clients wait for and background work (repair, verifying, deleting) have streams and budgets of their own: neither
-stands in the other's queue, and a message never carries both. A large payload on the stream of the small ones would
-hold up everything behind it; a call of its own, large or small, costs each side about a millisecond more than a message
-on a stream. A broken stream fails what waits on it (`Unavailable`: every request here may
-be sent again) and the next request opens a new one. If the stream ended because the route to its node changed, its
-requests are sent again here: a change of all routes at once must not look like the loss of all devices.
+Client requests and background work (repair, verification, deletion) have separate streams and budgets, so neither
+delays the other. Large payloads also have their own stream, which avoids head-of-line blocking. A separate call per
+request would cost each side about a millisecond more.
+
+A broken stream fails its pending requests with `Unavailable`, and the next request opens a new one. All requests are
+safe to resend. If a route change ended the stream, this module resends them itself. Otherwise changing all routes would
+look like losing all devices.
 """
 
 from __future__ import annotations
@@ -43,18 +44,18 @@ from dwd.runtime.observability import tracing
 from dwd.runtime.tasks import Tasks
 
 INFLIGHT_BYTES_MAX = 64 * MIB
-"""Large payloads for clients under way to or from one node; more wait."""
+"""The limit on large client payloads in flight to or from one node. Further requests wait."""
 BACKGROUND_BYTES_MAX = 16 * MIB
 """The same for background work."""
 DEVICE_SHARE = 2
-"""One device may have half of either, so that one that hangs does not hold up the others of its node."""
+"""One device may use half of either budget, so that a hung device does not block the others on its node."""
 STREAM_LIMITS = ClientLimits(
     waiting_max=2_000,
     queued_bytes_max=INFLIGHT_BYTES_MAX + 4 * MIB,
     window_bytes=INFLIGHT_BYTES_MAX + 4 * MIB,
     answer_slack_bytes=64 * KIB,
 )
-"""Of one stream. What is large is bounded before it comes there; 4 MiB are for heads and errors."""
+"""The limits per stream. The budgets already bound large payloads, and the extra 4 MiB is for headers and errors."""
 EXCHANGE = f"/{wire.SERVICE}/Exchange"
 LANE = f"/{wire.SERVICE}/Lane"
 
@@ -64,7 +65,7 @@ T = TypeVar("T")
 
 @dataclass(frozen=True, slots=True, eq=False)
 class StreamSet:
-    """The streams to one node that serve one kind of purpose, by number, and how many bytes may be on them."""
+    """The stream numbers and the per-node byte limit for one class of traffic."""
 
     small: int
     large: int
@@ -78,7 +79,7 @@ _log = structlog.get_logger("dwd.blocks")
 
 
 class FragmentClient(ABC):
-    """`NodeFragments` over the streams that a subclass provides. Owned by one event loop."""
+    """Implements `NodeFragments` over streams that a subclass provides. Use it from a single event loop."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
@@ -89,7 +90,7 @@ class FragmentClient(ABC):
         bulk = len(fragment.content)
         traced = _Traced.begun("write", node, fragment.device)
         return self._send(
-            node, fragment.device, request, _nothing, deadline, fragment.purpose, bulk=bulk, traced=traced
+            node, fragment.device, request, _decode_empty, deadline, fragment.purpose, bulk=bulk, traced=traced
         )
 
     def get(
@@ -113,27 +114,27 @@ class FragmentClient(ABC):
 
     async def delete(self, node: NodeId, device: DeviceId, keys: Sequence[FragmentKey], *, deadline: float) -> None:
         request = wire.delete_request(device, keys, self._left_ms(deadline))
-        await self._send(node, device, request, _nothing, deadline, Purpose.REPAIR)
+        await self._send(node, device, request, _decode_empty, deadline, Purpose.REPAIR)
 
     async def delete_copies(
         self, node: NodeId, device: DeviceId, copies: Sequence[CopyKey], *, deadline: float
     ) -> None:
         request = wire.copies_request(device, copies, self._left_ms(deadline))
-        await self._send(node, device, request, _nothing, deadline, Purpose.REPAIR)
+        await self._send(node, device, request, _decode_empty, deadline, Purpose.REPAIR)
 
     async def delete_leftovers(
         self, node: NodeId, device: DeviceId, keys: Sequence[FragmentKey], *, deadline: float
     ) -> None:
         request = wire.leftovers_request(device, keys, self._left_ms(deadline))
-        await self._send(node, device, request, _nothing, deadline, Purpose.REPAIR)
+        await self._send(node, device, request, _decode_empty, deadline, Purpose.REPAIR)
 
     async def held(
         self, node: NodeId, device: DeviceId, blocks: Sequence[BlockId], *, verify: bool, deadline: float
     ) -> tuple[HeldFragment, ...]:
         request = wire.held_request(device, blocks, self._left_ms(deadline), verify=verify)
-        room = wire.held_bytes_max(len(blocks))
+        size_max = wire.held_bytes_max(len(blocks))
         return await self._send(
-            node, device, request, wire.decode_held_response, deadline, Purpose.REPAIR, answer_bytes=room
+            node, device, request, wire.decode_held_response, deadline, Purpose.REPAIR, answer_bytes=size_max
         )
 
     async def purge(
@@ -147,7 +148,7 @@ class FragmentClient(ABC):
         """Returns an open stream, whose number is one of a `StreamSet`."""
 
     def _new_stream(self, connect: Callable[[], Opened[Buffer]], moved: Callable[[], bool] = bool) -> Stream:
-        unanswered = partial(_unanswered, moved)
+        unanswered = partial(_translate_stream_error, moved)
         return RpcClient(connect, BatchCodec(), self._clock, unanswered=unanswered, limits=STREAM_LIMITS)
 
     def _send(
@@ -164,40 +165,40 @@ class FragmentClient(ABC):
         traced: _Traced | None = None,
     ) -> Awaitable[T]:
         """Returns a plain future unless the request has to wait for the memory budget. `bulk` is the payload size."""
-        way = FOR_CLIENTS if purpose is Purpose.CLIENT else IN_BACKGROUND
+        streams = FOR_CLIENTS if purpose is Purpose.CLIENT else IN_BACKGROUND
         rank = 1 if purpose is Purpose.REPAIR else 0
 
         def send() -> asyncio.Future[memoryview]:
-            return self._stream(node, device, way.small if bulk < SMALL_BLOCK_BYTES else way.large).ask(
+            return self._stream(node, device, streams.small if bulk < SMALL_BLOCK_BYTES else streams.large).ask(
                 request, size=size_of(request), deadline=deadline, tag=None, answer_bytes=answer_bytes, purpose=rank
             )
 
-        def ask(lease: Lease | None) -> asyncio.Future[T]:
+        def start(lease: Lease | None) -> asyncio.Future[T]:
             try:
-                asked = send()
+                response = send()
             except BaseException as error:
                 if traced is not None:
                     traced.span.end(error)
                 if lease is not None:
                     lease.give()
                 raise
-            return _Answer(asked, send, decode, lease, traced)
+            return _Answer(response, send, decode, lease, traced)
 
         if bulk < SMALL_BLOCK_BYTES:
-            return ask(None)
-        budget, size = self._budget(node, way), min(bulk, BLOCK_BYTES)
+            return start(None)
+        budget, size = self._get_budget(node, streams), min(bulk, BLOCK_BYTES)
 
-        async def ask_in_turn() -> T:
-            return await ask(await budget.take(size, deadline=deadline, line=device))
+        async def wait_and_start() -> T:
+            return await start(await budget.take(size, deadline=deadline, line=device))
 
         lease = budget.take_now(size, line=device)
-        return ask_in_turn() if lease is None else ask(lease)
+        return wait_and_start() if lease is None else start(lease)
 
-    def _budget(self, node: NodeId, way: StreamSet) -> ByteBudget:
-        budget = self._inflight.get((node, way))
+    def _get_budget(self, node: NodeId, streams: StreamSet) -> ByteBudget:
+        budget = self._inflight.get((node, streams))
         if budget is None:
-            budget = self._inflight[node, way] = ByteBudget(
-                self._clock, way.bytes_max, name="bytes to one node", of_one_max=way.bytes_max // DEVICE_SHARE
+            budget = self._inflight[node, streams] = ByteBudget(
+                self._clock, streams.bytes_max, name="bytes to one node", of_one_max=streams.bytes_max // DEVICE_SHARE
             )
         return budget
 
@@ -214,9 +215,9 @@ class RemoteFragments(FragmentClient):
     def __init__(self, channels: Channels, clock: Clock, dialer: BulkDialer | None = None) -> None:
         super().__init__(clock)
         self._channels, self._dialer = channels, dialer or BulkDialer(channels)
-        self._tasks = Tasks("blocks.remote", _failed)
+        self._tasks = Tasks("blocks.remote", _log_failure)
         self._links: dict[int, Links[Stream]] = {}
-        """By device; 0 has the shared streams."""
+        """The streams by device. Key 0 holds the shared streams."""
 
     async def close(self) -> None:
         await self._tasks.close()
@@ -239,7 +240,7 @@ class RemoteFragments(FragmentClient):
 
 
 class _Traced(NamedTuple):
-    """The span of a request to a device of another node. One that is given up stays unfinished."""
+    """The tracing span of a request to a remote device. An abandoned request's span is never ended."""
 
     span: tracing.Span
     operation: str
@@ -265,7 +266,7 @@ class _Traced(NamedTuple):
 
 
 class _Answer(asyncio.Future[T]):
-    """What `decode` makes of the answer to a request. The lease is given back when the request ends."""
+    """A future for the decoded response. It releases the memory lease when the request ends."""
 
     def __init__(
         self,
@@ -276,18 +277,18 @@ class _Answer(asyncio.Future[T]):
         traced: _Traced | None,
     ) -> None:
         super().__init__(loop=asked.get_loop())
-        self._asked, self._decode, self._lease, self._traced = asked, decode, lease, traced
+        self._response, self._decode, self._lease, self._traced = asked, decode, lease, traced
         asked.add_done_callback(partial(self._settle, send))
 
     def cancel(self, msg: object = None) -> bool:
-        self._asked.cancel()  # what was not sent then never is
+        self._response.cancel()  # an unsent request is then never sent
         return super().cancel(msg)
 
     def _settle(self, send: Callable[[], asyncio.Future[memoryview]], asked: asyncio.Future[memoryview]) -> None:
         if not self.cancelled() and isinstance(lost := asked.exception(), DwError) and lost.fields.get("rerouted"):
             with suppress(DwError):
-                self._asked = send()
-                self._asked.add_done_callback(partial(self._settle, send))
+                self._response = send()
+                self._response.add_done_callback(partial(self._settle, send))
                 return
         if self._lease is not None:
             self._lease.give()
@@ -304,17 +305,17 @@ class _Answer(asyncio.Future[T]):
             self._traced.end(self.exception() or asked.result())
 
 
-def _unanswered(moved: Callable[[], bool], _: Pending[Pieces, None, Any], why: DwError) -> DwError:
+def _translate_stream_error(moved: Callable[[], bool], _: Pending[Pieces, None, Any], why: DwError) -> DwError:
     if isinstance(why, DeadlineExceeded):
         return DeadlineExceeded("blocks.deadline", "the node did not respond in time")
     return Unavailable("blocks.node_lost", f"the stream to the node ended: {why.message}", rerouted=moved())
 
 
-def _nothing(_: memoryview) -> None:
-    """Decode an answer that says no more than its status."""
+def _decode_empty(_: memoryview) -> None:
+    """Decodes a response that has no body."""
 
 
-def _failed(task: str, error: BaseException) -> None:
+def _log_failure(task: str, error: BaseException) -> None:
     _log.warning("fragment stream failed", task=task, error=str(error))
 
 

@@ -1,8 +1,8 @@
-"""Serves streams of fragment requests from this node's devices.
+"""Serves streams of fragment requests for this node's devices.
 
-Invariants: what came in one message is carried out and answered one by one, for its own purpose; puts of one device and
-purpose share an append, and none of them fails for another. Of what is received for background work, no more is taken
-from the wire than the memory budget allows; of answers, no more is made than a peer takes.
+Invariants: each request in a message is executed and answered separately, under its own purpose. Puts with the same
+device and purpose share an append, but fail independently. Background requests are read only as the memory budget
+allows. Responses are produced only as fast as the peer accepts them.
 """
 
 from __future__ import annotations
@@ -32,11 +32,11 @@ from dwd.runtime.files import Buffer
 from dwd.runtime.tasks import Tasks
 
 RECEIVED_BYTES_MAX = 192 * MIB
-"""Requests of clients being carried out, of all peers; past it they get Busy."""
+"""The limit on client request bytes in progress, over all peers. Further requests get Busy."""
 BACKGROUND_BYTES_MAX = 32 * MIB
-"""Fragments of repair being written, of all peers; past it their streams are not read on."""
+"""The limit on repair bytes being written, over all peers. At the limit, their streams are not read."""
 STREAM_LIMITS = ServerLimits(requests_max=2_048, window_bytes=64 * MIB)
-"""Of one stream: requests being carried out, and answers being made or waiting to be sent."""
+"""The per-stream limits on running requests and on unsent response bytes."""
 
 Request: TypeAlias = Call[memoryview]
 Stream: TypeAlias = ServerStream[memoryview, Pieces, Buffer]
@@ -51,30 +51,30 @@ class FragmentHandler:
         self.background = ByteBudget(clock, BACKGROUND_BYTES_MAX, name="repair fragments")
 
     async def serve(self, carrier: Carrier[Buffer]) -> None:
-        """Serve one stream until it ends. Raises what it broke by."""
-        async with Tasks("blocks.exchange", _failed) as tasks:
+        """Serves one stream until it ends, and raises the error that broke it, if any."""
+        async with Tasks("blocks.exchange", _log_failure) as tasks:
             requests = _Requests(self, tasks)
             await ServerStream(carrier, BatchCodec(), requests, requests.handle, limits=self._limits).run(tasks)
 
     async def answer(self, request: wire.Request, size: int) -> Pieces:
-        """Carry out one request of `size` bytes. Raises DwError, struct.error (it is cut short)."""
-        with self._receiving(size):
-            return await self._carry_out(request)
+        """Executes one request of `size` bytes. Raises DwError, or struct.error if it is truncated."""
+        with self._reserve_bytes(size):
+            return await self._execute(request)
 
     async def put_many(self, fragments: Sequence[PutFragment], left_ms: int) -> list[Pieces]:
-        """Fragments of one device and one purpose that came together; the answer to each."""
+        """Writes a batch of fragments with the same device and purpose, and returns a response for each."""
         began = self.clock.monotonic()
         try:
-            with self._receiving(0 if fragments[0].repair else sum(len(f.content) for f in fragments)):
+            with self._reserve_bytes(0 if fragments[0].repair else sum(len(f.content) for f in fragments)):
                 failures = await self.local.put_many(fragments, deadline=self.deadline(left_ms))
         except DwError as error:
             failures = [error for _ in fragments]
-        done = wire.put_response(self.clock.monotonic() - began)
-        return [done if error is None else wire.error_response(error) for error in failures]
+        success = wire.put_response(self.clock.monotonic() - began)
+        return [success if error is None else wire.error_response(error) for error in failures]
 
     @contextmanager
-    def _receiving(self, size: int) -> Iterator[None]:
-        """Raises Busy."""
+    def _reserve_bytes(self, size: int) -> Iterator[None]:
+        """Counts `size` bytes against RECEIVED_BYTES_MAX for the context's duration. Raises Busy at the limit."""
         if self._received_bytes + size > RECEIVED_BYTES_MAX:
             raise Busy("blocks.server_full", f"too much data in flight: {self._received_bytes} bytes are being written")
         self._received_bytes += size
@@ -87,16 +87,16 @@ class FragmentHandler:
         """Read a fragment. Raises DwError, struct.error."""
         key, offset, length, purpose = wire.decode_get(request)
         began = self.clock.monotonic()
-        got = await self.local.get(
+        fetched = await self.local.get(
             request.device, key, offset=offset, length=length, deadline=self.deadline(request.left_ms), purpose=purpose
         )
-        return self.fetched(request, got, began)
+        return self.fetched(request, fetched, began)
 
     def fetched(self, request: wire.Request, got: Fetched, began: float) -> Pieces:
         """Returns the answer to a read that began at that monotonic time."""
         return wire.get_response(got, self.clock.monotonic() - began if wire.is_traced(request) else None)
 
-    async def _carry_out(self, request: wire.Request) -> Pieces:
+    async def _execute(self, request: wire.Request) -> Pieces:
         deadline = self.deadline(request.left_ms)
         match request.op:
             case wire.Op.PUT | wire.Op.GET:
@@ -130,7 +130,7 @@ class _Put:
 
 
 class _Requests:
-    """What one stream asks of the devices here; `Rules` of its exchange."""
+    """Dispatches one stream's requests to the local devices. Implements the exchange's `Rules`."""
 
     def __init__(self, server: FragmentHandler, tasks: Tasks) -> None:
         self._server, self._tasks = server, tasks
@@ -173,13 +173,13 @@ class _Requests:
         for (_, purpose), group in puts.items():
             if purpose is Purpose.CLIENT:
                 self._serves_clients = True
-                _ = self._tasks.spawn(self._puts(group, stream), name="puts")
+                _ = self._tasks.spawn(self._write_batch(group, stream), name="puts")
             else:
                 repairs.append(group)
         return self._start_repairs(repairs, stream) if repairs else None
 
     def _get(self, call: Request, request: wire.Request, stream: Stream) -> None:
-        """Answer a client at once from the page cache; anything else takes a task."""
+        """Answers a client read immediately if it is in the page cache, and otherwise starts a task."""
         key, offset, length, purpose = wire.decode_get(request)
         if purpose is Purpose.CLIENT:
             self._serves_clients = True
@@ -202,10 +202,10 @@ class _Requests:
                 for put in group:
                     stream.fail(put.call, error)
                 continue
-            writing = self._tasks.spawn(self._puts(group, stream), name="puts")
+            writing = self._tasks.spawn(self._write_batch(group, stream), name="puts")
             writing.add_done_callback(lambda _, lease=lease: lease.give())  # type: ignore[misc]
 
-    async def _puts(self, group: Sequence[_Put], stream: Stream) -> None:
+    async def _write_batch(self, group: Sequence[_Put], stream: Stream) -> None:
         try:
             answers = await self._server.put_many([p.fragment for p in group], max(p.left_ms for p in group))
         except Exception as error:  # noqa: BLE001 - the edge: the peer must get an answer
@@ -216,5 +216,5 @@ class _Requests:
             stream.answer(put.call, answer)
 
 
-def _failed(task: str, error: BaseException) -> None:
+def _log_failure(task: str, error: BaseException) -> None:
     _log.warning("fragment stream failed", task=task, error=str(error))

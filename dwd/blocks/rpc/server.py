@@ -19,7 +19,7 @@ from dwd.runtime.files import Buffer
 
 Context: TypeAlias = "grpc.aio.ServicerContext[Any, Any]"
 PassOn: TypeAlias = Callable[[DeviceId, BulkListener, Context], Awaitable[None]]
-"""Has the process of a device serve the bulk socket that a call asks for."""
+"""Hands a request for a bulk socket to the process that serves the device."""
 
 
 class FragmentServer(FragmentHandler):

@@ -1,4 +1,4 @@
-"""Fragment requests as bytes. Not protobuf: its parsers copy every payload, and payloads are all there is.
+"""Encodes fragment requests and responses. It avoids protobuf, whose parsers copy every payload.
 
 Service dwd.blocks.v1.Fragments, identity serializers:
 
@@ -44,7 +44,7 @@ from dwd.runtime.files import Buffer
 SERVICE = "dwd.blocks.v1.Fragments"
 
 HELD_PER_BLOCK_MAX = 16
-"""Fragments of one block that a device is expected to hold at most; more on average are a faulty answer."""
+"""The most fragments of one block expected on a device. A response that averages more is invalid."""
 
 _REQUEST = struct.Struct(">BQI")
 _PUT = struct.Struct(">BQ16sBI")
@@ -69,7 +69,7 @@ class Op(IntEnum):
 
 
 class Request(NamedTuple):
-    """`body` is what follows the common part."""
+    """A decoded request header. `body` holds the operation-specific bytes."""
 
     op: Op
     device: DeviceId
@@ -138,17 +138,17 @@ def decode_put(request: Request) -> PutFragment:
         layout_epoch=LayoutEpoch(epoch),
         head=bytes(request.body[_PUT.size : content_at]),
         content=request.body[content_at:],
-        purpose=_purpose(purpose),
+        purpose=_decode_purpose(purpose),
     )
 
 
 def decode_get(request: Request) -> tuple[FragmentKey, int, int, Purpose]:
     block, index, offset, length, purpose = _GET.unpack_from(request.body)
-    return FragmentKey(BlockId(block), index), offset, length, _purpose(purpose)
+    return FragmentKey(BlockId(block), index), offset, length, _decode_purpose(purpose)
 
 
 def answer_bytes(raw: memoryview) -> int:
-    """How many bytes the content of the answer may have; 0 where that cannot be told, or is little."""
+    """Returns the maximum content size of the response to a GET, or 0 for any other request."""
     if len(raw) < _REQUEST.size + _GET.size or raw[0] != Op.GET:
         return 0
     _, _, _, length, _ = _GET.unpack_from(raw, _REQUEST.size)
@@ -156,7 +156,7 @@ def answer_bytes(raw: memoryview) -> int:
 
 
 def held_bytes_max(blocks: int) -> int:
-    """How many bytes the answer about so many blocks may have, `HELD_PER_BLOCK_MAX` fragments each."""
+    """Returns the maximum size of a HELD response for this many blocks."""
     return blocks * HELD_PER_BLOCK_MAX * _HELD.size
 
 
@@ -171,14 +171,14 @@ def decode_copies(request: Request) -> list[CopyKey]:
     return [CopyKey(FragmentKey(BlockId(block), index), copy) for block, index, copy in _COPY.iter_unpack(raw)]
 
 
-def _purpose(code: int) -> Purpose:
-    """What a later daemon may say beyond these is some background work."""
+def _decode_purpose(code: int) -> Purpose:
+    """Decodes a purpose. Unknown codes from a newer daemon count as background work."""
     return _PURPOSES.get(code, Purpose.REPAIR)
 
 
 def decode_held(request: Request) -> tuple[list[BlockId], bool]:
     raw = bytes(request.body[1:])
-    blocks = [BlockId(raw[at : at + BLOCK_ID_BYTES]) for at in range(0, len(raw), BLOCK_ID_BYTES)]
+    blocks = [BlockId(raw[offset : offset + BLOCK_ID_BYTES]) for offset in range(0, len(raw), BLOCK_ID_BYTES)]
     return blocks, bool(request.body[0])
 
 
@@ -200,12 +200,12 @@ def done_response() -> list[Buffer]:
 
 
 def put_response(seconds: float) -> list[Buffer]:
-    return [_OK + _microseconds(seconds)]
+    return [_OK + _encode_microseconds(seconds)]
 
 
 def get_response(fetched: Fetched, seconds: float | None = None) -> list[Buffer]:
-    """`seconds` is for a request that `is_traced`."""
-    status = _OK if seconds is None else _TIMED + _microseconds(seconds)
+    """Encodes a GET response. `seconds` is the device's time, and is given only for a traced request."""
+    status = _OK if seconds is None else _TIMED + _encode_microseconds(seconds)
     return [status, _LENGTH.pack(fetched.head.size), fetched.head.raw, fetched.content]
 
 
@@ -213,7 +213,7 @@ def is_traced(get: Request) -> bool:
     return len(get.body) > _GET.size
 
 
-def _microseconds(seconds: float) -> bytes:
+def _encode_microseconds(seconds: float) -> bytes:
     return _LENGTH.pack(min(int(seconds * 1e6), 0xFFFFFFFF))
 
 
@@ -235,7 +235,7 @@ def error_response(error: DwError) -> list[Buffer]:
 
 
 def decode_response(raw: Buffer) -> memoryview:
-    """What follows the status. Raises the error it carries, Corrupt."""
+    """Returns the response's body. Raises the error that the response carries, or Corrupt if it is empty."""
     view = memoryview(raw)
     if not view:
         raise Corrupt("blocks.response", "empty response")
@@ -248,8 +248,8 @@ def decode_response(raw: Buffer) -> memoryview:
 
 def decode_fetched(body: memoryview) -> Fetched:
     (size,) = _LENGTH.unpack_from(body)
-    at = _LENGTH.size
-    return Fetched(head=decode_head(body[at : at + size]), content=body[at + size :])
+    start = _LENGTH.size
+    return Fetched(head=decode_head(body[start : start + size]), content=body[start + size :])
 
 
 def decode_held_response(body: memoryview) -> tuple[HeldFragment, ...]:

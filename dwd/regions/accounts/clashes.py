@@ -1,4 +1,4 @@
-"""Decides which buckets of one name become one."""
+"""Decides how to merge buckets that were created with the same name in different regions."""
 
 from __future__ import annotations
 
@@ -20,38 +20,42 @@ _HARMLESS = frozenset({LIVE, MERGED_INTO, ITEMISED, DOCUMENT + VERSIONING})
 
 
 def is_clash(view: ControlView, other: Account) -> bool:
-    """Returns whether the bucket lives, and this region has another under its name."""
+    """Returns whether `other` is a live bucket, and this region has a different bucket with the same name."""
     return bool(other.notes.values(LIVE)) and view.shared_bucket(other.name) not in {0, other.identity}
 
 
 def differences(view: ControlView, other: Account) -> list[str]:
-    """Returns the names of the settings in which the bucket differs from this region's, the owner among them."""
-    both = _settings(view.bucket_notes(other.name, view.shared_bucket(other.name))), _settings(other.notes)
+    """Returns the names of the settings in which the bucket differs from this region's, including the owner."""
+    both = (
+        _extract_settings(view.bucket_notes(other.name, view.shared_bucket(other.name))),
+        _extract_settings(other.notes),
+    )
     return sorted({name.removeprefix(DOCUMENT) for name, _ in both[0].items() ^ both[1].items()})
 
 
 def unasked_merge(view: ControlView, federation: Federation, other: Account) -> MergeBuckets | None:
-    """Returns the command for a clash that needs no operator, in the region that made the later bucket.
+    """Returns the command to merge the buckets automatically, if this region created the newer one.
 
-    Both buckets have one owner and the same settings, so nobody gains access. A bucket that a cluster brought along
-    when it joined was not meant to be the other; it is older than its identity.
+    Both must have the same owner and settings, so nobody gains access. A bucket from before its cluster joined the
+    federation is excluded, because the shared name is accidental. Such a bucket is older than its identity.
     """
     name, own = other.name, federation.own
-    here, row = view.shared_bucket(name), view.bucket(name)
-    made_here = row is not None and region_of(here) == own.number and stamp_ms(Stamp(here)) <= stamp_ms(row.created) + 1
-    if not made_here or here < other.identity or differences(view, other) or _is_strong(federation, name):
+    local, row = view.shared_bucket(name), view.bucket(name)
+    is_ours = row is not None and region_of(local) == own.number and stamp_ms(Stamp(local)) <= stamp_ms(row.created) + 1
+    if not is_ours or local < other.identity or differences(view, other) or _is_strong(federation, name):
         return None
-    return MergeBuckets(name=name, identity=here, into=other.identity)
+    return MergeBuckets(name=name, identity=local, into=other.identity)
 
 
 def asked_merge(view: ControlView, federation: Federation, other: Account) -> MergeBuckets:
-    """Returns the command by which this region's bucket takes the other in. Raises Conflict where that would end a
-    protection.
+    """Returns the command that merges `other` into this region's bucket, at an operator's request.
+
+    Raises Conflict if that would remove a protection, or if the bucket uses strong consistency.
     """
-    if ended := [name for name in differences(view, other) if _protects(view, other, name)]:
+    if lost := [name for name in differences(view, other) if _loses_protection(view, other, name)]:
         raise Conflict(
             "geo.protected_clash",
-            f"the other bucket named {other.name} has different object protections: {', '.join(ended)}",
+            f"the other bucket named {other.name} has different object protections: {', '.join(lost)}",
             hint="run the merge in the other bucket's region, or apply the same settings to this bucket first",
         )
     if _is_strong(federation, other.name):
@@ -64,15 +68,15 @@ def asked_merge(view: ControlView, federation: Federation, other: Account) -> Me
 
 
 def following_merge(view: ControlView, name: str, here: int) -> MergeBuckets:
-    """Returns the command by which this region follows a merge that another has made of its bucket.
+    """Returns the command that applies another region's merge of this region's bucket.
 
-    Operators in several regions may have merged in a circle. Then the oldest bucket of the circle stays.
+    Merges in several regions can form a cycle. Then the oldest bucket in the cycle survives.
     """
     chain = [here]
-    while (into := _merged_into(view.bucket_notes(name, chain[-1]))) and into not in chain:
+    while (into := _find_merge_target(view.bucket_notes(name, chain[-1]))) and into not in chain:
         chain.append(into)
-    staying = min(chain[chain.index(into) :]) if into else chain[-1]
-    return MergeBuckets(name=name, identity=chain[-1] if staying == here else here, into=staying)
+    survivor = min(chain[chain.index(into) :]) if into else chain[-1]
+    return MergeBuckets(name=name, identity=chain[-1] if survivor == here else here, into=survivor)
 
 
 def owner_of(account: Account) -> str:
@@ -80,24 +84,24 @@ def owner_of(account: Account) -> str:
     return account.notes.values(OWNER)[-1]
 
 
-def _protects(view: ControlView, other: Account, setting: str) -> bool:
+def _loses_protection(view: ControlView, other: Account, setting: str) -> bool:
     notes = other.notes
     if setting == CLASSIFICATION:  # from version 19 on, both buckets have the protections of their name
         own = united(view.classification(other.name))
-        theirs = (readable(one.encode(DOCUMENT_ENCODING)) for one in notes.values(DOCUMENT + setting))
-        return any(one is None or united(own, one) != own for one in theirs)
+        theirs = (readable(document.encode(DOCUMENT_ENCODING)) for document in notes.values(DOCUMENT + setting))
+        return any(document is None or united(own, document) != own for document in theirs)
     if setting == AT_REST:
         return notes.values(AT_REST)[-1].split(" ")[1] != "0"
     return setting in {OBJECT_LOCK, RULES} and bool(notes.values(DOCUMENT + setting))
 
 
-def _merged_into(notes: Notes) -> int:
+def _find_merge_target(notes: Notes) -> int:
     return 0 if notes.values(LIVE) else min(map(int, notes.values(MERGED_INTO)), default=0)
 
 
-def _settings(notes: Notes) -> dict[str, str]:
+def _extract_settings(notes: Notes) -> dict[str, str]:
     return {note.name: note.value for note in notes.kept if note.name not in _HARMLESS}
 
 
 def _is_strong(federation: Federation, name: str) -> bool:
-    return any(pact.bucket == name for pact in federation.charter.pacts)
+    return any(strong.bucket == name for strong in federation.charter.pacts)
