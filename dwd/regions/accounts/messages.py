@@ -1,4 +1,4 @@
-"""What regions say to each other about accounts."""
+"""The messages that replicate accounts (users, access keys and buckets) between regions."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from dwd.regions.membership.ports import Ask, Audience
 
 @frozen
 class OfferedAccount:
-    """An account, with the secret where it is that of an access key. The receiver seals it with its own keyring."""
+    """An account, with its secret if it is an access key. The receiver encrypts that with its own keyring."""
 
     account: Account
     secret: str = field(default="", repr=False)
@@ -28,7 +28,7 @@ class AccountsDigest:
 
 @frozen
 class OfferAccounts(Ask[AccountsDigest]):
-    """Asks a region to merge accounts. Without any it asks for the digest alone."""
+    """Asks a region to merge accounts and return its digest. An empty offer only requests the digest."""
 
     audience: ClassVar[Audience] = Audience.STALE
     accounts: tuple[OfferedAccount, ...] = ()
@@ -79,7 +79,7 @@ class AskKeyStates(Ask[KeyStates]):
 
 
 def describe_difference(key: KeyState, other: KeyState | None) -> tuple[str, str] | None:
-    """Returns what another region's key lacks of this one, and the command that corrects it there."""
+    """Describes how another region's key differs from `key`, with the command that fixes it there."""
     if key.in_vault and not (other and other.in_vault):
         problem = "is not protected by Vault" if other else "is missing"
         return problem, f"dwctl keyring vault {key.name} ADDRESS --key MOUNT/NAME --secret-file FILE"

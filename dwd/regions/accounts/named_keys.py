@@ -35,7 +35,7 @@ async def read_key_states(meta: MetaClient, *, deadline: float) -> KeyStates:
 
 
 async def deliver_key(meta: MetaClient, links: Links, name: str, *, deadline: float) -> list[str]:
-    """Returns a warning for each data region in which the key is not known to be as it is here."""
+    """Sends the key to all data regions, and returns a warning for each that does not confirm the same state."""
     federation = meta.view.federation()
     if federation is None or federation.own.witness or not federation.peers():
         return []
@@ -49,7 +49,7 @@ async def deliver_key(meta: MetaClient, links: Links, name: str, *, deadline: fl
             if own.shared:
                 offer = OfferAccounts(accounts=(OfferedAccount(account=meta.view.find_key_account(name)),))
                 await links.ask(region, offer, deadline=deadline)
-            theirs = await links.ask(region, AskKeyStates(), deadline=deadline)
+            remote_states = await links.ask(region, AskKeyStates(), deadline=deadline)
         except InvariantViolation:
             raise
         except DwError as error:
@@ -62,7 +62,7 @@ async def deliver_key(meta: MetaClient, links: Links, name: str, *, deadline: fl
                 f"region {region.name} has not confirmed the state of key {name} ({error.code}): "
                 "check `dwctl keyring list` there once it is reachable"
             )
-        if (difference := describe_difference(key, theirs.find(name))) is None:
+        if (difference := describe_difference(key, remote_states.find(name))) is None:
             return ""
         problem, command = difference
         return f"key {name} {problem} in region {region.name}: run `{command}` there"

@@ -1,4 +1,4 @@
-"""Merges the accounts that other regions offer, and makes or deletes buckets as they say."""
+"""Merges the accounts that other regions send, and creates or deletes buckets accordingly."""
 
 from __future__ import annotations
 
@@ -53,9 +53,10 @@ _log = structlog.get_logger("dwd.accounts")
 
 
 class AccountReceiver:
-    """Answers `OfferAccounts` on any node. As a `Worker` it settles buckets, on the control leader.
+    """Serves `OfferAccounts` on any node, and reconciles buckets as a `Worker` on the control leader.
 
-    `require_confirmed` raises where the objects here may stem from old disks. They then bring no bucket back.
+    `require_confirmed` raises if this region may be running on outdated disks. That keeps stale objects from reviving a
+    deleted bucket.
     """
 
     name = "accounts.settle"
@@ -76,10 +77,10 @@ class AccountReceiver:
         self._ring = ring
         self._keys = ObjectKeys(ring, meta.view)
         self._clock = clock
-        self._protections_shown = False
+        self._protections_applied = False
         self._keys_shared = False
         links.serve(AskKeyStates, self._describe_keys)
-        links.serve(OfferAccounts, self._offered)
+        links.serve(OfferAccounts, self._handle_offer)
 
     async def work(self) -> Progress:
         federation = self._meta.view.federation()
@@ -109,21 +110,21 @@ class AccountReceiver:
                 after, more = page.until, page.more
 
     async def clashing(self) -> set[str]:
-        """Returns the names under which this region and another have different buckets that both live."""
+        """Returns the names for which this region and another have different live buckets."""
         view, unsettled = self._meta.view, (await self._meta.read(SumAccounts(), deadline=self._soon())).unsettled
-        own = (one for one in unsettled if one.identity == view.shared_bucket(one.name))
-        ending = {one.name for one in own if self._can_merge() or not one.notes.values(MERGED_INTO)}
-        return {one.name for one in unsettled if clashes.is_clash(view, one)} - ending
+        own = (bucket for bucket in unsettled if bucket.identity == view.shared_bucket(bucket.name))
+        ending = {bucket.name for bucket in own if self._can_merge() or not bucket.notes.values(MERGED_INTO)}
+        return {bucket.name for bucket in unsettled if clashes.is_clash(view, bucket)} - ending
 
     async def _show_protections(self) -> None:
-        """Merges again, once, the protections that arrived before the control version that enforces them."""
+        """Reapplies the protections that arrived before the control version that enforces them. Runs once."""
         active = self._meta.version(CONTROL_GROUP) >= RECORDS_VERSION
-        for account in self._meta.view.unshown_protections() if active and not self._protections_shown else ():
+        for account in self._meta.view.unshown_protections() if active and not self._protections_applied else ():
             await (self._merge(OfferedAccount(account=account)) if account else asyncio.sleep(0))
-        self._protections_shown = active
+        self._protections_applied = active
 
     async def _share_earlier_keys(self) -> None:
-        """Merges, once, the named keys that were created or announced before the version that shares them."""
+        """Merges the named keys created or announced before the version that replicates them. Runs once."""
         if not self._keys_shared and self._meta.version(CONTROL_GROUP) >= named_keys.VERSION:
             for account in self._meta.view.list_pending_key_accounts():
                 await self._merge(OfferedAccount(account=account))
@@ -136,17 +137,17 @@ class AccountReceiver:
 
     async def _settle(self, federation: Federation, bucket: Account) -> None:
         view = self._meta.view
-        here = view.shared_bucket(bucket.name)
+        local = view.shared_bucket(bucket.name)
         if clashes.is_clash(view, bucket):
             if self._can_merge() and (command := clashes.unasked_merge(view, federation, bucket)):
                 await self._meta.control(command, deadline=self._soon())
                 _log.warning("merged two buckets with the same name created in different regions", bucket=bucket.name)
         elif bucket.notes.values(LIVE):
-            if not here:
+            if not local:
                 await self._merge(OfferedAccount(account=bucket))
-        elif here == bucket.identity and bucket.notes.values(MERGED_INTO):
-            await self._meta.control(clashes.following_merge(view, bucket.name, here), deadline=self._soon())
-        elif here == bucket.identity:
+        elif local == bucket.identity and bucket.notes.values(MERGED_INTO):
+            await self._meta.control(clashes.following_merge(view, bucket.name, local), deadline=self._soon())
+        elif local == bucket.identity:
             await self._require_confirmed()
             try:
                 await self._meta.delete_bucket(bucket.name, deadline=self._soon())
@@ -156,37 +157,37 @@ class AccountReceiver:
                 _log.warning(
                     "keeping a bucket deleted in another region because it has objects here", bucket=bucket.name
                 )
-                await self._meta.control(ReviveBucket(name=bucket.name, identity=here), deadline=self._soon())
+                await self._meta.control(ReviveBucket(name=bucket.name, identity=local), deadline=self._soon())
 
-    async def _offered(self, sender: Region, offer: OfferAccounts) -> AccountsDigest:
+    async def _handle_offer(self, sender: Region, offer: OfferAccounts) -> AccountsDigest:
         if sender.witness:
             raise PermissionDenied("federation.witness", "a witness cannot change users, keys or buckets")
         await self._merge_page(offer.accounts)
         return AccountsDigest(digest=(await self._meta.read(SumAccounts(), deadline=self._soon())).digest)
 
     async def _merge_page(self, page: Sequence[OfferedAccount]) -> None:
-        """Protections come first, the cluster's before all, so that nobody acts here on what followed them alone."""
+        """Merges protections first, cluster-wide ones before all, so that no account takes effect without them."""
         for rank in range(3):
-            if some := [one for one in page if _rank(one.account.name) == rank]:
-                await for_each_concurrent(some, self._merge, at_once=min(len(some), MERGES_AT_ONCE))
+            if batch := [offered for offered in page if _merge_priority(offered.account.name) == rank]:
+                await for_each_concurrent(batch, self._merge, at_once=min(len(batch), MERGES_AT_ONCE))
 
-    async def _merge(self, one: OfferedAccount) -> None:
-        """An account that can never be merged is logged and passed over. The digests then go on differing."""
-        account, box = one.account, b""
-        if len(encode_value(one)) > ACCOUNT_BYTES_MAX:
+    async def _merge(self, offered: OfferedAccount) -> None:
+        """Merges one account. One that can never be merged is logged and skipped, so the digests stay different."""
+        account, sealed = offered.account, b""
+        if len(encode_value(offered)) > ACCOUNT_BYTES_MAX:
             _log.error(
                 "bucket configuration documents are too large to replicate; shorten them", bucket=account.name[:64]
             )
             return
         if account.kind is AccountKind.BUCKET:
-            box = self._keys.new_bucket_key(account.name)
+            sealed = self._keys.new_bucket_key(account.name)
         elif account.kind is AccountKind.USER and account.name.startswith(named_keys.PREFIX):
-            box = new_named_key(self._ring, account.name.removeprefix(named_keys.PREFIX))
-        elif one.secret:
-            box = encrypt_secret(self._ring, AccessKey(id=account.name, secret=one.secret))
+            sealed = new_named_key(self._ring, account.name.removeprefix(named_keys.PREFIX))
+        elif offered.secret:
+            sealed = encrypt_secret(self._ring, AccessKey(id=account.name, secret=offered.secret))
         profile = DEFAULT_PROFILE.of(self._meta.view.topology())
         try:
-            await self._meta.control(MergeAccount(account=account, box=box, profile=profile), deadline=self._soon())
+            await self._meta.control(MergeAccount(account=account, box=sealed, profile=profile), deadline=self._soon())
         except InvalidArgument as error:
             _log.error("rejected an account from another region", error=str(error))
 
@@ -197,5 +198,5 @@ class AccountReceiver:
         return self._clock.monotonic() + SERVE_SECONDS
 
 
-def _rank(name: str) -> int:
+def _merge_priority(name: str) -> int:
     return (name != PROTECTIONS + ALL_BUCKETS) + (not name.startswith((PROTECTIONS, named_keys.PREFIX)))

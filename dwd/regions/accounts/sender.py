@@ -1,7 +1,7 @@
 """Sends changed accounts to every region that stores objects, revocations first.
 
-Cursors live in memory alone. Digests make up for that: a new leader sends nothing to a region whose digest is its own,
-and everything to one whose digest stays another, as after a return with old disks.
+Cursors are kept only in memory, and digests make that safe. A new leader sends nothing to a region with an equal
+digest. It resends everything if the digests keep differing, for example after a region restarts on outdated disks.
 """
 
 from __future__ import annotations
@@ -29,14 +29,14 @@ ASK_SECONDS = 30.0
 RETRY_SECONDS = 1.0
 COMPARE_SECONDS = 15.0
 DIFFERENCES_MAX = 3
-"""So many comparisons in a row find the same two digests before all is sent again."""
+"""Everything is resent after this many consecutive comparisons find the same pair of unequal digests."""
 
 _log = structlog.get_logger("dwd.accounts")
 
 
 @dataclass(slots=True)
 class _Follower(Destination):
-    """What this leader knows of one region. `cursors` are those of revocations (True) and of the rest."""
+    """The replication state of one region. `cursors[True]` tracks revocations, and `cursors[False]` the rest."""
 
     cursors: dict[bool, Stamp] = field(default_factory=dict)
     digests: tuple[bytes, bytes] = (b"", b"")
@@ -44,7 +44,7 @@ class _Follower(Destination):
 
 
 class AccountSender:
-    """Implements `Worker`, on the control leader. `wake` has its runner call `work` soon."""
+    """Implements `Worker` on the control leader. `wake` asks the runner to call `work` soon."""
 
     name = "accounts.send"
     idle_seconds = RETRY_SECONDS
@@ -62,7 +62,7 @@ class AccountSender:
         links.serve(AskAccounts, self._answer)
 
     def accounts_changed(self) -> None:
-        """Has every region told at once."""
+        """Schedules an immediate send to every region."""
         for follower in self._followers.values():
             follower.due = 0.0
         self._wake()
@@ -73,7 +73,7 @@ class AccountSender:
             return Progress.IDLE
         if self._meta.leads(CONTROL_GROUP):
             peers = ((region, self._followers.setdefault(region.number, _Follower())) for region in federation.peers())
-            start_rounds(peers, self._turn, self._tasks, name=self.name, due_by=self._clock.monotonic())
+            start_rounds(peers, self._sync_region, self._tasks, name=self.name, due_by=self._clock.monotonic())
         return Progress.IDLE
 
     async def is_equal(self, region: Region, *, deadline: float) -> bool:
@@ -81,7 +81,7 @@ class AccountSender:
         own = await self._meta.read(SumAccounts(), deadline=deadline)
         return own.digest == (await self._links.ask(region, OfferAccounts(), deadline=deadline)).digest
 
-    async def _turn(self, region: Region, follower: _Follower) -> None:
+    async def _sync_region(self, region: Region, follower: _Follower) -> None:
         follower.due = self._clock.monotonic() + COMPARE_SECONDS
         try:
             if not follower.cursors:
@@ -113,7 +113,7 @@ class AccountSender:
             raise PermissionDenied("federation.witness", "users, keys and buckets are not replicated to a witness")
         query = ListAccounts(after=ask.after, revoked=ask.revoked)
         page = await self._meta.read(query, deadline=self._clock.monotonic() + ASK_SECONDS)
-        offered = tuple(map(self._offered, page.accounts, page.boxes))
+        offered = tuple(map(self._build_offer, page.accounts, page.boxes))
         return AccountsPage(accounts=offered, until=page.until, more=page.more)
 
     async def _compare(self, region: Region, follower: _Follower) -> None:
@@ -127,5 +127,5 @@ class AccountSender:
         elif follower.differences == DIFFERENCES_MAX:
             follower.cursors, follower.due = {}, 0.0
 
-    def _offered(self, account: Account, box: bytes) -> OfferedAccount:
+    def _build_offer(self, account: Account, box: bytes) -> OfferedAccount:
         return OfferedAccount(account=account, secret=decrypt_secret(self._secrets, account.name, box) if box else "")

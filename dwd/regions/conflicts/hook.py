@@ -1,6 +1,6 @@
-"""The merge hook: a webhook gets both sides as JSON, and answers 200 with the bytes that replace them.
+"""Calls a merge hook: a webhook that receives both versions as JSON and returns the merged bytes with status 200.
 
-Hazard: it may be asked again about the same conflict, after a crash or a write. It must have no effects of its own.
+Hazard: the hook may be called again for the same conflict after a crash or a write. It must have no side effects.
 """
 
 from __future__ import annotations
@@ -44,8 +44,9 @@ def hook_missing(name: str) -> NotFound:
 async def merge_by(
     webhooks: Webhooks, name: str, case: OpenConflict, charter: FederationConfig, *, deadline: float
 ) -> None:
-    """Replaces both sides with the hook's answer. Raises NotFound, Unavailable without one, and as `OpenConflict`
-    does.
+    """Replaces both versions with the hook's response.
+
+    Raises NotFound for an unknown hook, Unavailable if it does not respond, and the errors of `OpenConflict`.
     """
     record, webhook = case.record, webhooks(name)
     if webhook is None:
@@ -55,7 +56,7 @@ async def merge_by(
 
     bodies: list[bytes] = []
 
-    async def side(register: Register, row: ObjectRow) -> dict[str, object]:
+    async def describe_version(register: Register, row: ObjectRow) -> dict[str, object]:
         data = await read_side(case.context, case.row, row, SIDE_BYTES_MAX, deadline=deadline)
         bodies.append(data)
         headers = decode_headers(row.headers)
@@ -69,14 +70,14 @@ async def merge_by(
             "body": base64.b64encode(data).decode(),
         }
 
-    question = {
+    payload = {
         "bucket": case.row.name,
         "key": record.key,
         "id": id_of(record.loser.dot),
-        "current": await side(record.current, record.current_object),
-        "loser": await side(record.loser, record.loser_row),
+        "current": await describe_version(record.current, record.current_object),
+        "loser": await describe_version(record.loser, record.loser_row),
     }
-    merged = await HttpPoster().ask(webhook, json.dumps(question).encode(), bytes_max=MERGED_BYTES_MAX)
+    merged = await HttpPoster().ask(webhook, json.dumps(payload).encode(), bytes_max=MERGED_BYTES_MAX)
     _require_merge(webhook, merged, bodies)
     await case.keep_merged(merged, record.current_object, deadline=deadline)
 

@@ -1,4 +1,4 @@
-"""Finds conflict records and reads their sides. Any node can: it asks the shards."""
+"""Finds conflict records and reads the conflicting versions (*sides*). It works on any node, by querying shards."""
 
 from __future__ import annotations
 
@@ -34,12 +34,12 @@ _ID = re.compile(r"[0-9a-f]{1,15}")
 
 
 def id_of(dot: int) -> str:
-    """Returns what operators call a write, in every region alike."""
+    """Formats a write's identifier (`dot`) as the conflict ID that operators see in every region."""
     return f"{dot:x}"
 
 
 def dot_of(text: str) -> Stamp:
-    """Undoes `id_of`. Raises InvalidArgument."""
+    """Parses a conflict ID into the write's identifier. Raises InvalidArgument."""
     if not _ID.fullmatch(text):
         raise InvalidArgument(
             "geo.conflict_id", f"{text[:32]!r} is not a valid conflict ID", hint="see `dwctl geo conflict show`"
@@ -48,47 +48,52 @@ def dot_of(text: str) -> Stamp:
 
 
 async def counts(meta: MetaClient, *, deadline: float) -> list[ConflictCount]:
-    """Returns the buckets that have open records, by name."""
+    """Returns the open conflict counts of the buckets that have any, sorted by name."""
     records, sizes = Counter[str](), Counter[str]()
     for group in meta.shards():
-        for one in (await meta.read_group(group, CountConflicts(), deadline=deadline)).buckets:
-            records[one.bucket] += one.records
-            sizes[one.bucket] += one.bytes
+        for count in (await meta.read_group(group, CountConflicts(), deadline=deadline)).buckets:
+            records[count.bucket] += count.records
+            sizes[count.bucket] += count.bytes
     return [ConflictCount(bucket=bucket, records=records[bucket], bytes=sizes[bucket]) for bucket in sorted(records)]
 
 
 async def page(meta: MetaClient, query: ConflictsPage, *, deadline: float) -> ConflictsAnswer:
-    """Returns a page over all shards that hold the bucket."""
+    """Returns a page of conflict records, merged from all shards that hold the bucket."""
     pages = [await meta.read_group(group, query, deadline=deadline) for group in meta.holders(query.bucket)]
-    records = sorted((one for page in pages for one in page.records), key=lambda one: (one.key, -one.loser.dot))
+    records = sorted(
+        (record for page in pages for record in page.records), key=lambda record: (record.key, -record.loser.dot)
+    )
     cut_short = [len(page.records) for page in pages if page.more]
     limit = min((query.limit, *cut_short))
     return ConflictsAnswer(records=tuple(records[:limit]), more=bool(cut_short) or len(records) > limit)
 
 
 async def find(meta: MetaClient, bucket: str, key: str, dot: Stamp | None, *, deadline: float) -> ConflictRecord:
-    """Returns the record of that write, or without one the key's only record. Raises NotFound, InvalidArgument."""
+    """Returns the record of the write `dot`, or the key's only record if None. Raises NotFound, InvalidArgument."""
     query = ConflictsPage(bucket=bucket, after_key=key, after_dot=DISPLACED - 1 if dot is None else dot + 1, limit=2)
     answer = await meta.read_key(bucket, key, query, deadline=deadline)
-    found = [one for one in answer.records if one.key == key and dot in {None, one.loser.dot}]
-    if not found:
+    matches = [record for record in answer.records if record.key == key and dot in {None, record.loser.dot}]
+    if not matches:
         raise no_such_conflict(bucket)
-    if len(found) > 1:
+    if len(matches) > 1:
         hint = f"pass --id; run `dwctl geo conflict list {bucket}` to list the IDs"
         raise InvalidArgument("geo.several_conflicts", "the key has several conflicts", hint=hint)
-    return found[0]
+    return matches[0]
 
 
 async def decisions(meta: MetaClient, bucket: str, *, deadline: float) -> list[ConflictDecision]:
     """Returns the latest decisions of this region, the newest first."""
-    found: list[ConflictDecision] = []
+    recent: list[ConflictDecision] = []
     for group in meta.holders(bucket):
-        found += (await meta.read_group(group, GetDecisions(bucket=bucket), deadline=deadline)).decisions
-    return sorted(found, key=lambda one: -one.decided)[:DECISIONS_MAX]
+        recent += (await meta.read_group(group, GetDecisions(bucket=bucket), deadline=deadline)).decisions
+    return sorted(recent, key=lambda decision: -decision.decided)[:DECISIONS_MAX]
 
 
 def unsealer_of(context: Context, row: BucketRow, side: ObjectRow) -> Unsealer:
-    """Returns the keys of one side. Raises InvalidArgument geo.conflict_customer_key, and as `ObjectKeys` does."""
+    """Returns the decryptor for one version.
+
+    Raises InvalidArgument geo.conflict_customer_key, and the errors of `ObjectKeys`.
+    """
     if needs_customer_key(side):
         raise InvalidArgument(
             "geo.conflict_customer_key",
@@ -99,7 +104,7 @@ def unsealer_of(context: Context, row: BucketRow, side: ObjectRow) -> Unsealer:
 
 
 async def open_side(context: Context, row: BucketRow, side: ObjectRow, length: int, *, deadline: float) -> Reader:
-    """Opens the first `length` bytes of one side. Raises Conflict where it has changed, and as `unsealer_of` does."""
+    """Opens the first `length` bytes of one version. Raises Conflict if it changed, and `unsealer_of` errors."""
     unsealer, end = unsealer_of(context, row, side), min(length, side.size)
     query = GetObject(bucket=row.name, key=side.key, version=side.version, length=end, limit=BLOCKS_PER_LOOK)
     answer = await context.meta.read(query, deadline=deadline)
@@ -109,7 +114,7 @@ async def open_side(context: Context, row: BucketRow, side: ObjectRow, length: i
 
 
 async def read_side(context: Context, row: BucketRow, side: ObjectRow, length: int, *, deadline: float) -> bytes:
-    """Returns what `open_side` opens."""
+    """Reads the first `length` bytes of one version. Raises the same errors as `open_side`."""
     reader = await open_side(context, row, side, length, deadline=deadline)
     async with aclosing(reader.chunks()) as chunks:
         return b"".join([bytes(chunk) async for chunk in chunks])

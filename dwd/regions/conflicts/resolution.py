@@ -40,7 +40,7 @@ _log = structlog.get_logger("dwd.conflicts")
 
 
 def usual_suffix(record: ConflictRecord, charter: FederationConfig) -> str:
-    """Returns a suffix that no other record of the key has."""
+    """Returns the default key suffix for the losing version. It is unique among the key's conflicts."""
     return conflict_suffix(writer_of(record.loser, charter).name, record.loser.dot)
 
 
@@ -56,32 +56,36 @@ class OpenConflict:
 
     async def keep_one(self, keep: Keep, *, deadline: float) -> None:
         """Keeps either the current or the conflicting version."""
-        await self._close(self._command(keep), deadline)
+        await self._close(self._build_command(keep), deadline)
 
     async def keep_both(self, suffix: str, *, deadline: float) -> None:
         """Moves the conflicting version to a new key. It copies no block, and re-encrypts only key-bound data."""
-        meta, bucket, lost = self.context.meta, self.row.name, self.record.loser_row
-        key = lost.key + suffix
+        meta, bucket, loser = self.context.meta, self.row.name, self.record.loser_row
+        key = loser.key + suffix
         NEW_KEY.check(key)
-        if meta.view.group_of(bucket, key) != meta.view.group_of(bucket, lost.key):
+        if meta.view.group_of(bucket, key) != meta.view.group_of(bucket, loser.key):
             raise InvalidArgument(
                 "geo.conflict_other_shard",
                 "the key with that suffix belongs to another shard",
                 hint="choose another --suffix, or save the conflicting version with `dwctl geo conflict get`",
             )
-        sealing = unsealer_of(self.context, self.row, lost).sealing_for(key)
-        query = GetObject(bucket=bucket, key=lost.key, version=lost.version, limit=1)
+        sealing = unsealer_of(self.context, self.row, loser).sealing_for(key)
+        query = GetObject(bucket=bucket, key=loser.key, version=loser.version, limit=1)
         inline = (await meta.read(query, deadline=deadline)).inline
         if inline is not None:
             sealer = self.context.keys.bucket(self.row).inline
-            inline = sealer.seal(sealer.open(inline, context=owner_of(bucket, lost.key)), context=owner_of(bucket, key))
-        await self._close(replace(self._command(Keep.BOTH, suffix=suffix), inline=inline, sealing=sealing), deadline)
+            inline = sealer.seal(
+                sealer.open(inline, context=owner_of(bucket, loser.key)), context=owner_of(bucket, key)
+            )
+        await self._close(
+            replace(self._build_command(Keep.BOTH, suffix=suffix), inline=inline, sealing=sealing), deadline
+        )
 
     async def keep_merged(self, data: bytes, like: ObjectRow, *, deadline: float) -> None:
-        """Replaces both sides with at most one block of bytes, described and encrypted `like` one of them."""
+        """Replaces both versions with `data`, at most one block, using the headers and encryption of `like`."""
         context, row, key = self.context, self.row, self.record.key
-        said, encryption = decode_headers(like.headers), object_encryption(like.sealing)
-        headers = replace(as_copied(said), access=said.access, kms=said.kms)
+        original, encryption = decode_headers(like.headers), object_encryption(like.sealing)
+        headers = replace(as_copied(original), access=original.access, kms=original.kms)
         body = await validated(context, row, key, headers, GivenBody(data), deadline=deadline)
         protection = protect(context.keys, row, key, None if encryption == NOT_ENCRYPTED else encryption, headers)
         upload = Upload(context, Target(row, key), protection.packer, deadline=deadline)
@@ -89,11 +93,13 @@ class OpenConflict:
         inline, sealing = protection.seal(stored.inline)
         (block,) = stored.blocks or (None,)
         merged = MergedObject(size=stored.size, etag=stored.etag, headers=encode_headers(headers), block=block)
-        command = replace(self._command(Keep.MERGED, headers=headers), merged=merged, inline=inline, sealing=sealing)
+        command = replace(
+            self._build_command(Keep.MERGED, headers=headers), merged=merged, inline=inline, sealing=sealing
+        )
         await upload.named_by(self._close(command, deadline))
 
-    def _command(self, keep: Keep, *, suffix: str = "", headers: ObjectHeaders | None = None) -> CloseConflict:
-        """The lock is that of the written version, whose headers default to those of the conflicting version."""
+    def _build_command(self, keep: Keep, *, suffix: str = "", headers: ObjectHeaders | None = None) -> CloseConflict:
+        """Builds the command. Its object lock derives from `headers`, by default the losing version's."""
         tags = (headers or decode_headers(self.record.loser_row.headers)).tags
         return CloseConflict(
             bucket=self.row.name,
@@ -117,14 +123,14 @@ class OpenConflict:
             if error.code == "meta.bucket_stale":
                 raise changed() from error
             raise
-        kept = command.keep.name.lower()
-        _RESOLVED.add(kept=kept)
+        resolution = command.keep.name.lower()
+        _RESOLVED.add(kept=resolution)
         _log.info(
             "conflict resolved",
             bucket=command.bucket,
             object=command.key,
             id=id_of(command.dot),
-            kept=kept,
+            kept=resolution,
             who=self.who,
         )
         return receipt

@@ -1,7 +1,7 @@
-"""What a bucket's strategy wants done about a conflict record, and which region does it. Nothing here has effects.
+"""Decides, without side effects, how a bucket's strategy resolves a conflict and which region does it.
 
-Invariant: resolutions come to an end. One by priority raises the priority of what the key holds, or replaces a write
-that can never return; one by merge closes a record and opens none.
+Invariant: resolution terminates. Resolving by priority either raises the priority of the key's value or replaces a
+write that can never return. Resolving by merge closes a record and opens none.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ _VERSIONED = "versioning has since been enabled on the bucket"
 
 @frozen
 class Plan:
-    """What is kept, and from when on. With None the record stays open. `words` tell an operator."""
+    """Which version to keep and when. If `keep` is None, the record stays open. `words` is shown to operators."""
 
     keep: Keep | None = None
     due_unix_ms: int = 0
@@ -40,7 +40,10 @@ class Plan:
 
 def resolver_region(charter: FederationConfig, settings: Replication) -> Region | None:
     """Returns the one region that carries the strategy out: the oldest active one that holds the bucket."""
-    return next((one for one in charter.regions if one.state is RegionState.ACTIVE and settings.holds_all(one)), None)
+    return next(
+        (region for region in charter.regions if region.state is RegionState.ACTIVE and settings.holds_all(region)),
+        None,
+    )
 
 
 def plan_for(  # noqa: PLR0911 - a table
@@ -63,7 +66,7 @@ def plan_for(  # noqa: PLR0911 - a table
         case Strategy.KEEP_ALL:
             if record.is_loser_deleted:
                 return Plan(words="needs an operator: it was deleted or has expired")
-            return _unless(
+            return _plan_unless(
                 _CUSTOMER_KEY if needs_customer_key(record.loser_row) else "",
                 Keep.BOTH,
                 "will be stored under its own key",
@@ -71,16 +74,16 @@ def plan_for(  # noqa: PLR0911 - a table
         case Strategy.PRIORITY:
             if rival is None or not (record.is_current_overtaken or _outranks(record.loser, rival, charter)):
                 return expiry
-            return _unless(_VERSIONED if versioned else "", Keep.LOSER, "will replace the winning version")
+            return _plan_unless(_VERSIONED if versioned else "", Keep.LOSER, "will replace the winning version")
         case Strategy.MERGE:
             obstacle = "the key has since been written or deleted" if rival is None else against_merging(record)
-            return _unless(_VERSIONED if versioned else obstacle, Keep.MERGED, "will be sent to the merge hook")
+            return _plan_unless(_VERSIONED if versioned else obstacle, Keep.MERGED, "will be sent to the merge hook")
         case _:
             assert_never(settings.strategy)
 
 
 def against_merging(record: ConflictRecord) -> str:
-    """Returns why the sides cannot go to a merge hook, or nothing."""
+    """Returns why the versions cannot be sent to a merge hook, or an empty string if they can."""
     if record.current_object is None:
         return "the winning change is a deletion"
     sides = (record.loser_row, record.current_object)
@@ -94,20 +97,20 @@ def against_merging(record: ConflictRecord) -> str:
 
 
 def needs_customer_key(row: ObjectRow) -> bool:
-    """Returns whether the cluster cannot open the object by itself."""
+    """Returns whether decrypting the object requires a customer-provided key (SSE-C)."""
     return object_encryption(row.sealing).mode is EncryptionMode.CUSTOMER_KEY
 
 
 def writer_of(register: Register, charter: FederationConfig) -> Region:
-    """Returns the region in which a client wrote what the register holds. Raises NotFound."""
+    """Returns the region where a client originally wrote the register's value. Raises NotFound."""
     return charter.numbered(region_of(origin_of(register)))
 
 
-def _unless(obstacle: str, keep: Keep, words: str) -> Plan:
+def _plan_unless(obstacle: str, keep: Keep, words: str) -> Plan:
     return Plan(words=f"needs an operator: {obstacle}") if obstacle else Plan(keep=keep, words=words)
 
 
 def _outranks(loser: Register, rival: Register, charter: FederationConfig) -> bool:
-    """A retracted resolution counts as its winner, which thus gets its place back."""
-    ours, theirs = ((writer_of(one, charter).priority, origin_of(one), not one.deleted) for one in (loser, rival))
+    """Returns whether `loser` has priority. A retracted resolution ranks as its winner, which is thus restored."""
+    ours, theirs = ((writer_of(side, charter).priority, origin_of(side), not side.deleted) for side in (loser, rival))
     return ours > theirs

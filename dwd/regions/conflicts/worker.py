@@ -1,7 +1,7 @@
-"""The worker that carries out the strategies of buckets, for the shards that are led here.
+"""Applies each bucket's conflict strategy in the shards that this node leads.
 
-It goes over the open records in rounds, a page of each bucket in turn. It keeps nothing that a new leader would miss.
-While no shard changes and nothing is due, it asks nothing.
+It scans the open records in rounds, taking one page from each bucket in turn. It keeps no state that a new leader would
+need. It sends no queries while no shard changes and nothing is due.
 """
 
 from __future__ import annotations
@@ -27,11 +27,11 @@ from dwd.runtime.worker import Progress
 LOOK_SECONDS = 1.0
 STEP_SECONDS = 30.0
 REST_MS_A_RECORD, REST_MS_MAX = 5, 300_000
-"""Rounds are the rarer the more records are open, so that a full inbox does not load a busy shard."""
+"""The pause between rounds grows with the number of open records, which limits the load on a busy shard."""
 RETRY_MS_MIN, RETRY_MS_MAX = 2_000, 3_600_000
 FAILED_MAX = 10_000
-"""The pauses of so many records are remembered."""
-_OUTRUN = frozenset({"geo.conflict_changed", "geo.no_such_conflict"})
+"""The maximum number of failed records whose backoff is tracked."""
+_STALE_RECORD_CODES = frozenset({"geo.conflict_changed", "geo.no_such_conflict"})
 
 OPEN = gauge(
     "dwd.conflicts.open", "Open conflicts in the shards that this node leads", "{conflict}", needed_by=Audience.OWNERS
@@ -41,7 +41,7 @@ OPEN = gauge(
 class Resolver:
     """Implements `Worker`. `open_records` is what the last round counted.
 
-    `require_confirmed` raises where the records may stem from old disks, and may have been decided since.
+    `require_confirmed` raises if the records may come from outdated disks and already be resolved.
     """
 
     name = "conflicts.resolve"
@@ -57,16 +57,16 @@ class Resolver:
         self._positions: dict[GroupId, LogIndex] = {}
         self._due_unix_ms = self._rested_unix_ms = 0.0
         self._failed: dict[tuple[str, str, Stamp], tuple[int, int]] = {}
-        """The Unix ms of the next try, and the pause before it, of each record that failed."""
-        self._trouble: DwError | None = None
+        """For each failed record, the next retry time (Unix ms) and the current backoff (ms)."""
+        self._last_error: DwError | None = None
 
     def control_changed(self) -> None:
-        """Has all records checked again, since a strategy, a priority or the resolver region may have changed."""
+        """Schedules a full recheck, since a strategy, a priority or the resolver region may have changed."""
         self._due_unix_ms = self._rested_unix_ms = 0.0
         self._failed.clear()
 
     async def work(self) -> Progress:
-        """Raises a round's last failure at its end, so that it holds up no other bucket."""
+        """Processes one page. A round's last error is raised only at its end, so it blocks no other bucket."""
         federation = self._meta.view.federation()
         if federation is None:
             return Progress.IDLE
@@ -75,16 +75,16 @@ class Resolver:
         if self._round:
             await self._require_confirmed()
             try:
-                await self._take_page(federation, *self._round.popleft())
+                await self._process_page(federation, *self._round.popleft())
             except InvariantViolation:
                 raise
             except DwError as error:
-                self._trouble, self._due_unix_ms = error, 0.0
+                self._last_error, self._due_unix_ms = error, 0.0
         if self._round:
             return Progress.BUSY
-        trouble, self._trouble = self._trouble, None
-        if trouble is not None:
-            raise trouble
+        last_error, self._last_error = self._last_error, None
+        if last_error is not None:
+            raise last_error
         return Progress.IDLE
 
     async def _begin_round(self) -> None:
@@ -94,16 +94,16 @@ class Resolver:
         if resting or (led == self._positions and now < self._due_unix_ms):
             return
         counts = {group: await self._meta.read_group(group, CountConflicts(), deadline=self._soon()) for group in led}
-        found = [(group, one) for group, answer in counts.items() for one in answer.buckets]
-        self._round.extend((group, ConflictsPage(bucket=one.bucket)) for group, one in found)
-        self.open_records = sum(one.records for _, one in found)
+        buckets = [(group, count) for group, answer in counts.items() for count in answer.buckets]
+        self._round.extend((group, ConflictsPage(bucket=count.bucket)) for group, count in buckets)
+        self.open_records = sum(count.records for _, count in buckets)
         self._positions, self._due_unix_ms = led, math.inf
         self._rested_unix_ms = now + min(self.open_records * REST_MS_A_RECORD, REST_MS_MAX)
 
-    async def _take_page(self, federation: Federation, group: GroupId, query: ConflictsPage) -> None:
-        view, charter = self._meta.view, federation.charter
+    async def _process_page(self, federation: Federation, group: GroupId, query: ConflictsPage) -> None:
+        view, config = self._meta.view, federation.charter
         row, settings = view.bucket(query.bucket), view.replication(query.bucket)
-        if row is None or settings.strategy is Strategy.MANUAL or resolver_region(charter, settings) != federation.own:
+        if row is None or settings.strategy is Strategy.MANUAL or resolver_region(config, settings) != federation.own:
             return
         page = await self._meta.read_group(group, query, deadline=self._soon())
         for record in page.records:
@@ -111,17 +111,17 @@ class Resolver:
             if outdated or not self._meta.leads(group):
                 self._due_unix_ms = 0.0
                 return
-            plan = plan_for(record, settings, charter, row.versioning)
+            plan = plan_for(record, settings, config, row.versioning)
             if plan.keep is not None:
                 who = f"strategy {settings.strategy}"
                 case = OpenConflict(context=self._context, row=row, record=record, who=who, automatic=True)
-                await self._try(case, plan.keep, plan.due_unix_ms, charter)
+                await self._resolve_if_due(case, plan.keep, plan.due_unix_ms, config)
         if page.more:
             last = page.records[-1]
             self._round.append((group, replace(query, after_key=last.key, after_dot=last.loser.dot)))
 
-    async def _try(self, case: OpenConflict, keep: Keep, due_unix_ms: int, charter: FederationConfig) -> None:
-        """Raises what other records of the bucket would meet too, like a hook that is away."""
+    async def _resolve_if_due(self, case: OpenConflict, keep: Keep, due_unix_ms: int, config: FederationConfig) -> None:
+        """Resolves a record if it is due. Raises retryable errors, which the bucket's other records would hit too."""
         name = (case.row.name, case.record.key, case.record.loser.dot)
         retry_unix_ms, pause_ms = self._failed.get(name, (0, 0))
         if max(due_unix_ms, retry_unix_ms) > self._clock.unix_ms():
@@ -129,12 +129,12 @@ class Resolver:
             return
         self._failed.pop(name, None)
         try:
-            await self._carry_out(case, keep, charter)
+            await self._apply_resolution(case, keep, config)
         except InvariantViolation:
             raise
         except DwError as error:
             self._due_unix_ms = 0.0
-            if error.code in _OUTRUN:
+            if error.code in _STALE_RECORD_CODES:
                 return
             if len(self._failed) >= FAILED_MAX:
                 del self._failed[next(iter(self._failed))]
@@ -142,14 +142,14 @@ class Resolver:
             self._failed[name] = (self._clock.unix_ms() + pause_ms, pause_ms)
             if error.retryable:
                 raise
-            self._trouble = error
+            self._last_error = error
 
-    async def _carry_out(self, case: OpenConflict, keep: Keep, charter: FederationConfig) -> None:
+    async def _apply_resolution(self, case: OpenConflict, keep: Keep, config: FederationConfig) -> None:
         if keep is Keep.MERGED:
             hook = self._meta.view.replication(case.row.name).hook
-            await merge_by(self._webhooks, hook, case, charter, deadline=self._soon())
+            await merge_by(self._webhooks, hook, case, config, deadline=self._soon())
         elif keep is Keep.BOTH:
-            await case.keep_both(usual_suffix(case.record, charter), deadline=self._soon())
+            await case.keep_both(usual_suffix(case.record, config), deadline=self._soon())
         else:
             await case.keep_one(keep, deadline=self._soon())
 

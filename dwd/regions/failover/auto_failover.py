@@ -27,7 +27,7 @@ class AutoFailover:
         self._parts = parts
         self._epoch = 0
         self._marks: dict[tuple[RegionId, RegionId], int] = {}
-        """How far each region must have delivered to another before this one opens under that epoch."""
+        """The feed position that each (source, target) pair must reach before this region reopens in this epoch."""
         self._proofs: dict[RegionId, SyncCheck] = {}
 
     async def work(self) -> Progress:
@@ -37,7 +37,7 @@ class AutoFailover:
             return Progress.IDLE
         if federation.own.state is RegionState.FENCED:
             await self._count(federation)
-            await self._come_back(federation)
+            await self._readmit_if_synced(federation)
         elif transitions.may_fence_unasked(federation.charter, parts.clock.unix_ms()):
             matrix = await parts.matrix()
             for region in federation.peers():
@@ -46,39 +46,43 @@ class AutoFailover:
         return Progress.IDLE
 
     async def _count(self, federation: Federation) -> None:
-        """Corrects the RPO of the failover. Once the senders have stopped waiting for that, it stays not known."""
-        parts, charter = self._parts, federation.charter
+        """Replaces the failover's estimated RPO with a measured one, unless the senders have already resumed."""
+        parts, config = self._parts, federation.charter
         if (record := federation.uncounted_fence()) is None:
             return
-        target = charter.numbered(record.target)
-        found = await parts.gate.standing(charter, federation.own, target, without_accounts=True)
-        risk = transitions.risk_of(record, found.arrears, parts.clock.unix_ms())
+        target = config.numbered(record.target)
+        status = await parts.gate.standing(config, federation.own, target, without_accounts=True)
+        risk = transitions.risk_of(record, status.arrears, parts.clock.unix_ms())
         if (await parts.meta.read(GetTopology(), deadline=parts.soon())).setting(SENT_UNCOUNTED) != record.name:
             await parts.change(lambda newest: transitions.corrected(newest, record.name, risk))
 
-    async def _come_back(self, federation: Federation) -> None:
-        """Opens this region once backlogs are empty and the trees agree. Backlogs miss what old disks have lost.
+    async def _readmit_if_synced(self, federation: Federation) -> None:
+        """Reopens this region once backlogs are empty and Merkle trees match. Only the trees reveal data that outdated
+        disks have lost.
 
         It stays closed while another region refuses its changes, unless an operator waives that.
         """
         parts, own = self._parts, federation.own
         if own.epoch != self._epoch:
             self._epoch, self._marks, self._proofs = own.epoch, {}, {}
-        peers = [one for one in federation.peers() if one.state in _EXCHANGING]
+        peers = [peer for peer in federation.peers() if peer.state in _EXCHANGING]
         settled = bool(peers)
-        for source, target in (way for peer in peers for way in ((own, peer), (peer, own))):
+        for source, target in (pair for peer in peers for pair in ((own, peer), (peer, own))):
             mark = self._marks.get((source.number, target.number), 0)
-            found = await parts.gate.standing(federation.charter, source, target, mark=mark, without_parked=True)
-            self._marks[source.number, target.number] = found.mark
-            settled = settled and found.is_settled
+            status = await parts.gate.standing(federation.charter, source, target, mark=mark, without_parked=True)
+            self._marks[source.number, target.number] = status.mark
+            settled = settled and status.is_settled
         for peer in peers:
             proof = self._proofs.setdefault(peer.number, SyncCheck(since_unix_ms=parts.clock.unix_ms()))
             settled = settled and await parts.anti_entropy.prove(own, peer, proof)
         if settled and not await self._has_refused_changes(federation, peers):
-            await parts.change(lambda charter: transitions.readmit(charter, own, parts.clock.unix_ms()))
+            await parts.change(lambda config: transitions.readmit(config, own, parts.clock.unix_ms()))
 
     async def _has_refused_changes(self, federation: Federation, peers: list[Region]) -> bool:
-        """Also counts a dead letter that has just been queued again. Buckets whose names clash send nothing."""
+        """Returns whether rejected changes, including dead letters that were just requeued, prevent reopening.
+
+        A backlog is ignored while bucket names clash, because such buckets do not replicate.
+        """
         parts, own = self._parts, federation.own
         for peer in peers:
             mark = self._marks[own.number, peer.number]

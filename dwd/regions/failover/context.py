@@ -39,7 +39,7 @@ _log = structlog.get_logger("dwd.failover")
 
 @frozen
 class FailoverContext:
-    """Each node has one. Every method raises as `ConfigPaxos.change` does."""
+    """A node's failover dependencies. Every method raises the same errors as `ConfigPaxos.change`."""
 
     meta: MetaClient
     paxos: ConfigPaxos
@@ -58,7 +58,7 @@ class FailoverContext:
         return (await self.paxos.federation(deadline=self.soon())).charter
 
     async def matrix(self) -> Matrix:
-        """Returns what this region knows of the health of all."""
+        """Returns this region's view of the health of all regions."""
         deadline = self.soon()
         return Matrix(await self.paxos.federation(deadline=deadline), await self.prober.outlook(deadline=deadline))
 
@@ -73,17 +73,17 @@ class FailoverContext:
         return await self.paxos.change(amend, without=without, deadline=self.soon())
 
     async def finish(self, name: str, *, without: int = 0) -> Failover:
-        """Puts a switch in force in the regions that it opens, and returns its record with the time that all took."""
-        charter = await self.charter()
-        record = transitions.require_wanted(charter, name)
-        source, target = charter.numbered(record.source), charter.numbered(record.target)
-        await self.gate.standing(charter, target)
+        """Applies a switchover in the regions that it opens, and returns its record with the measured RTO."""
+        config = await self.charter()
+        record = transitions.require_wanted(config, name)
+        source, target = config.numbered(record.source), config.numbered(record.target)
+        await self.gate.standing(config, target)
         if source.takes_writes:
             with suppress(Unavailable, DeadlineExceeded):  # it has no clients, and opens once it learns the config
-                await self.gate.standing(charter, source)
+                await self.gate.standing(config, source)
         now = self.clock.unix_ms()
-        charter = await self.change(lambda newest: transitions.measured(newest, name, now), without=without)
-        record = transitions.require_wanted(charter, name)
+        config = await self.change(lambda newest: transitions.measured(newest, name, now), without=without)
+        record = transitions.require_wanted(config, name)
         _RTO.record((record.rto_ms or 0) / 1000, manner=record.manner.value)
         _log.warning(
             "client traffic switched to another region",
@@ -95,7 +95,7 @@ class FailoverContext:
         return record
 
     async def outlast_lease(self, fenced: Region, lease_ms: int) -> None:
-        """Returns once a fenced region acknowledges no write, whether or not it has heard of its fence.
+        """Waits until a fenced region can no longer acknowledge writes, even if it has not learned of the fence.
 
         Regions that know of the fence renew no lease. So the wait begins when the others are too few to renew it.
         Raises Unavailable until then.
@@ -103,14 +103,14 @@ class FailoverContext:
         federation = await self.paxos.federation(deadline=self.soon())
         unaware: list[str] = []
 
-        async def tell(region: Region) -> None:
+        async def notify(region: Region) -> None:
             try:
                 await self.paxos.greet(region, federation.charter, deadline=self.clock.monotonic() + STEP_SECONDS)
             except DwError:
                 unaware.append(region.name)
 
-        others = [one for one in federation.others() if one.number != fenced.number]
-        await for_each_concurrent(others, tell, at_once=len(others))
+        others = [region for region in federation.others() if region.number != fenced.number]
+        await for_each_concurrent(others, notify, at_once=len(others))
         if is_majority(len(unaware), len(federation.others())):
             message = f"these regions may still renew the lease of {fenced.name}: {', '.join(sorted(unaware))}"
             raise Unavailable("failover.lease_renewable", message, hint="see `dwctl region health`")

@@ -1,6 +1,6 @@
 """Compares the configuration of two regions.
 
-Where either region could be changed, both directions give the same command, so that following them ends the finding.
+Where either region could be changed, both directions give the same command, so running it clears both findings.
 """
 
 from __future__ import annotations
@@ -62,13 +62,13 @@ def report_no_channel(direction: Direction) -> Finding:
 def _compare_keys(direction: Direction, source: Inventory, target: Inventory, *, is_stale: bool) -> Iterator[Finding]:
     counterparts = {key.name: key for key in target.keys.keys}
     for key in source.keys.keys:
-        other = counterparts.get(key.name)
-        if other and is_stale and source.keys.shared and target.keys.shared:  # the stored state may be outdated
-            other = replace(other, enabled=key.enabled)
-        if other and key.enabled and not other.enabled:  # enabling a key is never suggested
-            region, difference = direction.source, describe_difference(other, key)
+        counterpart = counterparts.get(key.name)
+        if counterpart and is_stale and source.keys.shared and target.keys.shared:  # the stored state may be outdated
+            counterpart = replace(counterpart, enabled=key.enabled)
+        if counterpart and key.enabled and not counterpart.enabled:  # enabling a key is never suggested
+            region, difference = direction.source, describe_difference(counterpart, key)
         else:
-            region, difference = direction.target, describe_difference(key, other)
+            region, difference = direction.target, describe_difference(key, counterpart)
         if difference:
             problem, command = difference
             problem = f"named key {key.name} {problem} in {region.name}"
@@ -78,7 +78,7 @@ def _compare_keys(direction: Direction, source: Inventory, target: Inventory, *,
 def _compare_settings(
     direction: Direction, source: Inventory, target: Inventory, is_shared: IsShared
 ) -> Iterator[Finding]:
-    """Suggests the value that is not the default, and otherwise that of the older region."""
+    """Yields differing settings. It suggests the non-default value, or else that of the older region."""
     for key in sorted({*source.sections[SETTINGS], *target.sections[SETTINGS]}):
         name, scope = split_key(key)
         source_value, target_value = _resolve_setting(source, key), _resolve_setting(target, key)
@@ -87,17 +87,17 @@ def _compare_settings(
         if scope.bucket and not is_shared(scope.bucket):
             continue
         default = source.sections.get(DEFAULTS, {}).get(name)
-        (*_, value, model), (*_, other_value, other) = sorted(
+        (*_, value, model), (*_, other_value, to_change) = sorted(
             (text == default, region.number, text, region.name)
             for region, text in ((direction.source, source_value), (direction.target, target_value))
         )
         subject, option = (f"{name} of {scope.bucket}", f" --bucket {scope.bucket}") if scope.bucket else (name, "")
-        problem = f"{subject} is {value} in {model}, but {other_value} in {other}"
+        problem = f"{subject} is {value} in {model}, but {other_value} in {to_change}"
         if switch := scope_of(key):
             check, command = "frameworks", f"dwctl compliance enable {switch.framework}{option}"
         else:
             check, command = SETTINGS, f"dwctl settings set {name} {shlex.quote(value)}{option}"
-        yield direction.report(check, problem, command, warn=name.startswith(_BEHAVIOR_SETTINGS), run_in=other)
+        yield direction.report(check, problem, command, warn=name.startswith(_BEHAVIOR_SETTINGS), run_in=to_change)
 
 
 def _resolve_setting(inventory: Inventory, key: str) -> str | None:
@@ -125,7 +125,7 @@ def _compare_notifications(
 def _compare_backups(
     direction: Direction, wanted: Mapping[str, str], present: Mapping[str, str], is_shared: IsShared
 ) -> Iterator[Finding]:
-    """The entries are named BUCKET/PREFIX, and the empty name stands for the whole cluster."""
+    """Yields missing backups. Entries are named BUCKET/PREFIX, and an empty name means the whole cluster."""
     covered = tuple(present)
     uncovered = [
         scope.removesuffix("/") or "the cluster"

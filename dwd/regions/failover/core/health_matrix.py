@@ -13,7 +13,7 @@ from dwd.regions.failover.core.reports import FRESH_MS, Arrears, Observation, Ou
 from dwd.regions.failover.core.transitions import describe_hold
 
 LAG_MS_MAX = 60_000
-"""A region that lacks an older change is degraded."""
+"""A region whose replication lag exceeds this is degraded."""
 
 
 class Health(StrEnum):
@@ -21,27 +21,27 @@ class Health(StrEnum):
 
     HEALTHY = "healthy"
     DEGRADED = "degraded"
-    """Some probe of it failed, it lags, or it was not found equal since it was cut off."""
+    """A probe failed, it lags, or it has not been verified as in sync since it was cut off."""
     UNHEALTHY = "unhealthy"
-    """None of the regions that report hears it."""
+    """No reporting region can reach it."""
     UNKNOWN = "unknown"
     """No other region reports."""
 
 
 class Matrix:
-    """The evidence that one region has: fresh reports of the regions that it hears, also through others."""
+    """One region's view of reachability, built from recent reports of regions it reaches directly or indirectly."""
 
     def __init__(self, federation: Federation, outlook: Outlook) -> None:
         self.federation = federation
         self._outlook = outlook
-        self.names = {one.number: one.name for one in federation.charter.members()}
+        self.names = {member.number: member.name for member in federation.charter.members()}
         self.reports: dict[RegionId, RegionReport] = {}
         self._reached = reached = [federation.own.number]
         for region in reached:
             report = outlook.by(region)
             if report is not None and self.age_ms(report) <= FRESH_MS:
                 self.reports[region] = report
-                heard = {one.region for one in report.observations if one.hears and one.region in self.names}
+                heard = {probe.region for probe in report.observations if probe.hears and probe.region in self.names}
                 reached.extend(sorted(heard.difference(reached)))
 
     def age_ms(self, report: RegionReport) -> int:
@@ -49,27 +49,27 @@ class Matrix:
         return max(0, self._outlook.now_unix_ms - report.at_unix_ms)
 
     def observations(self, region: Region) -> dict[RegionId, Observation]:
-        """Returns what each reporting member says of this one."""
-        found = {number: report.of(region.number) for number, report in self.reports.items() if number in self.names}
-        return {number: one for number, one in found.items() if one is not None}
+        """Returns each reporting member's latest observation of `region`."""
+        probes = {number: report.of(region.number) for number, report in self.reports.items() if number in self.names}
+        return {number: probe for number, probe in probes.items() if probe is not None}
 
     def health(self, region: Region) -> tuple[Health, list[str]]:
         """Returns the region's health, and a sentence for each problem."""
-        seen = self.observations(region)
-        if not seen and len(self.names) > 1:
+        probes = self.observations(region)
+        if not probes and len(self.names) > 1:
             return Health.UNKNOWN, ["no other region has reported its health"]
-        evidence = [line for number, one in seen.items() for line in _complaints(self.names[number], one)]
+        evidence = [line for number, probe in probes.items() for line in _list_problems(self.names[number], probe)]
         evidence += self._explain_waiting(region)
-        if seen and not any(one.hears for one in seen.values()):
+        if probes and not any(probe.hears for probe in probes.values()):
             return Health.UNHEALTHY, evidence
         return Health.DEGRADED if evidence else Health.HEALTHY, evidence
 
     def out_of_reach(self) -> list[str]:
-        """Returns the names of the regions that are not heard, not even through others."""
+        """Returns the names of the regions that are unreachable, even through other regions."""
         return [name for number, name in self.names.items() if number not in self._reached and self.reports]
 
     def partition(self) -> Partition:
-        """Returns the worst kind that applies."""
+        """Returns the most severe kind of network partition that applies."""
         if not self.reports:
             return Partition.UNKNOWN
         if lost := 2 * len(self.out_of_reach()):
@@ -77,50 +77,53 @@ class Matrix:
                 return Partition.SPLIT
             return Partition.ISOLATED_MINORITY if lost < len(self.names) else Partition.ISOLATED_MAJORITY
         members = self.federation.charter.members()
-        hears = {(by, of.number): one.hears for of in members for by, one in self.observations(of).items()}
-        ways_back = [hears.get((of, by), False) for (by, of), heard in hears.items() if not heard]
-        if not ways_back:
+        hears = {(by, of.number): probe.hears for of in members for by, probe in self.observations(of).items()}
+        reverse_links = [hears.get((of, by), False) for (by, of), heard in hears.items() if not heard]
+        if not reverse_links:
             return Partition.NONE
-        return Partition.ONE_WAY if all(ways_back) else Partition.SINGLE_LINK
+        return Partition.ONE_WAY if all(reverse_links) else Partition.SINGLE_LINK
 
     def silent_ms(self, region: Region) -> int:
-        """Returns for how long nobody has heard the region; 0 while it answers someone."""
-        seen = self.observations(region).items()
-        return min((one.silent_ms + self.age_ms(self.reports[by]) if one.trouble else 0 for by, one in seen), default=0)
+        """Returns how long no region has reached `region`, or 0 if any does."""
+        probes = self.observations(region).items()
+        return min(
+            (probe.silent_ms + self.age_ms(self.reports[by]) if probe.trouble else 0 for by, probe in probes), default=0
+        )
 
     def find_backlog(self, source: Region, target: Region) -> Arrears | None:
-        """Returns what `target` lacked of `source` by the last report of that, if there is any."""
+        """Returns the last reported replication backlog from `source` to `target`, if any."""
         report = self._outlook.by(source.number)
-        seen = None if report is None else report.of(target.number)
-        return None if seen is None else seen.arrears
+        observation = None if report is None else report.of(target.number)
+        return None if observation is None else observation.arrears
 
     def risk(self, source: Region, target: Region) -> Risk | None:
-        """Returns that backlog as the data that a failover puts at risk."""
+        """Returns the replication backlog as the data that a failover would put at risk."""
         if (backlog := self.find_backlog(source, target)) is None:
             return None
         return Risk(operations=backlog.operations, bytes=backlog.bytes, rpo_ms=backlog.age_ms)
 
     def lease_ms(self, region: Region) -> int:
-        """Returns for how long the region takes writes without a majority, by its last report; 0: for ever."""
+        """Returns how long the region last reported it accepts writes without a majority. 0 means indefinitely."""
         report = self._outlook.by(region.number)
         return 0 if report is None else report.lease_ms
 
     def is_lost(self, region: Region, seconds: int) -> bool:
-        """Returns whether a majority of all regions has missed it for so long, and nobody hears it."""
-        seen = self.observations(region).values()
-        missing = sum(one.silent_ms >= seconds * 1000 for one in seen)
-        return 2 * missing > len(self.names) and not any(one.hears for one in seen)
+        """Returns whether no region reaches it, and a majority of all regions has failed to for `seconds`."""
+        probes = self.observations(region).values()
+        missing = sum(probe.silent_ms >= seconds * 1000 for probe in probes)
+        return 2 * missing > len(self.names) and not any(probe.hears for probe in probes)
 
     def stand_in(self, region: Region, *, by_votes: bool = True) -> Region | None:
-        """Returns the best active region for the clients of this one, among those that are not known to be down."""
-        charter = self.federation.charter if by_votes else replace(self.federation.charter, pacts=())
-        active = (one for one in charter.stand_ins(region) if one.state is RegionState.ACTIVE)
-        return next((one for one in active if not one.seeding and one.name not in self.out_of_reach()), None)
+        """Returns the best failover target for `region` among the active regions not known to be down."""
+        config = self.federation.charter if by_votes else replace(self.federation.charter, pacts=())
+        active = (peer for peer in config.stand_ins(region) if peer.state is RegionState.ACTIVE)
+        return next((peer for peer in active if not peer.seeding and peer.name not in self.out_of_reach()), None)
 
     def should_take_over(self, region: Region) -> bool:
-        """Returns whether the automatic failover of that region is due, and falls to this one.
+        """Returns whether an automatic failover of `region` is due, with the local region as its target.
 
-        A voter of release 1.1 does not know that it is preferred. So the region that it waits for acts too, but later.
+        A voter on release 1.1 does not know that it is the preferred target. So the region that 1.1 would choose also
+        acts, after twice the delay.
         """
         own, seconds = self.federation.own, self.federation.charter.auto_failover_seconds
         if self.stand_in(region) == own:
@@ -143,15 +146,15 @@ class Matrix:
         return []
 
 
-def _complaints(reporter: str, seen: Observation) -> list[str]:
-    lines, arrears = [], seen.arrears
+def _list_problems(reporter: str, seen: Observation) -> list[str]:
+    lines, backlog = [], seen.arrears
     if seen.trouble:
         silence = format_duration(seen.silent_ms / 1000)
         lines.append(f"unreachable from {reporter} for {silence} (phi {seen.phi:.0f}, {seen.trouble})")
     elif seen.healing:
         lines.append(f"reachable from {reporter} again, but their Merkle trees are not yet verified to match")
-    if arrears is not None and arrears.age_ms > LAG_MS_MAX:
-        lines.append(f"{format_duration(arrears.age_ms / 1000)} behind {reporter}")
-    if arrears is not None and arrears.parked:
-        lines.append(f"changes rejected from {reporter}: {arrears.parked}")
+    if backlog is not None and backlog.age_ms > LAG_MS_MAX:
+        lines.append(f"{format_duration(backlog.age_ms / 1000)} behind {reporter}")
+    if backlog is not None and backlog.parked:
+        lines.append(f"changes rejected from {reporter}: {backlog.parked}")
     return lines

@@ -1,4 +1,4 @@
-"""What a region has configured for itself, and the findings of comparing two regions. Neither holds a secret."""
+"""Describes a region's local configuration, and the findings from comparing two regions. Neither holds secrets."""
 
 from __future__ import annotations
 
@@ -14,12 +14,12 @@ from dwd.regions.accounts.messages import KeyStates
 SETTINGS, DEFAULTS, NOTIFICATIONS, BACKED_UP = "settings", "defaults", "notifications", "backups"
 CHANNELS = "alert_channels"
 SECTIONS_BYTES_MAX = 320 * KIB
-"""With the named keys, an inventory then fits one record."""
+"""Keeps an inventory, including its named keys, small enough for one record."""
 
 
 @frozen
 class Inventory:
-    """Regions of different releases exchange and store it, so it may only gain fields with defaults."""
+    """A region's configuration. Different releases exchange and store it, so new fields need defaults."""
 
     keys: KeyStates = field(default_factory=KeyStates)
     sections: Mapping[str, Mapping[str, str]] = field(default_factory=dict)

@@ -39,7 +39,7 @@ def check_replication(direction: Direction, backlog: Arrears) -> Iterator[Findin
 def check_capacity(
     direction: Direction, source: Inventory | None, target: Inventory, backlog: Arrears
 ) -> Iterator[Finding]:
-    """The target already stores the replicated data. It needs room for the backlog, and for further writes."""
+    """Yields a finding if the target lacks space for the backlog and for further writes."""
     name, command = direction.target.name, "dwctl node join-token # then add a node with it"
     if target.total_bytes is None:
         yield direction.report("capacity", f"too few devices of {name} report their space", "dwctl doctor")

@@ -1,4 +1,4 @@
-"""How strongly a silence speaks for a failure, given how regularly answers came before.
+"""Estimates how likely a silent region has failed, based on the intervals between its earlier responses.
 
 Source: Hayashibara et al. 2004, "The phi accrual failure detector".
 """
@@ -9,11 +9,11 @@ import math
 from collections import deque
 
 PHI_SUSPECT = 8.0
-"""From here on a region counts as not heard: a living one is so late once in 10^8 times."""
+"""The threshold for unreachable. A live region is this late only once in 10^8 probes."""
 PHI_MAX = 99.0
 WINDOW = 100
 DEVIATION_SHARE_MIN = 0.35
-"""Of the mean interval. Otherwise one lost probe would condemn a link that was very regular."""
+"""The minimum deviation as a share of the mean, so that one lost probe does not fail a very regular link."""
 
 
 class Detector:
@@ -25,7 +25,7 @@ class Detector:
         self.heard_at = since
 
     def heard(self, now: float) -> None:
-        """Notes an answer. An outage that it ends says nothing about the usual intervals."""
+        """Records a response. An interval that spans an outage is left out of the statistics."""
         if self.phi(now) < PHI_SUSPECT:
             self._intervals.append(max(now - self.heard_at, self._expected_seconds))
         self.heard_at = now
@@ -33,7 +33,7 @@ class Detector:
     def phi(self, now: float) -> float:
         """Returns -log10 of the chance that an answer comes even later, for normally distributed intervals."""
         mean = sum(self._intervals) / len(self._intervals)
-        variance = sum((one - mean) ** 2 for one in self._intervals) / len(self._intervals)
+        variance = sum((interval - mean) ** 2 for interval in self._intervals) / len(self._intervals)
         deviation = max(math.sqrt(variance), mean * DEVIATION_SHARE_MIN)
         later = math.erfc((now - self.heard_at - mean) / (deviation * math.sqrt(2))) / 2
         return -math.log10(max(later, 10**-PHI_MAX))

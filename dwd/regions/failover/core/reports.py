@@ -1,4 +1,4 @@
-"""What regions report of each other."""
+"""The reachability and replication reports that regions exchange."""
 
 from __future__ import annotations
 
@@ -13,34 +13,34 @@ from dwd.regions.failover.core.phi import PHI_SUSPECT
 RENEW_MS = 10_000
 """An unchanged report is renewed this often."""
 FRESH_MS = 30_000
-"""An older report is no evidence."""
+"""Older reports are ignored when computing health."""
 
 
 @frozen
 class Arrears:
-    """What one region lacks of another."""
+    """The replication backlog from one region to another. `parked` counts dead letters."""
 
     operations: int = 0
     bytes: int = 0
     age_ms: int = 0
     parked: int = 0
     span_ms: int = 0
-    """From the oldest of these changes to the newest."""
+    """The time between the oldest and the newest change in the backlog."""
 
 
 @frozen
 class Observation:
-    """How the reporter's last probe of `region` went, and what that region lacks of the reporter (None: not known)."""
+    """The result of the reporter's last probe of `region`. `arrears` is the backlog to it, or None if unknown."""
 
     region: RegionId
     round_trip_ms: int = 0
     trouble: str = ""
-    """The code of the error; empty where it answered."""
+    """The probe's error code, or empty if it succeeded."""
     phi: float = 0.0
     silent_ms: int = 0
     arrears: Arrears | None = None
     healing: bool = False
-    """It was not heard, and no comparison has found the two equal since."""
+    """True if the region was unreachable, and anti-entropy has not found it in sync since."""
 
     @property
     def hears(self) -> bool:
@@ -49,63 +49,65 @@ class Observation:
 
 @frozen
 class RegionReport:
-    """All that one region saw at one time."""
+    """One region's observations of the other regions at one time."""
 
     region: RegionId
     at_unix_ms: int
     observations: tuple[Observation, ...]
     majority_unix_ms: int = 0
-    """When it last asked and a majority of the regions answered. This stays by the reporter's own clock."""
+    """When the last probe round that reached a majority began, always by the reporter's own clock."""
     lease_ms: int = 0
-    """So long after that it stops acknowledging writes; 0: never."""
+    """How long after `majority_unix_ms` the reporter stops acknowledging writes. 0 means never."""
 
     def has_majority(self) -> bool:
         """Returns whether the reporter and those that answered it are a majority."""
-        return is_majority(sum(not one.trouble for one in self.observations), len(self.observations))
+        return is_majority(sum(not probe.trouble for probe in self.observations), len(self.observations))
 
     def of(self, region: int) -> Observation | None:
-        """Returns what it says of that region."""
-        return next((one for one in self.observations if one.region == region), None)
+        """Returns the observation of `region`, if any."""
+        return next((probe for probe in self.observations if probe.region == region), None)
 
 
 @frozen
 class Outlook:
-    """The newest report of each region. All its times are by one clock, on which it is `now_unix_ms`."""
+    """The newest report of each region. Report times use the same clock as `now_unix_ms`."""
 
     now_unix_ms: int = 0
     reports: tuple[RegionReport, ...] = ()
 
     def by(self, region: int) -> RegionReport | None:
         """Returns the last report of that region, however old it is."""
-        return next((one for one in self.reports if one.region == region), None)
+        return next((report for report in self.reports if report.region == region), None)
 
     def on_clock(self, now_unix_ms: int) -> tuple[RegionReport, ...]:
-        """Returns the reports with the same ages on another clock."""
-        return tuple(replace(one, at_unix_ms=one.at_unix_ms + now_unix_ms - self.now_unix_ms) for one in self.reports)
+        """Shifts the report times to another clock, preserving their ages."""
+        return tuple(
+            replace(report, at_unix_ms=report.at_unix_ms + now_unix_ms - self.now_unix_ms) for report in self.reports
+        )
 
     def gist(self) -> object:
-        """Returns what is worth storing at once when it changes."""
+        """Returns the fields whose change must be stored immediately."""
         return {
-            (report.region, one.region): (one.trouble, one.hears, one.arrears, one.healing, report.lease_ms)
+            (report.region, probe.region): (probe.trouble, probe.hears, probe.arrears, probe.healing, report.lease_ms)
             for report in self.reports
-            for one in report.observations
+            for probe in report.observations
         }
 
 
 def is_majority(answering: int, others: int) -> bool:
-    """Returns whether a region and so many of the others are more than half of all."""
+    """Returns whether a region plus `answering` of the `others` form a majority."""
     return 2 * (answering + 1) > others + 1
 
 
 def total_backlog(backlogs: Iterable[Backlog], now_unix_ms: int) -> Arrears:
     """Returns the sum of backlogs."""
-    found = list(backlogs)
+    parts = list(backlogs)
     return Arrears(
-        operations=sum(one.operations for one in found),
-        bytes=sum(one.bytes for one in found),
-        age_ms=max([0, *(now_unix_ms - stamp_ms(one.oldest) for one in found)]),
-        parked=sum(one.parked for one in found),
-        span_ms=max(0, stamp_ms(max(one.newest for one in found)) - stamp_ms(min(one.oldest for one in found)))
-        if found
+        operations=sum(part.operations for part in parts),
+        bytes=sum(part.bytes for part in parts),
+        age_ms=max([0, *(now_unix_ms - stamp_ms(part.oldest) for part in parts)]),
+        parked=sum(part.parked for part in parts),
+        span_ms=max(0, stamp_ms(max(part.newest for part in parts)) - stamp_ms(min(part.oldest for part in parts)))
+        if parts
         else 0,
     )
