@@ -25,7 +25,7 @@ STAYS_BEHIND = "configuration that is not replicated stays behind; `dwctl failov
 
 @frozen
 class FailoverSpec:
-    """The details of a plan."""
+    """The parameters of a failover, as stored in its job plan."""
 
     source: RegionId
     target: RegionId
@@ -34,7 +34,7 @@ class FailoverSpec:
     forced: bool = False
 
     def encoded(self) -> bytes:
-        """Returns it as `JobPlan.details`."""
+        """Encodes the spec for `JobPlan.details`."""
         return json.dumps(asdict(self), sort_keys=True).encode()
 
     def record(self, manner: FailoverKind, *, name: str = "", by: str = "", reason: str = "", now: int = 0) -> Failover:
@@ -50,7 +50,7 @@ def spec_of(job: RunningJob) -> FailoverSpec:
 
 
 async def new_record(parts: FailoverContext, job: RunningJob, manner: FailoverKind) -> Failover:
-    """Returns the job's record, as it would be if it began now."""
+    """Builds the job's failover record, with the current time as its start."""
     own = (await parts.paxos.federation(deadline=parts.soon())).own
     row = (await parts.meta.read(GetJob(job=job.id), deadline=parts.soon())).job
     name, by = f"{own.name}/{job_name(job.id)}", "" if row is None else row.asked_by
@@ -60,7 +60,7 @@ async def new_record(parts: FailoverContext, job: RunningJob, manner: FailoverKi
 
 
 def region_in(charter: FederationConfig, arguments: Mapping[str, str], *optional: str) -> Region:
-    """Returns the region that the job is about. Raises InvalidArgument, NotFound."""
+    """Validates the job's arguments and returns the region they name. Raises InvalidArgument or NotFound."""
     if REGION not in arguments or set(arguments) - {REGION, *optional}:
         raise InvalidArgument("job.arguments", f"the job takes these arguments: {', '.join((REGION, *optional))}")
     reason = arguments.get(REASON, "")
@@ -72,7 +72,7 @@ def region_in(charter: FederationConfig, arguments: Mapping[str, str], *optional
 
 
 def target_for(matrix: Matrix, source: Region, arguments: Mapping[str, str]) -> Region:
-    """Returns the region that was named, else the best. Raises InvalidArgument, NotFound, SafetyRefused."""
+    """Returns the requested target, or else the best one. Raises InvalidArgument, NotFound or SafetyRefused."""
     target = matrix.federation.charter.named(arguments[TO]) if TO in arguments else matrix.stand_in(source)
     if target == source:
         raise InvalidArgument("job.arguments", f"region {source.name} cannot fail over to itself")
@@ -84,32 +84,32 @@ def target_for(matrix: Matrix, source: Region, arguments: Mapping[str, str]) -> 
 
 
 def unserved(charter: FederationConfig, source: Region, target: Region, unheld: Iterable[str] = ()) -> tuple[str, ...]:
-    """Returns a warning about buckets that the target does not hold, and strong ones in which it has no vote."""
+    """Returns a warning about buckets that the target lacks, and strongly consistent ones where it has no vote."""
     names = sorted({*unheld, *charter.strong_only_in(source, but_not=target)})
     return (f"{target.name} cannot serve these buckets of {source.name}: {first_few(names)}",) if names else ()
 
 
 def successors_of(charter: FederationConfig, region: Region) -> list[Region]:
-    """Returns the regions that must have all the data of one that leaves."""
-    return [one for one in charter.stand_ins(region) if one.state is RegionState.ACTIVE]
+    """Returns the regions that must receive all of `region`'s data before it leaves."""
+    return [peer for peer in charter.stand_ins(region) if peer.state is RegionState.ACTIVE]
 
 
 def lacking(found: RegionStanding) -> str:
-    """Returns in words what has not arrived."""
-    arrears = found.arrears
-    if not arrears.operations:
+    """Describes the data that has not been replicated yet."""
+    backlog = found.arrears
+    if not backlog.operations:
         return "some users, keys or buckets" if found.accounts_differ else "nothing"
-    parked = f", {arrears.parked} rejected as dead letters" if arrears.parked else ""
-    return f"{changes(arrears.operations, arrears.bytes)}{parked}"
+    rejected = f", {backlog.parked} rejected as dead letters" if backlog.parked else ""
+    return f"{changes(backlog.operations, backlog.bytes)}{rejected}"
 
 
 def changes(count: int, size: int) -> str:
-    """Returns an amount of changes in words."""
+    """Formats a number of changes and their size."""
     return f"{counted(count, 'change')} ({format_bytes(size)})"
 
 
 def await_catching_up(region: Region) -> str:
-    """Returns the advice for a region on old disks."""
+    """Returns the hint for a region that restarted on outdated disks."""
     return f"wait for the event `region.caught_up` (`dwctl events` in {region.name})"
 
 
@@ -121,11 +121,14 @@ def overridden(code: str, danger: str, advice: str, *, force: bool) -> str:
 
 
 async def lone_decision(parts: FailoverContext, lost: Region, *, force: bool) -> tuple[str, ...]:
-    """Returns a warning where a majority exists only if `lost` does not count. Raises SafetyRefused, Unavailable."""
+    """Returns a warning if a majority is possible only by excluding `lost` from the vote.
+
+    Raises SafetyRefused in that case without `force`, or Unavailable.
+    """
     matrix = await parts.matrix()
     if matrix.partition() is not Partition.SPLIT or lost.name not in matrix.out_of_reach():
         try:
-            await parts.change(lambda charter: charter)
+            await parts.change(lambda config: config)
         except Unavailable as error:
             if error.code != "federation.no_quorum" or len(matrix.names) % 2:  # one voter less would not help then
                 raise

@@ -1,4 +1,4 @@
-"""All kinds of jobs about regions."""
+"""Lists the job kinds that operate on regions."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from dwd.regions.failover.unplanned import FenceKind
 
 
 def failover_kinds(parts: FailoverContext) -> tuple[JobKind, ...]:
-    """Returns one of each."""
+    """Creates the failover, failback, drain, fence, removal and seeding job kinds."""
     return (
         *(PlannedKind(parts, manner) for manner in NAMES),
         FenceKind(parts),

@@ -1,4 +1,4 @@
-"""What regions ask each other about health and failover."""
+"""The health and failover messages that regions exchange."""
 
 from __future__ import annotations
 
@@ -17,23 +17,23 @@ class Probe(Ask[Outlook]):
     audience: ClassVar[Audience] = Audience.STALE
     missing: tuple[RegionId, ...] = ()
     epoch: int = 0
-    """Unless 0, an answer renews the caller's lease. A region that knows of a later epoch of the caller gives none."""
+    """If nonzero, a response renews the caller's lease. A region that knows a newer epoch rejects the probe."""
 
 
 @frozen
 class RegionStanding:
-    """What the regions that were asked about lack of the one that answers."""
+    """The responding region's replication status toward the requested target regions."""
 
     mark: int
-    """The mark that was asked for; else one above all changes so far, or 0 while some bucket has no full feed."""
+    """The requested feed position, or else one past all current changes. It is 0 while a bucket lacks a full feed."""
     arrears: Arrears
     accounts_differ: bool
     stranded: tuple[str, ...]
-    """Some buckets that it holds, and none of them does."""
+    """A sample of the buckets that this region stores and no target does."""
     bytes_per_second: int = 0
-    """The lowest limit of bandwidth towards them that holds now; 0: none."""
+    """The lowest current bandwidth limit toward the targets, or 0 if there is none."""
     clashing: tuple[str, ...] = ()
-    """Some names that it and another region have each given to a bucket of their own."""
+    """A sample of the names under which this region and another created different buckets."""
 
     @property
     def is_settled(self) -> bool:
@@ -42,18 +42,18 @@ class RegionStanding:
 
 @frozen
 class AskStanding(Ask[RegionStanding]):
-    """Has a region apply the federation config to all its shards, then report what the regions `towards` lack."""
+    """Asks a region to apply the federation config (`charter`) to its shards and report its backlog to `towards`."""
 
     charter: bytes
     towards: tuple[RegionId, ...]
     mark: int = 0
-    """Changes after this position of the feeds do not count: a closed region still passes on those of others."""
+    """Ignores changes after this feed position, because a closed region still relays other regions' changes."""
     without_parked: bool = False
-    """What waits for an operator does not count: dead letters, and buckets whose names clash."""
+    """Ignores the changes that need an operator: dead letters, and buckets whose names clash."""
     without_accounts: bool = False
-    """Accounts are not compared. That takes a call back, which may fail for a moment after a region has joined."""
+    """Skips the account comparison. That needs a reverse call, which can fail briefly after a region joins."""
     check_disks: bool = False
-    """It refuses with geo.old_disks while it catches up, or if one of `towards` proves that it has to."""
+    """Fails with geo.old_disks while the region is catching up, or if a target proves that it must."""
     bucket: str = ""
     """Only the changes of this bucket count. Release 1.1 counts those of all buckets."""
 
@@ -67,6 +67,6 @@ class EncodedInventory:
 
 @frozen
 class AskInventory(Ask[EncodedInventory]):
-    """Asks a data region what it has configured for itself."""
+    """Asks a data region for its local, unreplicated configuration."""
 
     audience: ClassVar[Audience] = Audience.STALE

@@ -66,7 +66,7 @@ class Readiness:
 
 @frozen(kw_only=False)
 class _Response:
-    """If there is an `error_code`, the inventory is the stored one, or None."""
+    """A region's inventory. After an error, it is the last stored copy, or None."""
 
     inventory: Inventory | None
     error_code: str = ""
@@ -85,11 +85,11 @@ class ReadinessMonitor:
         self._stored = Records("region-inventory", Inventory, meta=meta, clock=clock)
         self._warnings: dict[str, int] = {}
         self.collect: Callable[[], Awaitable[Inventory]] | None = None
-        """Takes this region's inventory. It is set from above, since features own most kinds of configuration."""
+        """Collects this region's inventory. A higher layer sets it, because features own most configuration."""
         links.serve(AskInventory, self._answer)
 
     def export_gauge(self) -> Callable[[], None]:
-        """Returns a function that ends the export."""
+        """Registers the warnings gauge, and returns a function that unregisters it."""
         return _WARNINGS.watch(self._read_gauge)
 
     async def work(self) -> Progress:
@@ -137,7 +137,7 @@ class ReadinessMonitor:
         return lines
 
     async def _wait_for_backlogs(self, matrix: Matrix, directions: list[Direction], seconds: float) -> Matrix:
-        """A region that has just started reports its backlog with one of the next probes."""
+        """Polls for up to `seconds` until all backlogs are known. A restarted region needs a few probes to report."""
         for _ in range(int(seconds / POLL_SECONDS)):
             if all(matrix.find_backlog(direction.source, direction.target) is not None for direction in directions):
                 break
@@ -188,7 +188,7 @@ class ReadinessMonitor:
         return EncodedInventory(document=to_json(limit_size(await self.collect())))
 
     async def _store(self, region: Region, inventory: Inventory) -> None:
-        """Writes only if the configuration has changed, so capacity and health are left out."""
+        """Stores the configuration if it changed. Capacity and health are omitted to avoid constant writes."""
         configuration = replace(inventory, total_bytes=None, free_bytes=0, is_unavailable=False)
         record = await self._stored.find(region.name)
         if record is None or record.value != configuration:

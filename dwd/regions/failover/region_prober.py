@@ -100,9 +100,9 @@ class RegionProber:
     def exported(self) -> Iterator[None]:
         """Exports the gauges while the context is open."""
         with ExitStack() as stack:
-            stack.callback(_HEALTH.watch(lambda: _healths(self.latest)))
-            stack.callback(_PHI.watch(lambda: _phis(self.latest)))
-            stack.callback(_PARTITION.watch(lambda: _partitions(self.latest)))
+            stack.callback(_HEALTH.watch(lambda: _read_health_gauge(self.latest)))
+            stack.callback(_PHI.watch(lambda: _read_phi_gauge(self.latest)))
+            stack.callback(_PARTITION.watch(lambda: _read_partition_gauge(self.latest)))
             yield
 
     async def work(self) -> Progress:
@@ -112,8 +112,8 @@ class RegionProber:
             return Progress.IDLE
         if self.latest is None or abs(self._clock.unix_ms() - self._seen.now_unix_ms) > FRESH_MS:
             self._seen, self._kept, self._detectors = await self.outlook(deadline=self._soon()), Outlook(), {}
-        seen = self._seen = await self._look(federation)
-        before, self.latest = self.latest, Matrix(federation, seen)
+        outlook = self._seen = await self._look(federation)
+        before, self.latest = self.latest, Matrix(federation, outlook)
         if (kind := self.latest.partition()) is not (Partition.NONE if before is None else before.partition()):
             _log.warning(
                 "network partition between regions changed",
@@ -121,105 +121,114 @@ class RegionProber:
                 description=kind.description,
                 out_of_reach=self.latest.out_of_reach(),
             )
-        is_due = self._lease_ms(federation) or abs(seen.now_unix_ms - self._kept.now_unix_ms) >= RENEW_MS
-        if is_due or seen.gist() != self._kept.gist():
-            await self._meta.control(KeepOutlook(outlook=encode_value(seen)), deadline=self._soon())
-            self._kept = seen
+        is_due = self._lease_ms(federation) or abs(outlook.now_unix_ms - self._kept.now_unix_ms) >= RENEW_MS
+        if is_due or outlook.gist() != self._kept.gist():
+            await self._meta.control(KeepOutlook(outlook=encode_value(outlook)), deadline=self._soon())
+            self._kept = outlook
         return Progress.IDLE
 
     async def _look(self, federation: Federation) -> Outlook:
         own, others = federation.own.number, federation.others()
-        reports = {one.region: one for one in self._seen.reports}
+        reports = {entry.region: entry for entry in self._seen.reports}
         observations: dict[RegionId, Observation] = {}
         began_unix_ms, lease_ms = self._clock.unix_ms(), self._lease_ms(federation)
         request = Probe(missing=self._missing, epoch=federation.own.epoch if lease_ms else 0)
 
         async def probe(region: Region) -> None:
-            observations[region.number], told = await self._probe(region, request, self._detector(own, region.number))
-            for one in told:
-                known = reports.get(one.region)
-                if known is None or one.region == region.number or one.at_unix_ms > known.at_unix_ms:
-                    reports[one.region] = one
+            observations[region.number], received = await self._probe(
+                region, request, self._get_detector(own, region.number)
+            )
+            for entry in received:
+                previous = reports.get(entry.region)
+                if previous is None or entry.region == region.number or entry.at_unix_ms > previous.at_unix_ms:
+                    reports[entry.region] = entry
 
         await for_each_concurrent(others, probe, at_once=len(others))
-        self._missing = tuple(sorted(number for number, one in observations.items() if one.trouble))
+        self._missing = tuple(sorted(number for number, result in observations.items() if result.trouble))
         now = self._clock.unix_ms()
         for peer in () if federation.own.witness else federation.peers():
             if not observations[peer.number].hears:
                 self._anti_entropy.doubt(peer.number)
         healing = self._anti_entropy.is_healing
-        mine = tuple(
-            replace(observations[one.number], arrears=self._total_backlog(one), healing=healing(one.number))
-            for one in others
+        own_observations = tuple(
+            replace(observations[member.number], arrears=self._total_backlog(member), healing=healing(member.number))
+            for member in others
         )
         promised_ms = lease_ms if self._meta.version(CONTROL_GROUP) >= isolation.LEASE_VERSION else 0
-        report = RegionReport(region=own, at_unix_ms=now, observations=mine, lease_ms=promised_ms)
+        report = RegionReport(region=own, at_unix_ms=now, observations=own_observations, lease_ms=promised_ms)
         before = None if report.has_majority() else self._seen.by(own)
         reports[own] = replace(report, majority_unix_ms=(before and before.majority_unix_ms) or began_unix_ms)
         members = federation.charter.members()
-        return Outlook(now_unix_ms=now, reports=tuple(reports[one.number] for one in members if one.number in reports))
+        return Outlook(
+            now_unix_ms=now, reports=tuple(reports[member.number] for member in members if member.number in reports)
+        )
 
     async def _probe(
         self, region: Region, request: Probe, detector: Detector
     ) -> tuple[Observation, tuple[RegionReport, ...]]:
         began, began_unix_ms = self._clock.monotonic(), self._clock.unix_ms()
         try:
-            told = await self._links.ask(region, request, deadline=self._soon())
+            response = await self._links.ask(region, request, deadline=self._soon())
         except DwError as error:
             now = self._clock.monotonic()
             silent_ms = int((now - detector.heard_at) * 1000)
             return Observation(region=region.number, trouble=error.code, phi=detector.phi(now), silent_ms=silent_ms), ()
         detector.heard(self._clock.monotonic())
-        # Dated by the question, so that a report which is passed back and forth never grows younger.
-        reports = told.on_clock(began_unix_ms)
+        # Use the request's start time, so that relaying a report never makes it look newer.
+        reports = response.on_clock(began_unix_ms)
         return Observation(region=region.number, round_trip_ms=int((detector.heard_at - began) * 1000)), reports
 
     def _lease_ms(self, federation: Federation) -> int:
         refuses = isolation.when_cut_off(self._meta.view, federation) is WhenCutOff.REFUSE_WRITES
         return isolation.LEASE_MS if refuses else 0
 
-    def _detector(self, own: RegionId, region: RegionId) -> Detector:
-        """A new leader goes on with the observed silence and healing. Time in which nobody probed does not count."""
+    def _get_detector(self, own: RegionId, region: RegionId) -> Detector:
+        """Returns the region's failure detector, which a new leader initializes from the last stored report.
+
+        Time during which no node probed does not count as silence.
+        """
         if region not in self._detectors:
             report = self._seen.by(own)
-            seen = None if report is None else report.of(region)
-            if seen is not None and seen.healing:
+            last_probe = None if report is None else report.of(region)
+            if last_probe is not None and last_probe.healing:
                 self._anti_entropy.doubt(region)
-            since = self._clock.monotonic() - (0 if seen is None else seen.silent_ms / 1000)
+            since = self._clock.monotonic() - (0 if last_probe is None else last_probe.silent_ms / 1000)
             self._detectors[region] = Detector(expected_seconds=self.idle_seconds, since=since)
         return self._detectors[region]
 
     def _total_backlog(self, region: Region) -> Arrears | None:
         if self._lag.age_seconds > 2 * REST_SECONDS_MAX:
             return None
-        return total_backlog((one for one in self._lag.backlogs if one.region == region.number), self._clock.unix_ms())
+        return total_backlog(
+            (part for part in self._lag.backlogs if part.region == region.number), self._clock.unix_ms()
+        )
 
     async def _answer(self, asker: Region, probe: Probe) -> Outlook:
         if probe.epoch and (newest := federation_of(await self._meta.read(GetCharter(), deadline=self._soon()))):
             admitted(newest.charter.numbered(asker.number), probe.epoch, Askers.MEMBERS)
         outlook, federation = await self.outlook(deadline=self._soon()), self._meta.view.federation()
         wanted = () if federation is None else (federation.own.number, *probe.missing)
-        return replace(outlook, reports=tuple(one for one in outlook.reports if one.region in wanted))
+        return replace(outlook, reports=tuple(report for report in outlook.reports if report.region in wanted))
 
     def _soon(self) -> float:
         return self._clock.monotonic() + ANSWER_SECONDS
 
 
-def _healths(matrix: Matrix | None) -> Reading:
+def _read_health_gauge(matrix: Matrix | None) -> Reading:
     if matrix is None:
         return ()
     return [
-        (1, {"region": one.name, "health": matrix.health(one)[0].value, "state": one.state.name.lower()})
-        for one in matrix.federation.charter.members()
+        (1, {"region": region.name, "health": matrix.health(region)[0].value, "state": region.state.name.lower()})
+        for region in matrix.federation.charter.members()
     ]
 
 
-def _phis(matrix: Matrix | None) -> Reading:
+def _read_phi_gauge(matrix: Matrix | None) -> Reading:
     if matrix is None:
         return ()
     own = matrix.reports[matrix.federation.own.number]
-    return [(one.phi, {"region": matrix.names[one.region]}) for one in own.observations]
+    return [(probe.phi, {"region": matrix.names[probe.region]}) for probe in own.observations]
 
 
-def _partitions(matrix: Matrix | None) -> Reading:
+def _read_partition_gauge(matrix: Matrix | None) -> Reading:
     return () if matrix is None else [(1, {"kind": matrix.partition().value})]

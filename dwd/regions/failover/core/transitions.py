@@ -26,35 +26,35 @@ AUTOMATIC_MEMBERS_MIN = 3
 
 
 def record_of(charter: FederationConfig, name: str) -> Failover | None:
-    """Returns the record of that name, while it is kept."""
-    return next((one for one in charter.failovers if one.name == name), None)
+    """Returns the failover record with this name, if the federation config still has it."""
+    return next((record for record in charter.failovers if record.name == name), None)
 
 
 def begin(charter: FederationConfig, record: Failover) -> FederationConfig:
-    """Closes the source. Raises Conflict."""
+    """Starts a planned failover by closing the source to writes. Raises Conflict."""
     if record_of(charter, record.name) is not None:
         return charter
-    for other in charter.failovers:
-        if other.outcome is Outcome.RUNNING:
-            hint = f"wait for it, or cancel it with `dwctl region undrain {charter.numbered(other.source).name}`"
-            raise Conflict("failover.under_way", f"failover {other.name} is in progress", hint=hint)
-    source = _active(charter, record.source)
+    for existing in charter.failovers:
+        if existing.outcome is Outcome.RUNNING:
+            hint = f"wait for it, or cancel it with `dwctl region undrain {charter.numbered(existing.source).name}`"
+            raise Conflict("failover.under_way", f"failover {existing.name} is in progress", hint=hint)
+    source = _require_active(charter, record.source)
     _require_target(charter, record.target)
-    return _noted(_with(charter, replace(source, state=RegionState.DRAINING)), record)
+    return _store_record(_update_regions(charter, replace(source, state=RegionState.DRAINING)), record)
 
 
 def switch(charter: FederationConfig, name: str) -> FederationConfig:
-    """Sends the clients to the target, which has all that the source took. Raises Conflict."""
+    """Redirects clients to the target, which must have all of the source's writes. Raises Conflict."""
     record = require_wanted(charter, name)
     if record.outcome is Outcome.DONE:
         return charter
     state = RegionState.DRAINING if record.manner is FailoverKind.DRAIN else RegionState.ACTIVE
-    charter = _with(charter, replace(charter.numbered(record.source), state=state))
-    return _noted(_redirected(charter, record), replace(record, outcome=Outcome.DONE, risk=Risk()))
+    charter = _update_regions(charter, replace(charter.numbered(record.source), state=state))
+    return _store_record(_redirect_clients(charter, record), replace(record, outcome=Outcome.DONE, risk=Risk()))
 
 
 def require_wanted(charter: FederationConfig, name: str) -> Failover:
-    """Returns the record. Raises Conflict where something else has ended that failover."""
+    """Returns the failover's record. Raises Conflict if it was canceled or no longer exists."""
     record = record_of(charter, name)
     if record is None or record.outcome is Outcome.CANCELLED:
         raise Conflict("failover.cancelled", f"failover {name} was cancelled", hint="see `dwctl failover history`")
@@ -62,13 +62,13 @@ def require_wanted(charter: FederationConfig, name: str) -> Failover:
 
 
 def cancel(charter: FederationConfig, record: Failover) -> FederationConfig:
-    """Opens the source again, unless the switch was made. One that has not begun is noted, so that it never does."""
-    known = record_of(charter, record.name)
-    if known is not None:
-        if known.outcome is not Outcome.RUNNING:
+    """Reopens the source unless the switch is done. An unstarted failover is recorded so that it never starts."""
+    existing = record_of(charter, record.name)
+    if existing is not None:
+        if existing.outcome is not Outcome.RUNNING:
             return charter
-        charter = _with(charter, replace(charter.numbered(known.source), state=RegionState.ACTIVE))
-    return _noted(charter, replace(known or record, outcome=Outcome.CANCELLED))
+        charter = _update_regions(charter, replace(charter.numbered(existing.source), state=RegionState.ACTIVE))
+    return _store_record(charter, replace(existing or record, outcome=Outcome.CANCELLED))
 
 
 def fence(charter: FederationConfig, record: Failover, *, opening: bool = False) -> FederationConfig:
@@ -78,22 +78,22 @@ def fence(charter: FederationConfig, record: Failover, *, opening: bool = False)
     """
     if record_of(charter, record.name) is not None:
         return charter
-    charter = _called_off(charter, record.source)
+    charter = _cancel_failovers(charter, record.source)
     source = charter.numbered(record.source)
     if source.witness or source.state in {RegionState.FENCED, RegionState.REMOVED}:
-        raise _wrong_state(source)
+        raise _wrong_state_error(source)
     target = charter.numbered(record.target)
     if opening and target.state in {RegionState.DRAINING, RegionState.FENCED}:
-        charter = _with(_called_off(charter, target.number), replace(target, state=RegionState.ACTIVE))
+        charter = _update_regions(_cancel_failovers(charter, target.number), replace(target, state=RegionState.ACTIVE))
     if opening:
         charter = seeded(charter, record.target)
     _require_target(charter, record.target)
-    charter = _with(charter, replace(source, state=RegionState.FENCED, epoch=source.epoch + 1))
-    return _noted(_redirected(charter, record), replace(record, outcome=Outcome.DONE))
+    charter = _update_regions(charter, replace(source, state=RegionState.FENCED, epoch=source.epoch + 1))
+    return _store_record(_redirect_clients(charter, record), replace(record, outcome=Outcome.DONE))
 
 
 def automate(charter: FederationConfig, seconds: int) -> FederationConfig:
-    """Sets after how much silence a region is failed over; 0: never. Raises InvalidArgument, Conflict."""
+    """Sets the downtime before an automatic failover, or disables it with 0. Raises InvalidArgument, Conflict."""
     if 0 < seconds < AUTOMATIC_SECONDS_MIN:
         raise InvalidArgument("failover.too_eager", f"a region must be down for at least {AUTOMATIC_SECONDS_MIN} s")
     if seconds and len(charter.members()) < AUTOMATIC_MEMBERS_MIN:
@@ -114,61 +114,63 @@ def compute_hold_ms(charter: FederationConfig, now_unix_ms: int) -> int:
 
 
 def describe_hold(charter: FederationConfig, now_unix_ms: int) -> str:
-    """Returns that time in words, or nothing if the limit does not apply."""
+    """Describes the remaining wait under the hourly limit, or returns an empty string if there is none."""
     if not (hold_ms := compute_hold_ms(charter, now_unix_ms)):
         return ""
     return f"automatic failover is held back for {format_duration(hold_ms / 1000)} by the limit of one an hour"
 
 
 def measured(charter: FederationConfig, name: str, now_unix_ms: int) -> FederationConfig:
-    """Notes that the switch is in force by now. Raises Conflict."""
+    """Records the RTO of a failover that has just taken effect, unless it is already set. Raises Conflict."""
     record = require_wanted(charter, name)
     if record.rto_ms is not None:
         return charter
-    return _noted(charter, replace(record, rto_ms=record.silent_ms + max(0, now_unix_ms - record.began_unix_ms)))
+    return _store_record(charter, replace(record, rto_ms=record.silent_ms + max(0, now_unix_ms - record.began_unix_ms)))
 
 
 def risk_of(record: Failover, unsent: Arrears, now_unix_ms: int) -> Risk:
-    """Returns what a fenced region had not sent. It may have taken writes long after it was last heard."""
+    """Returns a fenced region's unreplicated data. It may have accepted writes long after it was last reached."""
     until_lost_ms = record.began_unix_ms - record.silent_ms - (now_unix_ms - unsent.age_ms)
     rpo_ms = max(until_lost_ms, unsent.span_ms, 1) if unsent.operations else 0
     return Risk(operations=unsent.operations, bytes=unsent.bytes, rpo_ms=rpo_ms, is_measured=True)
 
 
 def corrected(charter: FederationConfig, name: str, risk: Risk) -> FederationConfig:
-    """Replaces the estimate of a failover with the first count of its source."""
+    """Replaces a failover's estimated data loss with the first measurement from its source."""
     record = record_of(charter, name)
-    return charter if record is None or record.is_risk_known else _noted(charter, replace(record, risk=risk))
+    return charter if record is None or record.is_risk_known else _store_record(charter, replace(record, risk=risk))
 
 
 def readmit(charter: FederationConfig, proven: Region, now_unix_ms: int) -> FederationConfig:
-    """Opens a fenced region as a secondary. It has caught up both ways under the epoch of `proven`."""
+    """Reopens a fenced region as a secondary, if its epoch is still that of `proven`, in which it caught up."""
     region = charter.numbered(proven.number)
     if (region.state, region.epoch) != (RegionState.FENCED, proven.epoch):
         return charter
-    for record in [one for one in charter.failovers if (one.source, one.outcome) == (region.number, Outcome.DONE)][-1:]:
-        charter = _noted(charter, replace(record, returned_unix_ms=now_unix_ms))
-    return _with(charter, replace(region, state=RegionState.ACTIVE))
+    for record in [past for past in charter.failovers if (past.source, past.outcome) == (region.number, Outcome.DONE)][
+        -1:
+    ]:
+        charter = _store_record(charter, replace(record, returned_unix_ms=now_unix_ms))
+    return _update_regions(charter, replace(region, state=RegionState.ACTIVE))
 
 
 def seeded(charter: FederationConfig, number: int) -> FederationConfig:
-    """Lets clients be sent to a new region."""
-    return _with(charter, replace(charter.numbered(number), seeding=False))
+    """Marks a new region as fully seeded, so that clients can be sent to it."""
+    return _update_regions(charter, replace(charter.numbered(number), seeding=False))
 
 
 def reopen(charter: FederationConfig, name: str) -> FederationConfig:
-    """Opens a draining region, and calls off what closed it. Raises NotFound, Conflict."""
+    """Reopens a draining region, and cancels the failover that closed it. Raises NotFound or Conflict."""
     region = charter.named(name)
     if region.state is RegionState.ACTIVE:
         return charter
     if region.state is not RegionState.DRAINING:
-        raise _wrong_state(region)
-    return _with(_called_off(charter, region.number), replace(region, state=RegionState.ACTIVE))
+        raise _wrong_state_error(region)
+    return _update_regions(_cancel_failovers(charter, region.number), replace(region, state=RegionState.ACTIVE))
 
 
 def remove(charter: FederationConfig, number: int) -> FederationConfig:
-    """Takes a region out for good. Raises SafetyRefused for the last one that takes writes."""
-    charter = _called_off(charter, number)
+    """Removes a region permanently. Raises SafetyRefused if it is the last one that accepts writes."""
+    charter = _cancel_failovers(charter, number)
     region = charter.numbered(number)
     if not charter.stand_ins(region):
         raise SafetyRefused(
@@ -176,39 +178,39 @@ def remove(charter: FederationConfig, number: int) -> FederationConfig:
             f"{region.name} is the only region that accepts writes",
             hint="see `dwctl region health`",
         )
-    orphans = (replace(one, successor=0) for one in charter.regions if one.successor == number)
-    return _with(charter, *orphans, replace(region, state=RegionState.REMOVED))
+    orphans = (replace(member, successor=0) for member in charter.regions if member.successor == number)
+    return _update_regions(charter, *orphans, replace(region, state=RegionState.REMOVED))
 
 
-def _redirected(charter: FederationConfig, record: Failover) -> FederationConfig:
+def _redirect_clients(config: FederationConfig, record: Failover) -> FederationConfig:
     if record.manner is not FailoverKind.BACK:
-        moved = (one for one in charter.regions if record.source in {one.number, one.successor})
-        charter = _with(charter, *(replace(one, successor=record.target) for one in moved))
-    return _with(charter, replace(charter.numbered(record.target), successor=0))
+        moved = (region for region in config.regions if record.source in {region.number, region.successor})
+        config = _update_regions(config, *(replace(region, successor=record.target) for region in moved))
+    return _update_regions(config, replace(config.numbered(record.target), successor=0))
 
 
-def _called_off(charter: FederationConfig, region: int) -> FederationConfig:
-    for record in charter.failovers:
+def _cancel_failovers(config: FederationConfig, region: int) -> FederationConfig:
+    for record in config.failovers:
         if region in {record.source, record.target}:
-            charter = cancel(charter, record)
-    return charter
+            config = cancel(config, record)
+    return config
 
 
-def _active(charter: FederationConfig, number: int) -> Region:
-    region = charter.numbered(number)
+def _require_active(config: FederationConfig, number: int) -> Region:
+    region = config.numbered(number)
     if region.witness or region.state is not RegionState.ACTIVE:
-        raise _wrong_state(region)
+        raise _wrong_state_error(region)
     return region
 
 
-def _require_target(charter: FederationConfig, number: int) -> None:
-    region = _active(charter, number)
+def _require_target(config: FederationConfig, number: int) -> None:
+    region = _require_active(config, number)
     if region.seeding:
         hint = "run `dwctl region seed` in that region to follow the progress"
         raise Conflict("failover.state", f"region {region.name} is still being seeded", hint=hint)
 
 
-def _wrong_state(region: Region) -> Conflict:
+def _wrong_state_error(region: Region) -> Conflict:
     hint = {
         RegionState.PAUSED: f"run `dwctl region resume {region.name}` first",
         RegionState.DRAINING: f"run `dwctl region undrain {region.name}` to reopen it",
@@ -218,14 +220,14 @@ def _wrong_state(region: Region) -> Conflict:
     return Conflict("failover.state", f"region {region.name} is {state}", hint=hint)
 
 
-def _with(charter: FederationConfig, *changed: Region) -> FederationConfig:
-    return replace(charter, regions=tuple({one.number: one for one in (*charter.regions, *changed)}.values()))
+def _update_regions(config: FederationConfig, *changed: Region) -> FederationConfig:
+    return replace(config, regions=tuple({region.number: region for region in (*config.regions, *changed)}.values()))
 
 
-def _noted(charter: FederationConfig, record: Failover) -> FederationConfig:
-    """Drops the oldest record that no rule needs: neither a running one, nor the last automatic one."""
-    records = list({one.name: one for one in (*charter.failovers, record)}.values())
+def _store_record(config: FederationConfig, record: Failover) -> FederationConfig:
+    """Adds or replaces a record. Over the limit, drops the oldest that is not running or the last automatic one."""
+    records = list({entry.name: entry for entry in (*config.failovers, record)}.values())
     if len(records) > RECORDS_MAX:
-        needed = [one for one in records if one.manner is FailoverKind.AUTOMATIC][-1:]
-        records.remove(next(one for one in records if one.outcome is not Outcome.RUNNING and one not in needed))
-    return replace(charter, failovers=tuple(records))
+        needed = [entry for entry in records if entry.manner is FailoverKind.AUTOMATIC][-1:]
+        records.remove(next(entry for entry in records if entry.outcome is not Outcome.RUNNING and entry not in needed))
+    return replace(config, failovers=tuple(records))
