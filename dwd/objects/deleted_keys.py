@@ -1,4 +1,4 @@
-"""Keeps the keys of deleted buckets as secrets of records, so that a rotation of the keyring covers them.
+"""Stores the encryption keys of deleted buckets as record secrets, so that keyring rotation covers them.
 
 `dwd.features.backup.capture.deleted_buckets` decides for how long.
 """
@@ -24,39 +24,45 @@ KIND = "backup.deleted_key"
 
 @frozen
 class DeletedKey:
-    """No change that needs the key has a stamp above `through`."""
+    """Describes a retained key. Only changes with timestamps up to `through` need it."""
 
     bucket: str
     through: Stamp
 
 
 class DeletedKeys:
-    """Its methods raise Unavailable while this node lacks the newest keyring, and pass over damaged keys."""
+    """Stores and reads the retained keys, skipping damaged ones.
+
+    Its methods raise Unavailable while this node lacks the newest keyring.
+    """
 
     def __init__(self, meta: MetaClient, clock: Clock, ring: Keyring) -> None:
         self.records = Records(KIND, DeletedKey, meta=meta, clock=clock, ring=ring)
         self._meta = meta
-        self._of_buckets, self._of_records = ring.for_purpose(BUCKET_PURPOSE), ring.for_purpose(RECORD_PURPOSE)
+        self._bucket_keyring, self._record_keyring = ring.for_purpose(BUCKET_PURPOSE), ring.for_purpose(RECORD_PURPOSE)
 
     async def keep(self, row: BucketRow, through: Stamp) -> None:
-        """Raises what proposing raises."""
-        if key := _opened(self._of_buckets, row.sealed_key, row.name):
+        """Saves the bucket's key for changes up to `through`. Raises the errors of a Raft proposal."""
+        if key := _decrypt_key(self._bucket_keyring, row.sealed_key, row.name):
             name = f"{row.name}/{numbered(through)}/{row.created}"
             await self.records.put(name, DeletedKey(bucket=row.name, through=through), secret=key)
 
     def rows(self, bucket: str, changed: int = 0) -> Iterator[BucketRow]:
-        """Yields the keys that a change may need, as rows with nothing else. It reads the local control state."""
+        """Yields the keys that a change at timestamp `changed` may need, from the local control state.
+
+        Each key comes in a placeholder bucket row.
+        """
         view, folder = self._meta.view, f"{KIND}/{bucket}/"
         first = folder + numbered(changed)
         for record in view.records(folder) if view.has_records(KIND) else ():
-            if record.path > first and (key := _opened(self._of_records, record.sealed, record.path)):
-                box, state = self._of_buckets.seal(key, context=bucket.encode()), BucketState.DELETING
+            if record.path > first and (key := _decrypt_key(self._record_keyring, record.sealed, record.path)):
+                box, state = self._bucket_keyring.seal(key, context=bucket.encode()), BucketState.DELETING
                 yield BucketRow(
                     name=bucket, owner="", profile="", state=state, epoch=0, created=Stamp(0), sealed_key=box
                 )
 
 
-def _opened(ring: Keyring, box: bytes, name: str) -> bytes:
+def _decrypt_key(ring: Keyring, box: bytes, name: str) -> bytes:
     try:
         return ring.open(box, context=name.encode())
     except Corrupt:

@@ -1,4 +1,4 @@
-"""Documents that clients keep with a bucket, and the settings among them that every write goes by."""
+"""Reads and writes a bucket's configuration documents, such as its versioning, CORS and lifecycle settings."""
 
 from __future__ import annotations
 
@@ -31,10 +31,12 @@ MIGRATION = "migration"
 """How far `dwctl migrate` has come with a bucket. Only the admin API offers it."""
 WEBSITE_VERSION = 19
 _SINCE = {RULES: RULES_VERSION, CLASSIFICATION: CLASSIFICATION_VERSION, "website": WEBSITE_VERSION}
-"""Kinds that nodes with an earlier control version would ignore."""
+"""The minimum control group version for each document kind that older nodes would ignore."""
 _REPLACES_VERSION = 17
 FENCED = frozenset({VERSIONING, OBJECT_LOCK, RULES, CLASSIFICATION, NOTIFICATION})
-"""Kinds that writes go by: acknowledged once no shard takes a write that went by the earlier one."""
+"""Document kinds that affect writes. A change is acknowledged once every shard rejects writes based on the old
+document.
+"""
 
 
 READS = {
@@ -51,7 +53,7 @@ READS = {
     "tagging": Action.GET_BUCKET_TAGGING,
     "website": Action.GET_BUCKET_WEBSITE,
 }
-"""What a caller must be allowed to see a document."""
+"""The permission needed to read each kind of document."""
 WRITES = {
     VERSIONING: Action.PUT_BUCKET_VERSIONING,
     OBJECT_LOCK: Action.PUT_BUCKET_OBJECT_LOCK_CONFIGURATION,
@@ -77,7 +79,7 @@ async def document(context: Context, caller: Caller, bucket: str, kind: str, *, 
 async def kept_document(context: Context, bucket: str, kind: str, *, deadline: float) -> bytes:
     """Reads the document from the control group, without an access check."""
     answer = await context.meta.read(GetBucketDocuments(bucket=bucket), deadline=deadline)
-    return next((one.document for one in answer.documents if one.kind == kind), b"")
+    return next((row.document for row in answer.documents if row.kind == kind), b"")
 
 
 async def read_document_time(context: Context, bucket: str, kind: str, *, deadline: float) -> int:
@@ -101,7 +103,10 @@ async def set_document(
     replaces: bytes | None = None,
     deadline: float,
 ) -> None:
-    """Raises Unavailable while an upgrade of the cluster is under way."""
+    """Checks access and stores the document. An empty document removes the setting.
+
+    Raises Unavailable while a cluster upgrade is under way.
+    """
     row = await bucket_for(context, caller, (WRITES if document else _REMOVALS)[kind], bucket, deadline=deadline)
     if replaces is not None:
         require_known(context, _REPLACES_VERSION)
@@ -119,23 +124,23 @@ async def keep_document(
     federation, pact = context.meta.view.federation(), context.meta.view.pact(bucket)
     if federation and pact and (what := incompatible_setting(federation.charter, pact, {kind: document})):
         raise not_offered(bucket, what)
-    before, looks = replaces, replaces is None and is_serving()
+    previous, must_read_previous = replaces, replaces is None and is_serving()
     while True:  # until the deadline; the record must name the document that this change has really replaced
-        if looks:
-            before = await kept_document(context, bucket, kind, deadline=deadline)
-            replaces = before if context.meta.version(CONTROL_GROUP) >= _REPLACES_VERSION else None
+        if must_read_previous:
+            previous = await kept_document(context, bucket, kind, deadline=deadline)
+            replaces = previous if context.meta.version(CONTROL_GROUP) >= _REPLACES_VERSION else None
         try:
             await context.meta.set_bucket_document(
                 bucket, kind, document, fenced=kind in FENCED, replaces=replaces, deadline=deadline
             )
             break
         except Conflict as error:
-            if error.code == TOO_EARLY:  # a shard is raised a moment after the control group
+            if error.code == TOO_EARLY:  # a shard is upgraded shortly after the control group
                 raise upgrade_under_way() from error
-            if not looks or error.code != "meta.document_changed":
+            if not must_read_previous or error.code != "meta.document_changed":
                 raise
-    if before is not None:
-        changed(kind, _audit_text(kind, before), _audit_text(kind, document))
+    if previous is not None:
+        changed(kind, _audit_text(kind, previous), _audit_text(kind, document))
     await context.meta.refresh_view(deadline=deadline)
 
 
@@ -154,14 +159,14 @@ def _audit_text(kind: str, document: bytes) -> str:
 async def set_versioning(
     context: Context, caller: Caller, bucket: str, versioning: Versioning, *, deadline: float
 ) -> None:
-    """Raises InvalidArgument, Conflict as the port says."""
+    """Enables or suspends versioning. Raises InvalidArgument for OFF, and Conflict if the change is refused."""
     if versioning is Versioning.OFF:
         raise InvalidArgument("objects.versioning", "once enabled, versioning can be suspended but not turned off")
-    word = ENABLED if versioning is Versioning.ENABLED else SUSPENDED
-    await set_document(context, caller, bucket, VERSIONING, word, deadline=deadline)
+    status = ENABLED if versioning is Versioning.ENABLED else SUSPENDED
+    await set_document(context, caller, bucket, VERSIONING, status, deadline=deadline)
 
 
 def require_known(context: Context, version: int) -> None:
-    """Raises Unavailable while some node may not know what came with that version of the metadata."""
+    """Raises Unavailable until the control group's active version reaches `version`."""
     if context.meta.version(CONTROL_GROUP) < version:
         raise upgrade_under_way()

@@ -1,4 +1,4 @@
-"""Who holds the key above an object's data key: as requests ask and answers tell."""
+"""Defines the server-side encryption options of requests and responses."""
 
 from __future__ import annotations
 
@@ -9,16 +9,16 @@ from dwd.base.frozen import frozen
 
 
 class EncryptionMode(Enum):
-    """Who holds the key above an object's data key."""
+    """Says who holds the key that wraps an object's data key."""
 
     NONE = "none"
-    """Blocks lie as they are; inline bytes are sealed even so."""
+    """Blocks are stored unencrypted. Inline data is still encrypted."""
     CLUSTER = "cluster"
-    """The cluster, by the bucket's key (SSE-S3)."""
+    """The cluster uses the bucket's key (SSE-S3)."""
     NAMED_KEY = "named-key"
-    """The cluster, by a key with a name (SSE-KMS)."""
+    """The cluster uses a named key (SSE-KMS)."""
     CUSTOMER_KEY = "customer-key"
-    """The client, who sends it with each request (SSE-C)."""
+    """The client sends the key with each request (SSE-C)."""
 
 
 @frozen
@@ -31,12 +31,12 @@ class Encryption:
 
 @frozen
 class KmsOptions:
-    """What an object with SSE-KMS keeps and gives back. Neither option changes how it is encrypted."""
+    """SSE-KMS options that are stored with an object and returned to clients. They do not affect its encryption."""
 
     context: str = ""
     """The encryption context as the client sent it: JSON in base64."""
     bucket_key: bool | None = None
-    """None, in a request, leaves it to the bucket."""
+    """In a request, None selects the bucket's default."""
 
 
 NOT_ENCRYPTED = Encryption()

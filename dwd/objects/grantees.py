@@ -1,4 +1,4 @@
-"""Access control lists that are asked for: whether the bucket takes them, and whether their grantees exist."""
+"""Validates requested ACLs: the bucket must allow them, and their grantees must exist."""
 
 from __future__ import annotations
 
@@ -11,18 +11,20 @@ from dwd.objects.context import Context
 
 
 async def list_wanted(context: Context, rules: BucketRules, wish: AclSpec, owner: str, *, deadline: float) -> Acl:
-    """The list of a bucket or object of `owner`. Raises InvalidArgument objects.acl_not_supported,
-    objects.no_such_grantee, objects.no_such_address, access.malformed_acl; PermissionDenied objects.public_blocked.
+    """Validates the requested ACL `wish`, and returns its grants for a bucket or object of `owner`.
+
+    Raises InvalidArgument objects.acl_not_supported, objects.no_such_grantee, objects.no_such_address or
+    access.malformed_acl, and PermissionDenied objects.public_blocked or objects.access_denied.
     """
     if rules.ownership is Ownership.ENFORCED:
         raise InvalidArgument("objects.acl_not_supported", "The bucket does not allow ACLs")
     if wish.owner and wish.owner != owner:
         raise PermissionDenied("objects.access_denied", "the ACL specifies a different owner")
-    wanted = wish.acl(owner, rules.owner)
-    if rules.block.block_public_acls and is_public(wanted):
+    acl = wish.acl(owner, rules.owner)
+    if rules.block.block_public_acls and is_public(acl):
         raise blocked("ACLs", "BlockPublicAcls")
     known = {owner, rules.owner}
-    for grant in wanted:
+    for grant in acl:
         if isinstance(grant.grantee, Group) or grant.grantee in known:
             continue
         if not await is_user(context, grant.grantee, deadline=deadline):
@@ -32,7 +34,7 @@ async def list_wanted(context: Context, rules: BucketRules, wish: AclSpec, owner
                 )
             raise InvalidArgument("objects.no_such_grantee", "Invalid id", argument_name="CanonicalUser/ID")
         known.add(grant.grantee)
-    return wanted
+    return acl
 
 
 async def is_user(context: Context, name: str, *, deadline: float) -> bool:

@@ -12,7 +12,7 @@ from dwd.meta.core.receipt import Receipt
 from dwd.objects.values import Caller
 
 Told = str | int | bytes | tuple[str, ...]
-"""The types that every release serialises identically."""
+"""The types that every release serializes identically."""
 
 
 def once_for(caller: Caller, idempotency_key: str, row: BucketRow, key: str, *request: Told) -> Once | None:
@@ -22,8 +22,8 @@ def once_for(caller: Caller, idempotency_key: str, row: BucketRow, key: str, *re
     if not idempotency_key:
         return None
     return Once(
-        key=_digest(caller.user, idempotency_key, row.name, row.created, key),
-        request=_digest(*request),
+        key=_hash_parts(caller.user, idempotency_key, row.name, row.created, key),
+        request=_hash_parts(*request),
     )
 
 
@@ -38,10 +38,10 @@ async def first_receipt(proposing: Awaitable[Receipt]) -> Receipt:
         return earlier
 
 
-def _digest(*parts: Told) -> bytes:
-    whole = hashlib.sha256()
+def _hash_parts(*parts: Told) -> bytes:
+    digest = hashlib.sha256()
     for part in parts:
-        told = repr(part).encode("utf-8", "surrogatepass")
-        whole.update(len(told).to_bytes(8))
-        whole.update(told)
-    return whole.digest()
+        encoded = repr(part).encode("utf-8", "surrogatepass")
+        digest.update(len(encoded).to_bytes(8))
+        digest.update(encoded)
+    return digest.digest()

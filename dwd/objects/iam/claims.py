@@ -25,11 +25,14 @@ def read_claim(claims: Claims, name: str) -> tuple[str, ...]:
 
 
 def list_session_claims(claims: Claims) -> tuple[tuple[str, tuple[str, ...]], ...]:
-    """An unverified address is also kept as `email`, so that nodes of 1.2 apply a Deny to it."""
-    kept = {name: values for name in sorted(CLAIMS) if (values := _read_texts(claims, name))}
-    if "email" in kept and not read_claim(claims, "email"):
-        kept[UNVERIFIED_EMAIL] = kept["email"]
-    return tuple(kept.items())
+    """Returns the claims to store in a session.
+
+    An unverified address is also stored as `email`, so that dwd 1.2 nodes apply a Deny to it.
+    """
+    session_claims = {name: values for name in sorted(CLAIMS) if (values := _read_texts(claims, name))}
+    if "email" in session_claims and not read_claim(claims, "email"):
+        session_claims[UNVERIFIED_EMAIL] = session_claims["email"]
+    return tuple(session_claims.items())
 
 
 def _read_texts(claims: Claims, name: str) -> tuple[str, ...]:
@@ -49,7 +52,9 @@ def explain_missing(claims: Claims, name: str) -> str:
 
 
 def _follow_path(claims: Claims, path: str) -> object:
-    """Names may contain dots themselves, as `kubernetes.io` does. The longest name wins."""
+    """Returns the value at a dotted path, or None. Names such as `kubernetes.io` contain dots, so the longest match
+    wins.
+    """
     while path not in claims:
         parents = [name for name, value in claims.items() if isinstance(value, dict) and path.startswith(f"{name}.")]
         if not parents:

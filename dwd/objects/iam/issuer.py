@@ -49,43 +49,43 @@ SUBJECT_CHARACTERS_MAX = 255
 
 
 class SessionIssuer:
-    """Its methods raise InvalidArgument, PermissionDenied sts.access_denied, and Unavailable."""
+    """Issues STS sessions. Its methods raise InvalidArgument, PermissionDenied sts.access_denied and Unavailable."""
 
     def __init__(self, meta: MetaClient, keyring: Keyring, clock: Clock) -> None:
         self._meta, self._keyring, self._clock = meta, keyring, clock
         self._verifier = TokenVerifier(clock)
         self._groups = session_groups.GroupSelector(meta.view)
-        self._sealing: AccessKey | None = None
-        self._choosing = asyncio.Lock()
+        self._cached_key: AccessKey | None = None
+        self._key_lock = asyncio.Lock()
 
     async def for_key(self, origin: Credential, request: SessionRequest) -> Issued:
-        """The session ends no later than the key does."""
+        """Issues a session to the holder of an access key. The session expires no later than the key."""
         if origin.session is not None:
             raise PermissionDenied("sts.access_denied", "Temporary credentials cannot be used to get another session.")
         if request.role_arn and is_placeholder_role(self._meta.view, origin.caller.user, request.role_arn):
             request = replace(request, role_arn="")
-        name, role = await self._role(request) if request.role_arn else ("", {})
+        name, role = await self._load_role(request) if request.role_arn else ("", {})
         if name and Entity.ROLE.reference(name) not in self._meta.view.iam(Entity.USER, origin.caller.user):
-            raise _not_trusted(request)
-        session = await self._session(request, name, role)
+            raise _build_role_denial(request)
+        session = await self._build_session(request, name, role)
         expires_unix_ms = min(session.expires_unix_ms, origin.expires_unix_ms or session.expires_unix_ms)
         key = origin.caller.access_key
         digest = digest_of(origin.secret, self._meta.view.iam(Entity.KEY, key))
         return await self._issue(replace(session, key=key, key_digest=digest, expires_unix_ms=expires_unix_ms))
 
     async def for_web_identity(self, token: str, request: SessionRequest) -> Issued:
-        """Also raises what `TokenVerifier.verify` raises."""
-        name, role = await self._role(request)
+        """Issues a session for an OIDC token. Also raises what `TokenVerifier.verify` raises."""
+        name, role = await self._load_role(request)
         (provider,) = Entity.PROVIDER.among(role)[-1:] or [""]
         if not (attributes := self._meta.view.iam(Entity.PROVIDER, provider)):
-            raise _not_trusted(request)
+            raise _build_role_denial(request)
         claims = await self._verifier.verify(Provider.of(attributes), token.strip())
         subject = claims["sub"]
         is_usable = 0 < len(subject) <= SUBJECT_CHARACTERS_MAX and subject.isprintable()
         if not is_usable or not meets(claims, json.loads(role[CLAIMS])):
-            raise _not_trusted(request)
-        kept = list_session_claims(claims)
-        session = replace(await self._session(request, name, role), provider=provider, claims=kept)
+            raise _build_role_denial(request)
+        session_claims = list_session_claims(claims)
+        session = replace(await self._build_session(request, name, role), provider=provider, claims=session_claims)
         try:
             return await self._issue(session)
         except InvalidArgument as error:
@@ -93,7 +93,7 @@ class SessionIssuer:
                 raise
         return await self._issue(await self._groups.reduce(session))
 
-    async def _role(self, request: SessionRequest) -> tuple[str, Attributes]:
+    async def _load_role(self, request: SessionRequest) -> tuple[str, Attributes]:
         if not (name := role_named(request.role_arn)):
             raise InvalidArgument("sts.validation", "RoleArn must have the form arn:aws:iam:::role/NAME.")
         freshness = self._meta.freshness
@@ -101,14 +101,14 @@ class SessionIssuer:
             await freshness.ensure()
         role = self._meta.view.iam(Entity.ROLE, name[:255])
         if not role or DISABLED in role:
-            raise _not_trusted(request)
+            raise _build_role_denial(request)
         return name, role
 
-    async def _session(self, request: SessionRequest, name: str, role: Attributes) -> Session:
-        most = int(role.get(SECONDS_MAX, SECONDS_LIMIT))
-        seconds = min(SECONDS_DEFAULT, most) if request.seconds is None else request.seconds
-        if not SECONDS_MIN <= seconds <= most:
-            raise InvalidArgument("sts.validation", f"DurationSeconds must be between {SECONDS_MIN} and {most}.")
+    async def _build_session(self, request: SessionRequest, name: str, role: Attributes) -> Session:
+        seconds_max = int(role.get(SECONDS_MAX, SECONDS_LIMIT))
+        seconds = min(SECONDS_DEFAULT, seconds_max) if request.seconds is None else request.seconds
+        if not SECONDS_MIN <= seconds <= seconds_max:
+            raise InvalidArgument("sts.validation", f"DurationSeconds must be between {SECONDS_MIN} and {seconds_max}.")
         if len(policy := request.policy.strip()) > POLICY_CHARACTERS_MAX:
             raise InvalidArgument("sts.validation", f"Policy must have at most {POLICY_CHARACTERS_MAX} characters.")
         if request.policy:
@@ -130,23 +130,23 @@ class SessionIssuer:
             raise too_early("STS", VERSION)
         access_key = SESSION_PREFIX + base64.b32encode(secrets.token_bytes(10)).decode()
         return Issued(
-            access_key=access_key, token=seal(session, access_key, await self._sealing_key()), session=session
+            access_key=access_key, token=seal(session, access_key, await self._load_sealing_key()), session=session
         )
 
-    async def _sealing_key(self) -> AccessKey:
-        async with self._choosing:
-            row = self._meta.view.access_key(self._sealing.id).key if self._sealing else None
-            if self._sealing is None or row is None or row.standing is Standing.DISABLED:
-                self._sealing = await sealing_key(self._meta, self._keyring, self._clock.monotonic() + CALL_SECONDS)
-            return self._sealing
+    async def _load_sealing_key(self) -> AccessKey:
+        async with self._key_lock:
+            row = self._meta.view.access_key(self._cached_key.id).key if self._cached_key else None
+            if self._cached_key is None or row is None or row.standing is Standing.DISABLED:
+                self._cached_key = await sealing_key(self._meta, self._keyring, self._clock.monotonic() + CALL_SECONDS)
+            return self._cached_key
 
 
 async def sealing_key(meta: MetaClient, keyring: Keyring, deadline: float) -> AccessKey:
     """Returns a key that seals session tokens. Nodes that find none at the same moment create one each."""
-    every = (await meta.read(ListAccessKeys(user=STS_USER), deadline=deadline)).keys
-    if found := [one for one in every if one.standing is Standing.ENABLED]:
-        secret = decrypt_secret(keyring.for_purpose(PURPOSE), found[0].access_key, found[0].sealed_secret)
-        key = AccessKey(id=found[0].access_key, secret=secret)
+    keys = (await meta.read(ListAccessKeys(user=STS_USER), deadline=deadline)).keys
+    if enabled_keys := [row for row in keys if row.standing is Standing.ENABLED]:
+        secret = decrypt_secret(keyring.for_purpose(PURPOSE), enabled_keys[0].access_key, enabled_keys[0].sealed_secret)
+        key = AccessKey(id=enabled_keys[0].access_key, secret=secret)
     else:
         with suppress(AlreadyExists):
             await meta.control(CreateUser(name=STS_USER), deadline=deadline)
@@ -166,6 +166,6 @@ def meets(claims: Claims, conditions: Mapping[str, list[str]]) -> bool:
     )
 
 
-def _not_trusted(request: SessionRequest) -> PermissionDenied:
-    """Does not tell whether the role exists."""
+def _build_role_denial(request: SessionRequest) -> PermissionDenied:
+    """Returns an error that does not reveal whether the role exists."""
     return PermissionDenied("sts.access_denied", f"Not authorized to assume the role {request.role_arn[:128]}.")

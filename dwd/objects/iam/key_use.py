@@ -17,7 +17,7 @@ from dwd.runtime.worker import Progress
 
 KIND = "key.used"
 RECORDS = 256
-"""Keys share this many records, so that they cannot use up those of the control group."""
+"""Keys are hashed into this many records, so that they cannot exhaust the control group's record limit."""
 RESOLUTION_MS = 3_600_000
 KEYS_MAX = 100_000
 
@@ -30,11 +30,11 @@ class Uses:
 async def last_uses(meta: MetaClient, clock: Clock) -> dict[str, int]:
     """Returns the time of the last use by access key id."""
     records = Records(KIND, Uses, meta=meta, clock=clock)
-    return {key: at async for one in records.each() for key, at in one.value.unix_ms.items()}
+    return {key: used_ms async for record in records.each() for key, used_ms in record.value.unix_ms.items()}
 
 
 class KeyUseRecorder:
-    """Observes requests, and as a `Worker` stores what it saw."""
+    """A worker that collects the access keys seen in requests and periodically stores their last use."""
 
     name = "keys.last_use"
     idle_seconds = 60.0
@@ -53,19 +53,21 @@ class KeyUseRecorder:
         if not self._seen or self._meta.version(CONTROL_GROUP) < VERSION:
             return Progress.IDLE
         now_ms, due = self._clock.unix_ms(), defaultdict[int, list[str]](list)
-        self._stored = {key: at for key, at in self._stored.items() if now_ms - at < RESOLUTION_MS}
+        self._stored = {key: used_ms for key, used_ms in self._stored.items() if now_ms - used_ms < RESOLUTION_MS}
         self._seen = set(filter(self._exists, self._seen - self._stored.keys()))
         for key in self._seen:
             due[zlib.crc32(key.encode()) % RECORDS].append(key)
         for number, keys in due.items():
             uses = dict.fromkeys(keys, now_ms)
-            await self._records.update(str(number), partial(self._with, uses))
+            await self._records.update(str(number), partial(self._merge_uses, uses))
             self._stored |= uses
             self._seen -= uses.keys()
         return Progress.IDLE
 
-    def _with(self, uses: dict[str, int], old: Uses | None) -> Uses:
-        return Uses(unix_ms={key: at for key, at in (old.unix_ms if old else {}).items() if self._exists(key)} | uses)
+    def _merge_uses(self, uses: dict[str, int], old: Uses | None) -> Uses:
+        return Uses(
+            unix_ms={key: used_ms for key, used_ms in (old.unix_ms if old else {}).items() if self._exists(key)} | uses
+        )
 
     def _exists(self, key: str) -> bool:
         return self._meta.view.access_key(key).key is not None

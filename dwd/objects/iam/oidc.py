@@ -37,7 +37,7 @@ RETRY_SECONDS = 10.0
 """Tokens that name an unknown key cause at most one request to the provider in this time."""
 LEEWAY_SECONDS = 60
 PROVIDERS_MAX = 100
-_REACH = EgressPolicy(networks=PRIVATE)
+_EGRESS_POLICY = EgressPolicy(networks=PRIVATE)
 Claims = Mapping[str, Any]
 PublicKey = Mapping[str, Any]
 """A JSON Web Key."""
@@ -45,7 +45,10 @@ PublicKey = Mapping[str, Any]
 
 @frozen
 class Provider:
-    """With `keys`, a JSON Web Key Set, the provider is never asked. `authority` (PEM) replaces the system's CAs."""
+    """An OIDC provider's settings.
+
+    If `keys` holds a JSON Web Key Set, keys are never fetched. `authority` (PEM) replaces the system's CAs.
+    """
 
     issuer: str
     audiences: tuple[str, ...]
@@ -63,7 +66,7 @@ class Provider:
 
 
 @dataclass(slots=True)
-class _Published:
+class _KeyCache:
     keys: tuple[PublicKey, ...] = ()
     fetched_at: float = -math.inf
     tried_at: float = -math.inf
@@ -74,64 +77,71 @@ class _Published:
 class TokenVerifier:
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
-        self._published: dict[Provider, _Published] = {}
+        self._published: dict[Provider, _KeyCache] = {}
 
     async def verify(self, provider: Provider, token: str) -> Claims:
-        """Raises Unauthenticated, PermissionDenied for a token that has only expired, and Unavailable sts.provider."""
+        """Verifies the token and returns its claims.
+
+        Raises Unauthenticated if it is invalid, PermissionDenied if it has merely expired, and Unavailable
+        sts.provider.
+        """
         try:
             header = jwt.get_unverified_header(token.partition(".")[0] + "..")  # the rest is decoded once, below
         except (jwt.PyJWTError, ValueError, RecursionError):
-            raise _invalid("it is not a JSON Web Token") from None
+            raise _build_token_error("it is not a JSON Web Token") from None
         if (algorithm := header.get("alg")) not in ALGORITHMS:
-            raise _invalid(f"it must be signed with one of {', '.join(ALGORITHMS)}")
+            raise _build_token_error(f"it must be signed with one of {', '.join(ALGORITHMS)}")
         for key in await self._keys(provider, header.get("kid")):
-            if key.get("alg", algorithm) == algorithm and (claims := _claims(provider, token, key, algorithm)):
+            if key.get("alg", algorithm) == algorithm and (claims := _decode_claims(provider, token, key, algorithm)):
                 self._require_current(claims)
                 return claims
-        raise _invalid("it is not signed with a current key of the provider")
+        raise _build_token_error("it is not signed with a current key of the provider")
 
     def _require_current(self, claims: Claims) -> None:
         expires, starts, now = claims["exp"], claims.get("nbf", 0), self._clock.unix_ms() / 1_000
-        if not all(type(one) in {int, float} and abs(one) < math.inf for one in (expires, starts)):
-            raise _invalid("exp and nbf must be numbers")
+        if not all(type(timestamp) in {int, float} and abs(timestamp) < math.inf for timestamp in (expires, starts)):
+            raise _build_token_error("exp and nbf must be numbers")
         if expires <= now - LEEWAY_SECONDS:
             raise PermissionDenied("sts.expired_identity_token", "The web identity token has expired.")
         if starts > now + LEEWAY_SECONDS:
-            raise _invalid("it is not valid yet")
+            raise _build_token_error("it is not valid yet")
 
     async def _keys(self, provider: Provider, wanted: object) -> list[PublicKey]:
         if len(self._published) >= PROVIDERS_MAX and provider not in self._published:
             self._published.clear()
-        known, clock = self._published.setdefault(provider, _Published()), self._clock
+        cache, clock = self._published.setdefault(provider, _KeyCache()), self._clock
 
-        def matching(seconds: float) -> list[PublicKey]:
-            is_recent = clock.monotonic() - known.fetched_at < seconds
-            return [one for one in known.keys if is_recent and wanted in (None, one.get("kid"))]
+        def find_cached(seconds: float) -> list[PublicKey]:
+            is_recent = clock.monotonic() - cache.fetched_at < seconds
+            return [key for key in cache.keys if is_recent and wanted in (None, key.get("kid"))]
 
-        if found := matching(KEEP_SECONDS if known.fetching.locked() else REFRESH_SECONDS):
-            return found
-        async with known.fetching:
-            if clock.monotonic() - known.tried_at >= RETRY_SECONDS:
+        if keys := find_cached(KEEP_SECONDS if cache.fetching.locked() else REFRESH_SECONDS):
+            return keys
+        async with cache.fetching:
+            if clock.monotonic() - cache.tried_at >= RETRY_SECONDS:
                 try:
-                    known.keys, known.fetched_at, known.failure = await published_keys(provider), clock.monotonic(), ""
+                    cache.keys, cache.fetched_at, cache.failure = await published_keys(provider), clock.monotonic(), ""
                 except DwError as error:
-                    known.failure = error.message
-                known.tried_at = clock.monotonic()
-        if not (found := matching(KEEP_SECONDS)) and known.failure:
-            raise Unavailable("sts.provider", known.failure)
-        return found
+                    cache.failure = error.message
+                cache.tried_at = clock.monotonic()
+        if not (keys := find_cached(KEEP_SECONDS)) and cache.failure:
+            raise Unavailable("sts.provider", cache.failure)
+        return keys
 
 
 async def published_keys(provider: Provider) -> tuple[PublicKey, ...]:
-    """Raises Unavailable sts.provider, and InvalidArgument oidc.bad_keys for keys that were given."""
+    """Returns the provider's signing keys, fetching them unless they are configured.
+
+    Raises Unavailable sts.provider, or InvalidArgument oidc.bad_keys if the configured keys are unusable.
+    """
     if provider.keys:
         with suppress(ValueError, RecursionError):
-            if keys := _signing_keys(json.loads(provider.keys)):
+            if keys := _select_signing_keys(json.loads(provider.keys)):
                 return keys
         raise InvalidArgument("oidc.bad_keys", "the key set has no public key for signatures", hint="pass a JWKS file")
     discovered = await discover(provider)
-    if not (keys := _signing_keys(await _fetch(provider, str(discovered.get("jwks_uri"))))):
-        raise _unusable(provider, "it has published no key for signatures")
+    if not (keys := _select_signing_keys(await _fetch(provider, str(discovered.get("jwks_uri"))))):
+        raise _build_provider_error(provider, "it has published no key for signatures")
     return keys
 
 
@@ -139,33 +149,38 @@ async def discover(provider: Provider) -> Mapping[str, Any]:
     """Returns the provider's configuration. Raises as `ask` does."""
     discovered = await _fetch(provider, f"{provider.issuer.rstrip('/')}/.well-known/openid-configuration")
     if discovered.get("issuer") != provider.issuer:
-        raise _unusable(provider, f"it calls itself {str(discovered.get('issuer'))[:200]!r}")
+        raise _build_provider_error(provider, f"it calls itself {str(discovered.get('issuer'))[:200]!r}")
     return discovered
 
 
 async def ask(
     provider: Provider, url: str, form: bytes | None = None, authorization: str = ""
 ) -> tuple[int, Mapping[str, Any]]:
-    """Returns the status and the document of a response. Raises Unavailable sts.provider, with the field `why`."""
+    """Sends a request to the provider, and returns the status and JSON body.
+
+    Raises Unavailable sts.provider, with the reason in the field `why`.
+    """
     if not is_secure(url):
-        raise _unusable(provider, "it does not offer its keys over HTTPS")
+        raise _build_provider_error(provider, "it does not offer its keys over HTTPS")
     headers = {"Content-Type": "application/x-www-form-urlencoded" if form else "", "Authorization": authorization}
     try:
         status, document = await fetch_json(
             url,
             form,
             headers={name: value for name, value in headers.items() if value},
-            reach=_REACH,
+            reach=_EGRESS_POLICY,
             authority=provider.authority.encode(),
             seconds=FETCH_SECONDS,
             bytes_max=DOCUMENT_BYTES_MAX,
         )
     except DwError as error:
-        raise _unusable(provider, error.message) from None
+        raise _build_provider_error(provider, error.message) from None
     if status != HTTPStatus.OK and (document is None or form is None):
-        raise _unusable(provider, f"it returned status {status}")
+        raise _build_provider_error(provider, f"it returned status {status}")
     if document is None:
-        raise _unusable(provider, f"its response is not a JSON object of at most {DOCUMENT_BYTES_MAX:,} bytes")
+        raise _build_provider_error(
+            provider, f"its response is not a JSON object of at most {DOCUMENT_BYTES_MAX:,} bytes"
+        )
     return status, document
 
 
@@ -173,24 +188,24 @@ async def _fetch(provider: Provider, url: str) -> Mapping[str, Any]:
     return (await ask(provider, url))[1]
 
 
-def _signing_keys(key_set: object) -> tuple[PublicKey, ...]:
-    listed = key_set.get("keys") if isinstance(key_set, dict) else None
-    keys = [one for one in listed if isinstance(one, dict)] if isinstance(listed, list) else []
+def _select_signing_keys(key_set: object) -> tuple[PublicKey, ...]:
+    entries = key_set.get("keys") if isinstance(key_set, dict) else None
+    keys = [key for key in entries if isinstance(key, dict)] if isinstance(entries, list) else []
     return tuple(
-        one
-        for one in keys
-        if one.get("kty") in ("RSA", "EC", "OKP") and one.get("use", "sig") == "sig" and "d" not in one
+        key
+        for key in keys
+        if key.get("kty") in ("RSA", "EC", "OKP") and key.get("use", "sig") == "sig" and "d" not in key
     )
 
 
-def _claims(provider: Provider, token: str, key: PublicKey, algorithm: str) -> Claims | None:
-    """Returns None unless this key has signed the token. Times are left to the caller, which has the clock."""
-    if (usable := _loaded(json.dumps(key), algorithm)) is None:
+def _decode_claims(provider: Provider, token: str, key: PublicKey, algorithm: str) -> Claims | None:
+    """Returns the claims if this key signed the token, otherwise None. The caller checks the validity period."""
+    if (public_key := _load_key(json.dumps(key), algorithm)) is None:
         return None
     try:
         claims: Claims = jwt.decode(
             token,
-            usable,
+            public_key,
             algorithms=[algorithm],
             audience=provider.audiences,
             issuer=provider.issuer,
@@ -200,24 +215,26 @@ def _claims(provider: Provider, token: str, key: PublicKey, algorithm: str) -> C
         return None
     except jwt.InvalidIssuerError:  # the signature has been verified
         issuer = json.loads(jwt.utils.base64url_decode(token.split(".")[1]))["iss"]
-        raise _invalid(f"its issuer is {str(issuer)[:200]!r}, but the provider's is {provider.issuer!r}") from None
+        raise _build_token_error(
+            f"its issuer is {str(issuer)[:200]!r}, but the provider's is {provider.issuer!r}"
+        ) from None
     except (jwt.PyJWTError, RecursionError) as error:
-        raise _invalid(str(error)[:200]) from None
+        raise _build_token_error(str(error)[:200]) from None
     return claims
 
 
 @lru_cache(maxsize=PROVIDERS_MAX)
-def _loaded(key: str, algorithm: str) -> jwt.PyJWK | None:
+def _load_key(key: str, algorithm: str) -> jwt.PyJWK | None:
     try:
         return jwt.PyJWK.from_json(key, algorithm)
     except (jwt.PyJWTError, ValueError, TypeError, KeyError):
         return None
 
 
-def _invalid(why: str) -> Unauthenticated:
+def _build_token_error(why: str) -> Unauthenticated:
     return Unauthenticated("sts.invalid_identity_token", f"The web identity token is invalid: {why}.")
 
 
-def _unusable(provider: Provider, why: str) -> Unavailable:
+def _build_provider_error(provider: Provider, why: str) -> Unavailable:
     message = f"cannot get the keys of the OIDC provider {provider.issuer}: {why}"
     return Unavailable("sts.provider", message, hint="check the provider, and its entry in `dwctl oidc list`", why=why)

@@ -20,87 +20,100 @@ from dwd.runtime.turns import in_turns
 PARSED_MAX = 1_000
 
 
-def _document(effect: str, *actions: str) -> str:
+def _build_document(effect: str, *actions: str) -> str:
     statement = {"Effect": effect, "Action": actions, "Resource": ["arn:aws:s3:::*"]}
     return json.dumps({"Version": "2012-10-17", "Statement": [statement]})
 
 
 BUILT_IN: Mapping[str, str] = {
-    "readonly": _document("Allow", "s3:GetBucketLocation", "s3:GetObject", "s3:GetObjectVersion"),
-    "readwrite": _document("Allow", "s3:*"),
-    "writeonly": _document("Allow", "s3:PutObject"),
+    "readonly": _build_document("Allow", "s3:GetBucketLocation", "s3:GetObject", "s3:GetObjectVersion"),
+    "readwrite": _build_document("Allow", "s3:*"),
+    "writeonly": _build_document("Allow", "s3:PutObject"),
 }
-"""They have the meaning that they have in MinIO."""
-_DENY_ALL = _document("Deny", "s3:*")
+"""The built-in policies, which mean the same as in MinIO."""
+_DENY_ALL = _build_document("Deny", "s3:*")
 Labelled = tuple[str, str]
-"""What to call a policy in an explanation, and its document."""
+"""A policy's display name and its document."""
 
 
 def document_of(view: ControlView, policy: str) -> str:
-    """Returns nothing if there is no such policy."""
+    """Returns the policy's document, or an empty string if there is no such policy."""
     return BUILT_IN.get(policy) or view.iam(Entity.POLICY, policy).get(DOCUMENT, "")
 
 
 class PolicyReader:
-    """Parses each document once."""
+    """Builds the rights of users and roles, and caches parsed policies."""
 
     def __init__(self, view: ControlView) -> None:
         self._view = view
         self._parsed: dict[Labelled, tuple[Statement, ...]] = {}
 
     async def of_user(self, own: Attributes, *, key: str = "", session: str = "") -> Rights | None:
-        """Takes the user's attributes, and the documents that limit its key and session. Returns None without any."""
-        attached, limits = self._with_groups(own), _limits(key, session)
+        """Returns the rights of the user with attributes `own`, or None if no policy or restriction applies.
+
+        `key` and `session` are the policy documents that limit the access key and the session.
+        """
+        attached, limits = self._list_user_policies(own), _list_limits(key, session)
         if not (attached or limits or NO_NEW_BUCKETS in own):
             return None
-        return await self._rights(attached, limits, creates_buckets=NO_NEW_BUCKETS not in own)
+        return await self._build_rights(attached, limits, creates_buckets=NO_NEW_BUCKETS not in own)
 
     async def of_role(self, role: str, *, user: Attributes | None = None, key: str = "", session: str = "") -> Rights:
-        """What is denied to the user who has assumed the role stays denied."""
-        attached, own = self._attached(self._view.iam(Entity.ROLE, role)), self._with_groups(user or {})
-        rights = await self._rights(attached, _limits(key, session), creates_buckets=False)
-        denials = [each for one in own for each in await self._statements(one) if not each.allows]
-        documents = (*rights.documents, *(text for one in own for text in one))
+        """Returns the role's rights. The Deny statements of the user who assumed the role still apply."""
+        attached, user_policies = (
+            self._list_attached(self._view.iam(Entity.ROLE, role)),
+            self._list_user_policies(user or {}),
+        )
+        rights = await self._build_rights(attached, _list_limits(key, session), creates_buckets=False)
+        denials = [
+            statement
+            for policy in user_policies
+            for statement in await self._parse_statements(policy)
+            if not statement.allows
+        ]
+        documents = (*rights.documents, *(text for policy in user_policies for text in policy))
         return replace(rights, attached=Policy((*rights.attached.statements, *denials)), documents=documents)
 
-    def _with_groups(self, user: Attributes) -> list[Labelled]:
-        attached = self._attached(user)
+    def _list_user_policies(self, user: Attributes) -> list[Labelled]:
+        attached = self._list_attached(user)
         for name in Entity.GROUP.among(user):
             group = self._view.iam(Entity.GROUP, name)
-            attached += self._attached(group, f" of group {name}") if group else [_missing(f"group {name}")]
+            attached += self._list_attached(group, f" of group {name}") if group else [_deny_missing(f"group {name}")]
         return attached
 
-    def _attached(self, holder: Attributes, suffix: str = "") -> list[Labelled]:
-        found = ((f"policy {name}{suffix}", document_of(self._view, name)) for name in Entity.POLICY.among(holder))
-        return [(label, document) if document else _missing(label) for label, document in found]
+    def _list_attached(self, holder: Attributes, suffix: str = "") -> list[Labelled]:
+        policies = ((f"policy {name}{suffix}", document_of(self._view, name)) for name in Entity.POLICY.among(holder))
+        return [(label, document) if document else _deny_missing(label) for label, document in policies]
 
-    async def _rights(
+    async def _build_rights(
         self, attached: Sequence[Labelled], limits: Sequence[Labelled], *, creates_buckets: bool
     ) -> Rights:
         return Rights(
-            attached=Policy(tuple([each for one in attached for each in await self._statements(one)])),
-            limits=tuple([Policy(await self._statements(one)) for one in limits]),
+            attached=Policy(
+                tuple([statement for policy in attached for statement in await self._parse_statements(policy)])
+            ),
+            limits=tuple([Policy(await self._parse_statements(policy)) for policy in limits]),
             creates_buckets=creates_buckets,
-            documents=tuple(text for one in (*attached, *limits) for text in one),
+            documents=tuple(text for policy in (*attached, *limits) for text in policy),
         )
 
-    async def _statements(self, policy: Labelled) -> tuple[Statement, ...]:
-        if (found := self._parsed.get(policy)) is None:
+    async def _parse_statements(self, policy: Labelled) -> tuple[Statement, ...]:
+        if (labeled := self._parsed.get(policy)) is None:
             label, document = policy
             try:
                 statements = (await in_turns(read_policy(document.encode(), None))).statements
             except InvalidArgument:  # a later release has written it
-                return await self._statements((f"{label} cannot be read", _DENY_ALL))
-            found = tuple(replace(one, label=f"{label}, {one.label}") for one in statements)
+                return await self._parse_statements((f"{label} cannot be read", _DENY_ALL))
+            labeled = tuple(replace(statement, label=f"{label}, {statement.label}") for statement in statements)
             if len(self._parsed) >= PARSED_MAX:
                 self._parsed.clear()
-            self._parsed[policy] = found
-        return found
+            self._parsed[policy] = labeled
+        return labeled
 
 
-def _limits(key: str, session: str) -> list[Labelled]:
-    return [one for one in (("the key's policy", key), ("the session policy", session)) if one[1]]
+def _list_limits(key: str, session: str) -> list[Labelled]:
+    return [policy for policy in (("the key's policy", key), ("the session policy", session)) if policy[1]]
 
 
-def _missing(what: str) -> Labelled:
+def _deny_missing(what: str) -> Labelled:
     return f"{what} is missing in this region", _DENY_ALL

@@ -45,7 +45,7 @@ _NONCE = bytes(12)
 
 @frozen
 class Session:
-    """It stems either from an access key (`key`) or from the token of an OIDC provider (`provider`)."""
+    """Temporary credentials, obtained with either an access key (`key`) or an OIDC token (`provider`)."""
 
     secret: str = field(repr=False)
     expires_unix_ms: int
@@ -55,7 +55,7 @@ class Session:
     key_digest: str = ""
     role: str = ""
     generation: str = ""
-    """That of the role. Revoking its sessions changes it."""
+    """The role's generation, which changes when its sessions are revoked."""
     provider: str = ""
     claims: tuple[tuple[str, tuple[str, ...]], ...] = ()
     issued_unix_ms: int = 0
@@ -67,13 +67,13 @@ class Session:
         return f"oidc/{self.provider}/{dict(self.claims)['sub'][0]}"
 
     def describe(self, access_key: str) -> str:
-        """Returns words for the audit log."""
+        """Formats the session for the audit log."""
         return f"session={access_key} " + (f"role={self.role} name={self.name} " if self.role else "")
 
 
 @frozen
 class SessionRequest:
-    """Without `role_arn`, the session has the rights of the user who asks."""
+    """The parameters of an STS request. Without `role_arn`, the session has the caller's rights."""
 
     role_arn: str = ""
     name: str = ""
@@ -89,15 +89,15 @@ class Issued:
 
 
 def digest_of(secret: str, key: Attributes) -> str:
-    """Tells an access key from an earlier one with the same id, even if the secret is the same."""
+    """Returns a digest that distinguishes an access key from an earlier one, even with the same id and secret."""
     return hashlib.sha256((key.get(GENERATION, "") + secret).encode()).hexdigest()[:32]
 
 
 def seal(session: Session, access_key: str, sealing: AccessKey) -> str:
-    """Raises InvalidArgument sts.too_large."""
+    """Encrypts the session into a token. Raises InvalidArgument sts.too_large."""
     token_format = _REDUCED_FORMAT if GROUPS_KEPT_FOR in dict(session.claims) else _FORMAT
     head = token_format + sealing.id.encode() + os.urandom(_SALT_BYTES)
-    sealed = _cipher(sealing.secret, head, access_key).encrypt(_NONCE, zlib.compress(to_json(session)), None)
+    sealed = _derive_cipher(sealing.secret, head, access_key).encrypt(_NONCE, zlib.compress(to_json(session)), None)
     token = base64.urlsafe_b64encode(head + sealed).decode()
     if len(token) > TOKEN_CHARACTERS_MAX:
         raise InvalidArgument("sts.too_large", "The session policy and the claims are too large for a session token.")
@@ -106,14 +106,14 @@ def seal(session: Session, access_key: str, sealing: AccessKey) -> str:
 
 def sealing_key_of(token: str) -> str:
     """Returns the id of the key that the token claims to be sealed with. Raises Unauthenticated s3.invalid_token."""
-    return _decoded(token)[len(_FORMAT) :][:ID_CHARS].decode("ascii", "replace")
+    return _decode_token(token)[len(_FORMAT) :][:ID_CHARS].decode("ascii", "replace")
 
 
 def unseal(token: str, access_key: str, secret: str) -> Session:
-    """Takes the secret of the sealing key. Raises Unauthenticated s3.invalid_token."""
-    raw = _decoded(token)
+    """Decrypts a token with the sealing key's secret. Raises Unauthenticated s3.invalid_token."""
+    raw = _decode_token(token)
     try:
-        packed = _cipher(secret, raw[:_HEAD_BYTES], access_key).decrypt(_NONCE, raw[_HEAD_BYTES:], None)
+        packed = _derive_cipher(secret, raw[:_HEAD_BYTES], access_key).decrypt(_NONCE, raw[_HEAD_BYTES:], None)
     except InvalidTag:
         raise invalid_token() from None
     return from_json(Session, zlib.decompressobj().decompress(packed, _PLAIN_BYTES_MAX))
@@ -123,7 +123,7 @@ def invalid_token() -> Unauthenticated:
     return Unauthenticated("s3.invalid_token", "The provided token is malformed or otherwise invalid.")
 
 
-def _decoded(token: str) -> bytes:
+def _decode_token(token: str) -> bytes:
     try:
         raw = base64.b64decode(token, altchars=b"-_", validate=True) if len(token) <= TOKEN_CHARACTERS_MAX else b""
     except ValueError:
@@ -133,6 +133,6 @@ def _decoded(token: str) -> bytes:
     return raw
 
 
-def _cipher(secret: str, head: bytes, access_key: str) -> AESGCM:
+def _derive_cipher(secret: str, head: bytes, access_key: str) -> AESGCM:
     info = b"dwd session\0" + access_key.encode(errors="replace")
     return AESGCM(HKDF(SHA256(), length=32, salt=head, info=info).derive(secret.encode()))

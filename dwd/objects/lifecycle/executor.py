@@ -27,7 +27,7 @@ from dwd.runtime.observability.metrics import Audience
 MOVED_BYTES_MAX = 512 * 1024
 """The most header bytes in one command."""
 
-_DONE = metrics.counter(
+_ACTIONS = metrics.counter(
     "dwd.lifecycle.actions",
     "Versions and uploads that lifecycle rules acted on",
     "{version}",
@@ -38,7 +38,7 @@ _DONE = metrics.counter(
 
 @frozen
 class ActionExecutor:
-    """Acts on one bucket in one shard, by the rules whose digest is `rules`."""
+    """Executes actions on one bucket in one shard. `rules` is the digest of the rules that produced them."""
 
     meta: MetaClient
     clock: Clock
@@ -47,79 +47,83 @@ class ActionExecutor:
     group: GroupId
 
     async def act(self, page: Page) -> None:
-        """Raises Conflict meta.bucket_stale if the bucket or its rules have changed, and Unavailable while this node
+        """Executes the page's expirations, transitions and upload aborts.
+
+        Raises Conflict meta.bucket_stale if the bucket or its rules have changed, and Unavailable while this node
         cannot tell. The remaining actions are then skipped.
         """
         # Pages have the newest version of a key first, but the oldest has to go first: a version stays when fewer
-        # newer ones are in front of it than were seen.
-        await self._expire([one for one in reversed(page.versions) if one.due.kind is not Kind.MOVE])
-        moves = [one for one in page.versions if one.due.kind is Kind.MOVE]
-        for storage_class in sorted({one.due.storage_class for one in moves}):
-            await self._move([one for one in moves if one.due.storage_class == storage_class], storage_class)
+        # newer ones exist than the scan counted.
+        await self._expire([action for action in reversed(page.versions) if action.due.kind is not Kind.MOVE])
+        moves = [action for action in page.versions if action.due.kind is Kind.MOVE]
+        for storage_class in sorted({action.due.storage_class for action in moves}):
+            await self._move([action for action in moves if action.due.storage_class == storage_class], storage_class)
         await self._abort(page.uploads)
 
     async def _expire(self, due: Sequence[DueVersion]) -> None:
-        now = self.clock.unix_ms()  # a shard knows the lock of a version, but not what its data class keeps
-        free = (one for one in due if not (one.version.newer and one.version.object.lock.protects(now)))
-        for some in batches(free, lambda one: one.version.object.size):
+        now = self.clock.unix_ms()  # a shard knows the lock of a version, but not its data class's retention
+        unlocked = (action for action in due if not (action.version.newer and action.version.object.lock.protects(now)))
+        for batch in batches(unlocked, lambda action: action.version.object.size):
             command = ExpireVersions(
                 bucket=self.bucket.name,
                 bucket_epoch=self.bucket.epoch,
                 versioning=self.bucket.versioning,
                 versions=tuple(
                     Expired(
-                        key=one.version.object.key,
-                        version=one.version.object.version,
-                        seen=one.version.object.changed,
-                        newer=one.version.newer,
+                        key=action.version.object.key,
+                        version=action.version.object.version,
+                        seen=action.version.object.changed,
+                        newer=action.version.newer,
                     )
-                    for one in some
+                    for action in batch
                 ),
             )
-            done = await self._send(command)
-            _DONE.add(done.count, action="expired")
+            receipt = await self._send(command)
+            _ACTIONS.add(receipt.count, action="expired")
 
     async def _move(self, due: Sequence[DueVersion], storage_class: str) -> None:
-        for some in _sized([_moved(one, storage_class) for one in due]):
+        for batch in _batch_moves([_build_move(action, storage_class) for action in due]):
             command = MoveVersions(
                 bucket=self.bucket.name,
                 bucket_epoch=self.bucket.epoch,
                 storage_class=storage_class,
-                versions=tuple(some),
+                versions=tuple(batch),
             )
-            done = await self._send(command)
-            _DONE.add(done.count, action="moved")
+            receipt = await self._send(command)
+            _ACTIONS.add(receipt.count, action="moved")
 
     async def _abort(self, due: Sequence[DueUpload]) -> None:
-        for one in due:
-            command = AbortUpload(bucket=one.upload.bucket, key=one.upload.key, upload=one.upload.upload)
+        for action in due:
+            command = AbortUpload(bucket=action.upload.bucket, key=action.upload.key, upload=action.upload.upload)
             with suppress(NotFound):
                 await self._send(command)
-                _DONE.add(1, action="aborted")
+                _ACTIONS.add(1, action="aborted")
 
     async def _send(self, command: ExpireVersions | MoveVersions | AbortUpload) -> Receipt:
-        """Checks the rules before each command, since a page takes many commands and each may be slow."""
+        """Proposes the command if the rules are unchanged. It checks each time, because a page takes many commands that
+        may be slow.
+        """
         await self.meta.freshness.ensure()
         if digest_of(self.meta.view.documents(self.bucket.name).get(LIFECYCLE, b"")) != self.rules:
             raise Conflict("meta.bucket_stale", f"the rules of bucket {self.bucket.name} have changed")
         return await self.meta.shard(self.group, command, deadline=self.clock.monotonic() + CALL_SECONDS)
 
 
-def _moved(one: DueVersion, storage_class: str) -> Moved:
-    row = one.version.object
+def _build_move(action: DueVersion, storage_class: str) -> Moved:
+    row = action.version.object
     headers = encode_headers(replace(decode_headers(row.headers), storage_class=storage_class, restored_until_ms=0))
     return Moved(key=row.key, version=row.version, seen=row.changed, headers=headers)
 
 
-def _sized(moved: Sequence[Moved]) -> Iterator[list[Moved]]:
+def _batch_moves(moves: Sequence[Moved]) -> Iterator[list[Moved]]:
     """Yields batches that each fit into one command."""
-    some: list[Moved] = []
+    batch: list[Moved] = []
     size = 0
-    for one in moved:
-        if some and (len(some) == MOVED_MAX or size + len(one.headers) > MOVED_BYTES_MAX):
-            yield some
-            some, size = [], 0
-        some.append(one)
-        size += len(one.headers)
-    if some:
-        yield some
+    for move in moves:
+        if batch and (len(batch) == MOVED_MAX or size + len(move.headers) > MOVED_BYTES_MAX):
+            yield batch
+            batch, size = [], 0
+        batch.append(move)
+        size += len(move.headers)
+    if batch:
+        yield batch

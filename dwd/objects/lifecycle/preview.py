@@ -22,7 +22,7 @@ from dwd.objects.lifecycle.scanner import Page, Scanner
 from dwd.objects.lifecycle.worker import CURSOR
 
 SCANNED_MAX = 1_000_000
-"""Rows that one preview looks at."""
+"""The maximum number of rows that one preview scans."""
 
 
 @frozen
@@ -35,7 +35,7 @@ class PassStatus:
 
 @frozen
 class Plan:
-    """A bucket's rules, and how far they are carried out."""
+    """A bucket's lifecycle rules and each shard's scan progress."""
 
     bucket: BucketRow
     rules: Rules
@@ -57,7 +57,7 @@ class PlannedAction:
 
 @frozen
 class Preview:
-    """What the pass at `as_of_ms` does first. `more`: and more that was not looked at."""
+    """The first actions of the pass at `as_of_ms`. `more` means that the preview is truncated."""
 
     as_of_ms: int
     coming: tuple[PlannedAction, ...]
@@ -70,54 +70,54 @@ async def plan_of(meta: MetaClient, bucket: str, *, deadline: float) -> Plan:
     row = (await meta.read(GetBucket(name=bucket), deadline=deadline)).bucket
     if row is None:
         raise NotFound("objects.no_such_bucket", f"bucket {bucket} not found", hint="see `dwctl bucket list`")
-    kept = await meta.read(GetBucketDocuments(bucket=bucket), deadline=deadline)
-    document = next((one.document for one in kept.documents if one.kind == LIFECYCLE), b"")
-    standings = []
+    response = await meta.read(GetBucketDocuments(bucket=bucket), deadline=deadline)
+    document = next((entry.document for entry in response.documents if entry.kind == LIFECYCLE), b"")
+    statuses = []
     for group in meta.holders(bucket) if document else ():
-        found = await meta.read_group(group, GetCursor(bucket=bucket, name=CURSOR), deadline=deadline)
-        standings.append(PassStatus(group=group, at=decode_pass(found.value)))
+        cursor = await meta.read_group(group, GetCursor(bucket=bucket, name=CURSOR), deadline=deadline)
+        statuses.append(PassStatus(group=group, at=decode_pass(cursor.value)))
     return Plan(
         bucket=row,
         rules=decode_rules(document),
         calendar=calendar_of(meta.view.topology()),
-        standings=tuple(standings),
+        standings=tuple(statuses),
     )
 
 
 async def preview(meta: MetaClient, clock: Clock, plan: Plan, *, limit: int, deadline: float) -> Preview:
-    """At most `limit` of what the next pass does, key by key."""
-    as_of_ms = _next_pass_ms(clock.unix_ms(), plan.calendar)
+    """Returns up to `limit` actions of the next pass, in scan order."""
+    as_of_ms = _compute_next_pass_ms(clock.unix_ms(), plan.calendar)
     scanner = Scanner(meta=meta, bucket=plan.bucket, rules=plan.rules, calendar=plan.calendar)
-    coming: list[PlannedAction] = []
+    actions: list[PlannedAction] = []
     scanned = 0
-    for standing in plan.standings:
-        at = Pass(rules="", as_of_ms=as_of_ms)
-        while not at.ended:
-            if len(coming) > limit or scanned >= SCANNED_MAX:
-                return Preview(as_of_ms=as_of_ms, coming=tuple(coming[:limit]), scanned=scanned, more=True)
-            page = await scanner.look(standing.group, at, deadline=deadline)
-            coming += _coming(page, as_of_ms)
-            scanned, at = scanned + page.scanned, page.behind
-    return Preview(as_of_ms=as_of_ms, coming=tuple(coming[:limit]), scanned=scanned, more=len(coming) > limit)
+    for status in plan.standings:
+        cursor = Pass(rules="", as_of_ms=as_of_ms)
+        while not cursor.ended:
+            if len(actions) > limit or scanned >= SCANNED_MAX:
+                return Preview(as_of_ms=as_of_ms, coming=tuple(actions[:limit]), scanned=scanned, more=True)
+            page = await scanner.look(status.group, cursor, deadline=deadline)
+            actions += _list_actions(page, as_of_ms)
+            scanned, cursor = scanned + page.scanned, page.behind
+    return Preview(as_of_ms=as_of_ms, coming=tuple(actions[:limit]), scanned=scanned, more=len(actions) > limit)
 
 
-def _next_pass_ms(now_ms: int, calendar: Calendar) -> int:
-    """The midnight to come, or, where a day is shorter, one pass later."""
+def _compute_next_pass_ms(now_ms: int, calendar: Calendar) -> int:
+    """Returns the next midnight, or one pass interval from now if days are shortened."""
     if calendar.day_ms == DAY_MS:
         return (now_ms // DAY_MS + 1) * DAY_MS
     return now_ms + calendar.day_ms // PASSES_A_DAY
 
 
-def _coming(page: Page, as_of_ms: int) -> Iterable[PlannedAction]:
-    for one in page.versions:
-        row, due = one.version.object, one.due
+def _list_actions(page: Page, as_of_ms: int) -> Iterable[PlannedAction]:
+    for entry in page.versions:
+        row, due = entry.version.object, entry.due
         yield PlannedAction(
             key=row.key,
             version=version_name(row.version),
             size=row.size,
             due=due,
             action=f"move to {due.storage_class}" if due.kind is Kind.MOVE else _ACTIONS[due.kind],
-            stays=due.kind is Kind.DELETE and bool(one.version.newer) and row.lock.protects(as_of_ms),
+            stays=due.kind is Kind.DELETE and bool(entry.version.newer) and row.lock.protects(as_of_ms),
         )
     for upload in page.uploads:
         yield PlannedAction(key=upload.upload.key, version="", size=0, due=upload.due, action="give up upload")

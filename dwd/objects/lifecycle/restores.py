@@ -1,6 +1,6 @@
-"""Copies of archived objects that have had their days: the objects go back to where their class is kept.
+"""Expires restored copies of archived objects, which moves the objects back to their storage class.
 
-So do those whose blocks a backup's hold shared when they moved (`dwd.meta.core.shard.deferred_moves`).
+It also completes moves that were deferred because a backup held the blocks (`dwd.meta.core.shard.deferred_moves`).
 """
 
 from __future__ import annotations
@@ -20,46 +20,48 @@ from dwd.runtime.worker import Progress
 
 PAGE = 100
 LOOK_SECONDS_MAX = 3600.0
-"""A shard where nothing changes is looked at so often while it has copies."""
+"""The longest time between scans of an unchanged shard that has restored copies."""
 
 
 class RestoreWorker:
-    """Worker "objects.restores"."""
+    """A worker that expires restored copies in the shards that this node leads."""
 
     name = "objects.restores"
     idle_seconds = 60.0
 
     def __init__(self, *, meta: MetaClient, clock: Clock) -> None:
         self._meta, self._clock = meta, clock
-        self._none = IdleGroups()
+        self._idle_groups = IdleGroups()
 
     async def work(self) -> Progress:
-        """One page of each shard led here."""
+        """Processes one page of each shard that this node leads."""
         groups = [group for group in self._meta.shards() if self._meta.leads(group)]
-        self._none.keep(groups)
+        self._idle_groups.keep(groups)
         busy = False
         for group in groups:
-            if not self._none.holds(group, self._meta.position(group), self._clock.monotonic()):
+            if not self._idle_groups.holds(group, self._meta.position(group), self._clock.monotonic()):
                 busy |= await self._page(group)
         return Progress.BUSY if busy else Progress.IDLE
 
     async def _page(self, group: GroupId) -> bool:
         position, now_ms = self._meta.position(group), self._clock.unix_ms()
         query = DueRestores(before_unix_ms=now_ms, limit=PAGE)
-        found = await self._meta.read_group(group, query, deadline=self._soon())
-        for one in found.restored:
-            await self._end(group, one, now_ms)
-        if not found.restored:
-            self._none.note(
-                group, position, until=self._clock.monotonic() + self._wait_seconds(found.next_unix_ms, now_ms)
+        page = await self._meta.read_group(group, query, deadline=self._soon())
+        for restore in page.restored:
+            await self._end(group, restore, now_ms)
+        if not page.restored:
+            self._idle_groups.note(
+                group, position, until=self._clock.monotonic() + self._compute_wait_seconds(page.next_unix_ms, now_ms)
             )
-        return len(found.restored) == PAGE
+        return len(page.restored) == PAGE
 
-    def _wait_seconds(self, next_unix_ms: int, now_ms: int) -> float:
+    def _compute_wait_seconds(self, next_unix_ms: int, now_ms: int) -> float:
         return min(LOOK_SECONDS_MAX, (next_unix_ms - now_ms) / 1_000) if next_unix_ms else float("inf")
 
     async def _end(self, group: GroupId, one: Restored, now_ms: int) -> None:
-        """What changes at this moment is due again in the next round. A copy that got more days meanwhile stays."""
+        """Expires a restored copy unless it has been extended. A concurrently changed version is retried in the next
+        round.
+        """
         bucket = self._meta.view.bucket(one.bucket)
         query = HeadObject(bucket=one.bucket, key=one.key, version=one.version)
         row = (await self._meta.read_group(group, query, deadline=self._soon())).object
@@ -68,9 +70,14 @@ class RestoreWorker:
             return
         deferred = one.until_unix_ms < 0 and row and not row.marker and decode_more(row.headers).storage_class
         if bucket is None or row is None or not (until_ms or deferred):
-            gone = Moved(key=one.key, version=one.version, seen=LogIndex(0), headers=b"")
+            placeholder = Moved(key=one.key, version=one.version, seen=LogIndex(0), headers=b"")
             command = RestoreVersion(
-                bucket=one.bucket, key=one.key, bucket_epoch=0, version=gone, storage_class=STANDARD, until_unix_ms=0
+                bucket=one.bucket,
+                key=one.key,
+                bucket_epoch=0,
+                version=placeholder,
+                storage_class=STANDARD,
+                until_unix_ms=0,
             )
         else:
             command = restoring(row, bucket, 0)

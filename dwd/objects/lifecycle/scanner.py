@@ -21,7 +21,7 @@ from dwd.objects.lifecycle.core.passes import Part, Pass, Stretch, stretches, tr
 from dwd.runtime.turns import in_turns
 
 JUDGED_A_PIECE = 2_000
-"""Rules times versions that are compared without a pause: a few milliseconds."""
+"""The number of rule evaluations between yields to the event loop. They take a few milliseconds."""
 PAGE = 500
 
 
@@ -58,74 +58,76 @@ class Scanner:
 
     async def look(self, group: GroupId, at: Pass, *, deadline: float) -> Page:
         """Returns the next page of the pass over this shard."""
-        ahead = stretches(self.rules, at.as_of_ms, self.calendar)
-        if at.stretch >= len(ahead):
-            return Page(behind=at.next_stretch(len(ahead)))
-        stretch = ahead[at.stretch]
-        page = await (self._uploads if stretch.part is Part.UPLOADS else self._versions)(group, at, stretch, deadline)
-        return page if page.behind.key else replace(page, behind=page.behind.next_stretch(len(ahead)))
+        ranges = stretches(self.rules, at.as_of_ms, self.calendar)
+        if at.stretch >= len(ranges):
+            return Page(behind=at.next_stretch(len(ranges)))
+        stretch = ranges[at.stretch]
+        page = await (self._scan_uploads if stretch.part is Part.UPLOADS else self._scan_versions)(
+            group, at, stretch, deadline
+        )
+        return page if page.behind.key else replace(page, behind=page.behind.next_stretch(len(ranges)))
 
-    async def _versions(self, group: GroupId, at: Pass, stretch: Stretch, deadline: float) -> Page:
+    async def _scan_versions(self, group: GroupId, cursor: Pass, stretch: Stretch, deadline: float) -> Page:
         query = AgedVersions(
             bucket=self.bucket.name,
             prefix=stretch.prefix,
             before=stamp_of(stretch.before_ms + 1),
             kept=stretch.part is Part.KEPT,
-            after_key=at.key,
-            after_stamp=Stamp(int(at.behind or 0)),
+            after_key=cursor.key,
+            after_stamp=Stamp(int(cursor.behind or 0)),
             limit=PAGE,
-            traces=traces(self.rules, stretch, at.as_of_ms, self.calendar),
+            traces=traces(self.rules, stretch, cursor.as_of_ms, self.calendar),
         )
         answer = await self.meta.read_group(group, query, deadline=deadline)
         return Page(
-            versions=await in_turns(self._judged(answer.versions, at.as_of_ms)),
+            versions=await in_turns(self._find_due_versions(answer.versions, cursor.as_of_ms)),
             scanned=answer.scanned,
-            behind=at.moved(answer.next_key, str(answer.next_stamp)) if answer.more else at.moved("", ""),
+            behind=cursor.moved(answer.next_key, str(answer.next_stamp)) if answer.more else cursor.moved("", ""),
         )
 
-    def _judged(self, versions: tuple[AgedVersion, ...], as_of_ms: int) -> Work[tuple[DueVersion, ...]]:
-        found, keeps_versions = [], self.bucket.versioning is not Versioning.OFF
-        piece = max(1, JUDGED_A_PIECE // len(self.rules.rules))
-        keeping = retention_classes(self.meta.view, self.bucket)
+    def _find_due_versions(self, versions: tuple[AgedVersion, ...], as_of_ms: int) -> Work[tuple[DueVersion, ...]]:
+        due_versions, keeps_versions = [], self.bucket.versioning is not Versioning.OFF
+        batch_size = max(1, JUDGED_A_PIECE // len(self.rules.rules))
+        data_classes = retention_classes(self.meta.view, self.bucket)
         for number, version in enumerate(versions, 1):
             due = due_action(
                 self.rules, version_facts(version), as_of_ms, keeps_versions=keeps_versions, calendar=self.calendar
             )
             if due is not None:
-                found.append(
-                    DueVersion(version=replace(version, object=with_class_lock(keeping, version.object)), due=due)
+                due_versions.append(
+                    DueVersion(version=replace(version, object=with_class_lock(data_classes, version.object)), due=due)
                 )
-            if not number % piece:
+            if not number % batch_size:
                 yield
-        return tuple(found)
+        return tuple(due_versions)
 
-    async def _uploads(self, group: GroupId, at: Pass, stretch: Stretch, deadline: float) -> Page:
+    async def _scan_uploads(self, group: GroupId, cursor: Pass, stretch: Stretch, deadline: float) -> Page:
         query = ListUploads(
-            bucket=self.bucket.name, prefix=stretch.prefix, after_key=at.key, after_upload=at.behind, limit=PAGE
+            bucket=self.bucket.name, prefix=stretch.prefix, after_key=cursor.key, after_upload=cursor.behind, limit=PAGE
         )
         answer = await self.meta.read_group(group, query, deadline=deadline)
-        found = []
+        due_uploads = []
         for upload in answer.uploads:
             due = aborts(self.rules, upload.key, stamp_ms(upload.initiated), self.calendar)
-            if due is not None and due.at_ms <= at.as_of_ms:
-                found.append(DueUpload(upload=upload, due=due))
+            if due is not None and due.at_ms <= cursor.as_of_ms:
+                due_uploads.append(DueUpload(upload=upload, due=due))
         last = answer.uploads[-1] if answer.truncated else None
         return Page(
-            uploads=tuple(found),
+            uploads=tuple(due_uploads),
             scanned=len(answer.uploads),
-            behind=at.moved("", "") if last is None else at.moved(last.key, last.upload),
+            behind=cursor.moved("", "") if last is None else cursor.moved(last.key, last.upload),
         )
 
 
 def version_facts(version: AgedVersion) -> VersionFacts:
     """Returns what lifecycle rules need to know of a version."""
-    row, said = version.object, decode_more(version.object.headers)
+    row, headers = version.object, decode_more(version.object.headers)
     return VersionFacts(
         key=row.key,
         size=row.size,
         written_ms=stamp_ms(row.modified),
-        tags=said.tags,
-        storage_class=said.storage_class or STANDARD,
+        tags=headers.tags,
+        storage_class=headers.storage_class or STANDARD,
         noncurrent_ms=stamp_ms(version.noncurrent) if version.noncurrent else None,
         newer=version.newer_objects,
         marker=row.marker,

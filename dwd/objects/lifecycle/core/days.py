@@ -1,4 +1,4 @@
-"""How long a day is: a setting shortens it, so that drills and tests need not wait."""
+"""Defines the setting that shortens a lifecycle day, so that drills and tests need not wait."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from dwd.base.units import DAY_SECONDS
 from dwd.objects.core.lifecycle_actions import REAL_DAYS, Calendar
 
 
-def _expires_sooner(values: Values) -> str:
+def _describe_danger(values: Values) -> str:
     seconds = values[DAY]
     return f"Objects in all buckets expire as if a day lasted {seconds} s." if seconds else ""
 
@@ -21,12 +21,12 @@ DAY: Setting[int | None] = Setting(
         "Length of a day in all lifecycle rules, for drills. Objects expire correspondingly sooner. Clients still "
         "see the calendar dates."
     ),
-    danger=_expires_sooner,
+    danger=_describe_danger,
     portable=False,
 )
 
 
 def calendar_of(stored: Stored) -> Calendar:
-    """Returns the calendar that lifecycle rules go by."""
+    """Returns the calendar that lifecycle rules use."""
     seconds = DAY.of(stored)
     return REAL_DAYS if seconds is None else Calendar(day_ms=seconds * 1_000)

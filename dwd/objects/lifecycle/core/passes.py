@@ -1,8 +1,7 @@
-"""A pass over what one shard holds of a bucket, by the rules that the bucket has.
+"""Plans a lifecycle pass: one scan of a bucket's keys in one shard.
 
-Everything becomes due at midnight UTC (dwd.objects.core.lifecycle_actions), so one pass a day finds all of it, and one
-more when the rules change. Only keys are looked at that some rule names by its prefix, and of those only versions that
-are old enough for some rule.
+Actions become due at midnight UTC (dwd.objects.core.lifecycle_actions), so one pass a day is enough. A change of rules
+starts another. A pass scans only keys that match a rule's prefix, and only versions old enough for some rule.
 """
 
 from __future__ import annotations
@@ -20,12 +19,12 @@ from dwd.objects.core.lifecycle_actions import Calendar
 from dwd.objects.core.lifecycle_rules import Rule, Rules, When
 
 PASSES_A_DAY = 5
-"""Of a shortened day, which has no midnight."""
+"""The number of passes in a shortened day, which has no midnight."""
 DIGEST_CHARACTERS = 16
 
 
 class Part(Enum):
-    """What a stretch of a pass looks at."""
+    """The kind of rows that a scan range covers."""
 
     SINGLE = "single"
     """Objects that have no other versions."""
@@ -45,16 +44,16 @@ class Stretch:
 
 @frozen
 class Pass:
-    """Where a pass stands: in its stretch number `stretch`, behind `key` and, of that key, `behind`."""
+    """The cursor of a pass. It resumes in scan range number `stretch`, after the position (`key`, `behind`)."""
 
     rules: str
-    """A digest of the rules it goes by."""
+    """The digest of the rules that the pass applies."""
     as_of_ms: int
-    """What was due then is found."""
+    """The pass finds the actions that were due at this time."""
     stretch: int = 0
     key: str = ""
     behind: str = ""
-    """A version's stamp, or an upload's id."""
+    """The last scanned version's timestamp, or the last scanned upload's id."""
     ended: bool = False
 
     def encode(self) -> bytes:
@@ -64,7 +63,7 @@ class Pass:
         return replace(self, key=key, behind=behind)
 
     def next_stretch(self, count: int) -> Pass:
-        """Of so many."""
+        """Advances to the next of `count` scan ranges, or ends the pass after the last."""
         return replace(self, stretch=self.stretch + 1, key="", behind="", ended=self.stretch + 1 >= count)
 
 
@@ -77,59 +76,64 @@ def decode_pass(encoded: bytes) -> Pass | None:
 
 
 def digest_of(document: bytes) -> str:
-    """Of a bucket's document of rules."""
+    """Returns a short digest of a lifecycle document."""
     return hashlib.sha256(document).hexdigest()[:DIGEST_CHARACTERS]
 
 
 def pass_now(last: Pass | None, rules: str, now_ms: int, calendar: Calendar) -> Pass | None:
-    """The pass that is to go on, or to begin, now; None: the last one found all that is due."""
+    """Returns the pass to resume or start, or None if the last one found everything that is due."""
     if last is None or last.rules != rules or last.as_of_ms > now_ms + DAY_MS:  # or the clock was set back
         return Pass(rules=rules, as_of_ms=now_ms)
     if not last.ended:
         return last
     if calendar.day_ms == DAY_MS:
-        again = last.as_of_ms // DAY_MS < now_ms // DAY_MS
+        is_due = last.as_of_ms // DAY_MS < now_ms // DAY_MS
     else:
-        again = now_ms - last.as_of_ms >= calendar.day_ms // PASSES_A_DAY
-    return Pass(rules=rules, as_of_ms=now_ms) if again else None
+        is_due = now_ms - last.as_of_ms >= calendar.day_ms // PASSES_A_DAY
+    return Pass(rules=rules, as_of_ms=now_ms) if is_due else None
 
 
 def stretches(rules: Rules, as_of_ms: int, calendar: Calendar) -> tuple[Stretch, ...]:
-    """What a pass looks at, in order; nothing where no rule can want anything yet."""
+    """Returns the ranges to scan, in order. Omits those in which no rule can be due yet."""
     enabled = [rule for rule in rules.rules if rule.enabled]
-    return tuple(stretch for part in Part for stretch in _covering(part, enabled, as_of_ms, calendar))
+    return tuple(stretch for part in Part for stretch in _merge_ranges(part, enabled, as_of_ms, calendar))
 
 
 def traces(rules: Rules, stretch: Stretch, as_of_ms: int, calendar: Calendar) -> tuple[bytes, ...]:
-    """Returns the trace of one tag for each rule that acts in the stretch; none if some rule needs no tag."""
+    """Returns tag patterns that prefilter the scan range, one for each rule that applies to it.
+
+    The result is empty if any such rule has no tag filter.
+    """
     tags = [
         rule.filter.tags
         for rule in rules.rules
         if rule.enabled
         and (rule.filter.prefix or "").startswith(stretch.prefix)
-        and _before_ms(stretch.part, rule, as_of_ms, calendar) > 0
+        and _compute_rule_cutoff_ms(stretch.part, rule, as_of_ms, calendar) > 0
     ]
-    return tuple(sorted({trace_of_tag(one[0].key, one[0].value) for one in tags})) if all(tags) else ()
+    return (
+        tuple(sorted({trace_of_tag(rule_tags[0].key, rule_tags[0].value) for rule_tags in tags})) if all(tags) else ()
+    )
 
 
-def _covering(part: Part, rules: Iterable[Rule], as_of_ms: int, calendar: Calendar) -> list[Stretch]:
-    """The fewest prefixes that all keys have that a rule is for."""
-    found: list[Stretch] = []
-    wanted = ((rule.filter.prefix or "", _before_ms(part, rule, as_of_ms, calendar)) for rule in rules)
-    for prefix, before_ms in sorted(one for one in wanted if one[1] > 0):
-        if found and prefix.startswith(found[-1].prefix):
-            found[-1] = replace(found[-1], before_ms=max(before_ms, found[-1].before_ms))
+def _merge_ranges(part: Part, rules: Iterable[Rule], as_of_ms: int, calendar: Calendar) -> list[Stretch]:
+    """Returns the fewest scan ranges that cover the prefixes of the rules."""
+    ranges: list[Stretch] = []
+    cutoffs = ((rule.filter.prefix or "", _compute_rule_cutoff_ms(part, rule, as_of_ms, calendar)) for rule in rules)
+    for prefix, before_ms in sorted(cutoff for cutoff in cutoffs if cutoff[1] > 0):
+        if ranges and prefix.startswith(ranges[-1].prefix):
+            ranges[-1] = replace(ranges[-1], before_ms=max(before_ms, ranges[-1].before_ms))
         else:
-            found.append(Stretch(part=part, prefix=prefix, before_ms=before_ms))
-    return found
+            ranges.append(Stretch(part=part, prefix=prefix, before_ms=before_ms))
+    return ranges
 
 
-def _before_ms(part: Part, rule: Rule, as_of_ms: int, calendar: Calendar) -> int:
-    """What became what it is after that is too young for each of the rule's actions; 0 or less: everything is."""
-    return max((_since_ms(when, as_of_ms, calendar) for when in _waits(part, rule)), default=0)
+def _compute_rule_cutoff_ms(part: Part, rule: Rule, as_of_ms: int, calendar: Calendar) -> int:
+    """Returns the time after which a row is too new for all of the rule's actions. Zero or less excludes every row."""
+    return max((_compute_cutoff_ms(when, as_of_ms, calendar) for when in _list_triggers(part, rule)), default=0)
 
 
-def _waits(part: Part, rule: Rule) -> Iterator[When]:
+def _list_triggers(part: Part, rule: Rule) -> Iterator[When]:
     if part is Part.UPLOADS:
         if rule.abort_days is not None:
             yield When(days=rule.abort_days)
@@ -145,7 +149,7 @@ def _waits(part: Part, rule: Rule) -> Iterator[When]:
             yield When(days=0)
 
 
-def _since_ms(when: When, as_of_ms: int, calendar: Calendar) -> int:
+def _compute_cutoff_ms(when: When, as_of_ms: int, calendar: Calendar) -> int:
     if when.days is not None:
         return as_of_ms - when.days * calendar.day_ms
     return as_of_ms if (when.unix_ms or 0) <= as_of_ms else 0
