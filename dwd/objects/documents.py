@@ -122,8 +122,8 @@ async def keep_document(
         _require_feed_events(document)
         document = with_legacy_names(document)
     federation, pact = context.meta.view.federation(), context.meta.view.pact(bucket)
-    if federation and pact and (what := incompatible_setting(federation.charter, pact, {kind: document})):
-        raise not_offered(bucket, what)
+    if federation and pact and (setting := incompatible_setting(federation.charter, pact, {kind: document})):
+        raise not_offered(bucket, setting)
     previous, must_read_previous = replaces, replaces is None and is_serving()
     while True:  # until the deadline; the record must name the document that this change has really replaced
         if must_read_previous:

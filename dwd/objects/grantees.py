@@ -23,9 +23,9 @@ async def list_wanted(context: Context, rules: BucketRules, wish: AclSpec, owner
     acl = wish.acl(owner, rules.owner)
     if rules.block.block_public_acls and is_public(acl):
         raise blocked("ACLs", "BlockPublicAcls")
-    known = {owner, rules.owner}
+    known_users = {owner, rules.owner}
     for grant in acl:
-        if isinstance(grant.grantee, Group) or grant.grantee in known:
+        if isinstance(grant.grantee, Group) or grant.grantee in known_users:
             continue
         if not await is_user(context, grant.grantee, deadline=deadline):
             if grant.grantee in wish.addressed:
@@ -33,7 +33,7 @@ async def list_wanted(context: Context, rules: BucketRules, wish: AclSpec, owner
                     "objects.no_such_address", "The e-mail address you provided does not match any account on record."
                 )
             raise InvalidArgument("objects.no_such_grantee", "Invalid id", argument_name="CanonicalUser/ID")
-        known.add(grant.grantee)
+        known_users.add(grant.grantee)
     return acl
 
 

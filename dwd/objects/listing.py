@@ -1,4 +1,4 @@
-"""List objects and uploads."""
+"""Lists objects and multipart uploads."""
 
 from __future__ import annotations
 
@@ -17,11 +17,11 @@ from dwd.objects.values import Caller, ListPage, ListRequest, UploadInfo, Upload
 
 LIGHT_BYTES_MAX = 256
 LIGHT_ROWS_A_PIECE = 256
-"""Rows with so few bytes of headers take less time than the turns between small pieces would."""
+"""The batch size for rows with small headers. Converting them costs less than frequent yields to the event loop."""
 
 
 async def list_objects(context: Context, caller: Caller, request: ListRequest, *, deadline: float) -> ListPage:
-    """One page, at most LIST_PAGE_MAX items."""
+    """Returns one page of at most LIST_PAGE_MAX items."""
     row = await bucket_for(context, caller, Action.LIST_BUCKET, request.bucket, deadline=deadline)
     away = await begin_listing(context, caller, row, request.prefix, request.after, deadline=deadline)
     query = ListObjects(
@@ -35,9 +35,11 @@ async def list_objects(context: Context, caller: Caller, request: ListRequest, *
     if away:
         covered = answer.prefixes + skipped_prefix(query.prefix, query.delimiter, query.after)
         require_listable(away, prefixes=covered, last=answer.next_after if answer.truncated else None)
-    piece = ROWS_A_PIECE if any(len(row.headers) > LIGHT_BYTES_MAX for row in answer.objects) else LIGHT_ROWS_A_PIECE
+    batch_size = (
+        ROWS_A_PIECE if any(len(row.headers) > LIGHT_BYTES_MAX for row in answer.objects) else LIGHT_ROWS_A_PIECE
+    )
     return ListPage(
-        objects=await converted((object_info(row, listed(row)) for row in answer.objects), piece),
+        objects=await converted((object_info(row, listed(row)) for row in answer.objects), batch_size),
         prefixes=answer.prefixes,
         truncated=answer.truncated,
         next_after=answer.next_after,
@@ -56,9 +58,9 @@ async def list_uploads(
     limit: int = LIST_PAGE_MAX,
     deadline: float,
 ) -> UploadPage:
-    """Unfinished multipart uploads by key."""
-    at = await visit(context, caller, bucket, deadline=deadline)
-    at.require(Action.LIST_BUCKET_MULTIPART_UPLOADS)
+    """Returns one page of incomplete multipart uploads, ordered by key."""
+    access = await visit(context, caller, bucket, deadline=deadline)
+    access.require(Action.LIST_BUCKET_MULTIPART_UPLOADS)
     query = ListUploads(
         bucket=bucket,
         prefix=prefix,
@@ -71,13 +73,13 @@ async def list_uploads(
         answer, missing = await context.regions.uploads.page(federation, query, deadline=deadline)
     else:
         answer, missing = await context.meta.list_uploads(query, deadline=deadline), ()
-    infos = (upload_info(row, at.owner_of(decode_more(row.headers))) for row in answer.uploads)
+    infos = (upload_info(row, access.owner_of(decode_more(row.headers))) for row in answer.uploads)
     uploads = await converted(infos)
     return UploadPage(uploads=uploads, prefixes=answer.prefixes, truncated=answer.truncated, missing_regions=missing)
 
 
 def upload_info(row: UploadRow, owner: str = "") -> UploadInfo:
-    """The row as gateways see it. `owner`: of what it becomes, where that is wanted."""
+    """Converts an upload row for gateways. `owner` is the future object's owner, if needed."""
     kind, composite = parse_wanted(row.checksum)
     return UploadInfo(
         upload_id=row.upload,

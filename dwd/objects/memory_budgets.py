@@ -16,11 +16,12 @@ from dwd.meta.core.shard.rows import PlacedBlock
 from dwd.runtime.budget import ByteBudget, Lease
 
 WRITING_BYTES_MAX = 32 * MIB
-"""Blocks that one node writes at a time, of all requests: each costs about four times its size while its fragments are
-encoded and sent, and two or three large ones saturate the devices.
+"""The block bytes that one node writes at a time, across all requests.
+
+A block takes about four times its size while it is encoded and sent. Two or three large ones saturate the devices.
 """
 READING_BYTES_MAX = 32 * MIB
-"""Bytes that one node fetches at a time, of all downloads: what a slow client has not taken is not counted."""
+"""The bytes that one node fetches at a time for all downloads, excluding those buffered for slow clients."""
 OVERLOADED_BYTES = 8 * MIB
 """The write and read budgets each shrink to this while the CPUs are overloaded."""
 HELD_BYTES_MAX = 96 * MIB
@@ -49,7 +50,7 @@ class MemoryBudgets:
 
 
 class DownloadBudget:
-    """Equal shares for the downloads under way: the more there are, the less each fetches at a time."""
+    """Divides memory equally among active downloads. The more there are, the less each fetches at a time."""
 
     def __init__(self, clock: Clock, limit: int = HELD_BYTES_MAX) -> None:
         self.budget = ByteBudget(clock, limit, name="blocks buffered for downloads")
@@ -69,7 +70,10 @@ class DownloadBudget:
             self._block_lists.clear()
 
     def share_blocks(self, blocks: tuple[PlacedBlock, ...]) -> tuple[PlacedBlock, ...]:
-        """Returns an equal list that another download holds, or `blocks`. A crowd mostly reads the same few objects."""
+        """Returns an equal list that another download holds, or `blocks`.
+
+        This saves memory, because concurrent clients mostly read the same few objects.
+        """
         key = (blocks[0].owned.stored.block, len(blocks))
         shared = self._block_lists.pop(key, blocks)
         if len(self._block_lists) >= SHARED_LISTS_MAX:
@@ -87,7 +91,7 @@ class DownloadBudget:
         return self._tier_bytes.get(tier, TIER_FIRST_BYTES)
 
     def record_tier_read(self, tier: str, size: int, seconds: float) -> None:
-        """Adapts the tier's spans to its line. A small read shows only the latency, and is ignored."""
+        """Adapts the tier's spans to its bandwidth. A small read shows only the latency, and is ignored."""
         if size >= NARROW_BYTES:
             in_time = int(size * TIER_SPAN_SECONDS / max(seconds, 0.001))
             self._tier_bytes[tier] = 1 << max(NARROW_BYTES, min(in_time, BLOCK_BYTES)).bit_length() - 1

@@ -27,7 +27,11 @@ async def _find_in_object(meta: MetaClient, row: ObjectRow, placed: PlacedBlock,
     answer = await meta.read(query, deadline=deadline)
     current = answer.object  # a conflict resolution keeps the stamp of the write that it replaces
     same = current and (current.modified, current.etag, current.sealing) == (row.modified, row.etag, row.sealing)
-    return answer.blocks[0] if same and answer.blocks and _shape(answer.blocks[0]) == _shape(placed) else None
+    return (
+        answer.blocks[0]
+        if same and answer.blocks and _describe_extent(answer.blocks[0]) == _describe_extent(placed)
+        else None
+    )
 
 
 async def _find_by_id(meta: MetaClient, placed: PlacedBlock, deadline: float) -> PlacedBlock | None:
@@ -44,6 +48,6 @@ async def _find_by_id(meta: MetaClient, placed: PlacedBlock, deadline: float) ->
     return replace(placed, owned=replace(owned, stored=stored))
 
 
-def _shape(placed: PlacedBlock) -> tuple[int, ...]:
-    """Returns what offsets into the stored block depend on. Another region cuts the same version otherwise."""
+def _describe_extent(placed: PlacedBlock) -> tuple[int, ...]:
+    """Returns the fields that block offsets depend on. Another region may split the same version differently."""
     return placed.offset, placed.start, placed.content.length, placed.content.packing

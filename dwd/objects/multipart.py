@@ -1,6 +1,6 @@
-"""Multipart uploads: parts are block lists of their own; completing flips a pointer.
+"""Implements multipart uploads. Each part has its own block list, so completion changes only metadata.
 
-Etags as AWS makes them: MD5 of a part; of the whole, MD5 of the parts' raw MD5s, then "-" and their number.
+ETags follow AWS. A part's ETag is its MD5. The object's is the MD5 of the parts' raw MD5s, then "-" and the part count.
 """
 
 from __future__ import annotations
@@ -71,34 +71,38 @@ async def create_upload(
     acl: AclSpec | None = None,
     deadline: float,
 ) -> UploadInfo:
-    """Begin an upload; what is never completed is collected after the abandonment time. Raises InvalidArgument for a
-    key S3 does not allow.
+    """Starts a multipart upload. An abandoned upload is eventually garbage-collected.
+
+    Raises InvalidArgument for a key that S3 does not allow.
     """
     NEW_KEY.check(key)
-    at = await visit(context, caller, bucket, deadline=deadline)
-    row, headers = at.row, await admit(context, at, key, headers, acl, encryption, said=NOT_CREATING, deadline=deadline)
+    access = await visit(context, caller, bucket, deadline=deadline)
+    row, headers = (
+        access.row,
+        await admit(context, access, key, headers, acl, encryption, said=NOT_CREATING, deadline=deadline),
+    )
     require_served(context, caller, row)
-    judge = await validator_for(context, row, deadline=deadline)
-    if judge is not None:
-        judge.admit_upload(key, headers, encryption)
+    validator = await validator_for(context, row, deadline=deadline)
+    if validator is not None:
+        validator.admit_upload(key, headers, encryption)
     is_screened(context, bucket, key, headers)
     digits = f"{context.meta.random_id():016x}{context.meta.random_id():016x}"
     upload = upload_ids.upload_id(digits, context.meta.view.federation())
     protection = protect(context.keys, row, key, encryption, headers)
     sealing = protection.sealing()
-    encoded = kept_headers(context, headers, initiator=at.initiator(headers))
+    encoded = kept_headers(context, headers, initiator=access.initiator(headers))
     require_storable(context, checksum_kind)
-    wanted = wanted_text(checksum_kind, composite=checksum_composite)
+    checksum = wanted_text(checksum_kind, composite=checksum_composite)
     receipt = await propose(
         context,
         row,
-        lambda now: commands.CreateUpload(
+        lambda current: commands.CreateUpload(
             bucket=bucket,
             key=key,
-            bucket_epoch=protection.require_current(now).epoch,
+            bucket_epoch=protection.require_current(current).epoch,
             upload=upload,
             headers=encoded,
-            checksum=wanted,
+            checksum=checksum,
             sealing=sealing,
         ),
         deadline=deadline,
@@ -127,28 +131,35 @@ async def put_part(
     encryption: Encryption | None = None,
     deadline: float,
 ) -> PartInfo:
-    """Raises NotFound objects.no_such_upload before any byte is stored, InvalidArgument objects.invalid_part,
-    objects.part_encryption; as Unsealer does where the customer's key is wanted; as `Quotas.admit_part` does.
+    """Stores one part of an upload.
+
+    Raises NotFound objects.no_such_upload before storing any data, and InvalidArgument objects.invalid_part or
+    objects.part_encryption. Also raises the errors of `Unsealer` (for SSE-C) and `Quotas.admit_part`.
     """
-    row, begun = await upload_for_part(context, caller, bucket, key, upload_id, number, deadline=deadline)
-    await context.keys.load(object_encryption(begun.sealing).named_key)
-    unsealer = Unsealer(context.keys, row, key, begun.sealing, b"" if encryption is None else encryption.customer_key)
-    sealed_as = _part_encryption(begun, encryption)
+    row, upload_row = await upload_for_part(context, caller, bucket, key, upload_id, number, deadline=deadline)
+    await context.keys.load(object_encryption(upload_row.sealing).named_key)
+    unsealer = Unsealer(
+        context.keys, row, key, upload_row.sealing, b"" if encryption is None else encryption.customer_key
+    )
+    part_encryption = _check_part_encryption(upload_row, encryption)
     await context.quotas.admit_part(row, body.length or 0, deadline=deadline)
-    salt = new_stream_salt() if begun.sealing else b""
-    said = decode_headers(begun.headers)
-    packer, target = partial(unsealer.packer, packing_level(row, said), salt), Target(row, key, said.storage_class)
+    salt = new_stream_salt() if upload_row.sealing else b""
+    headers = decode_headers(upload_row.headers)
+    packer, target = (
+        partial(unsealer.packer, packing_level(row, headers), salt),
+        Target(row, key, headers.storage_class),
+    )
     upload = Upload(context, target, packer, inline=False, short_blocks=True, deadline=deadline)
-    body = with_checksum(context, body, parse_wanted(begun.checksum)[0])
-    stored = await upload.run(screened_part(context, begun, body))
+    body = with_checksum(context, body, parse_wanted(upload_row.checksum)[0])
+    stored = await upload.run(screened_part(context, upload_row, body))
     checksum, deadline = storable(context, body.checksum()), upload.deadline
     staged = stored.staged or context.meta.random_id()
 
-    def command(now: BucketRow) -> commands.PutPart:
+    def command(current: BucketRow) -> commands.PutPart:
         return commands.PutPart(
             bucket=bucket,
             key=key,
-            bucket_epoch=now.epoch,
+            bucket_epoch=current.epoch,
             upload=upload_id,
             number=number,
             size=stored.size,
@@ -157,46 +168,46 @@ async def put_part(
             staged=staged,
             blocks=tuple(stored.blocks),
             salt=salt,
-            storage_class=said.storage_class,
+            storage_class=headers.storage_class,
         )
 
     receipt = await upload.named_by(propose(context, row, command, deadline=deadline))
-    if encryption is not None and encryption.customer_key and is_screened(context, bucket, key, said):
-        _, near, _ = await _part_page(
+    if encryption is not None and encryption.customer_key and is_screened(context, bucket, key, headers):
+        _, neighbors, _ = await _read_parts(
             context, bucket, key, upload_id, after=max(0, number - 2), limit=3, deadline=deadline
         )
-        await screen_neighbours(context, row, begun, near, encryption.customer_key, deadline=deadline)
+        await screen_neighbours(context, row, upload_row, neighbors, encryption.customer_key, deadline=deadline)
     return PartInfo(
         number=number,
         size=stored.size,
         etag=stored.etag,
         modified_unix_ms=stamp_ms(receipt.stamp),
         checksum=checksum,
-        encryption=sealed_as,
-        kms=said.kms,
+        encryption=part_encryption,
+        kms=headers.kms,
     )
 
 
-def _part_encryption(upload: UploadRow, wanted: Encryption | None) -> Encryption:
+def _check_part_encryption(upload: UploadRow, requested: Encryption | None) -> Encryption:
     """Returns the upload's encryption. Raises InvalidArgument if the part asks for another."""
-    sealed_as = object_encryption(upload.sealing)
-    if wanted is not None and replace(wanted, customer_key=b"") != sealed_as:
+    encryption = object_encryption(upload.sealing)
+    if requested is not None and replace(requested, customer_key=b"") != encryption:
         raise InvalidArgument("objects.part_encryption", "a part must use the same encryption as its upload")
-    return sealed_as
+    return encryption
 
 
 async def upload_for_part(
     context: Context, caller: Caller, bucket: str, key: str, upload_id: str, number: int, *, deadline: float
 ) -> tuple[BucketRow, UploadRow]:
-    """Returns the bucket and the upload, if the caller may give it a part of that number."""
+    """Checks that the caller may upload this part, and returns the bucket and upload rows."""
     _check_part_number(number)
     context.gate.require_open()
     row = await authorize_part(context, caller, bucket, key, upload_id, deadline=deadline)
     require_served(context, caller, row)
-    begun, _, _ = await _part_page(
+    upload, _, _ = await _read_parts(
         context, bucket, key, upload_id, after=commands.PARTS_MAX, limit=1, deadline=deadline
     )
-    return row, begun
+    return row, upload
 
 
 async def complete_upload(
@@ -212,36 +223,38 @@ async def complete_upload(
     imported: commands.Imported | None = None,
     deadline: float,
 ) -> ObjectInfo:
-    """Raises InvalidArgument objects.invalid_part, objects.invalid_part_order, objects.part_too_small, and where the
-    claim does not hold; NotFound objects.no_such_upload; Conflict objects.precondition_failed.
+    """Assembles the listed parts into an object.
+
+    Raises InvalidArgument objects.invalid_part, objects.invalid_part_order or objects.part_too_small, or if `claim` is
+    wrong. Raises NotFound objects.no_such_upload and Conflict objects.precondition_failed.
     """
     row = await authorize_part(context, caller, bucket, key, upload_id, completes=True, deadline=deadline)
     majority = await begin_write(context, caller, row, key, blind=precondition == NO_CONDITION, deadline=deadline)
     try:
-        begun, stored = await _all_parts(context, bucket, key, upload_id, deadline=deadline)
+        upload_row, stored = await _read_all_parts(context, bucket, key, upload_id, deadline=deadline)
     except NotFound:
-        return await _completed_before(context, row, key, upload_id, parts, precondition, majority, deadline=deadline)
-    upload = upload_info(begun)
-    if claim.customer_key or upload.checksum_kind is not None:  # as S3 has it: checksums want the key once more
-        check_customer_key(context.keys, row, key, begun.sealing, claim.customer_key)
+        return await _replay_completion(context, row, key, upload_id, parts, precondition, majority, deadline=deadline)
+    upload = upload_info(upload_row)
+    if claim.customer_key or upload.checksum_kind is not None:  # as in S3, checksums need the key again
+        check_customer_key(context.keys, row, key, upload_row.sealing, claim.customer_key)
     parts, claim = without_unstorable(context, parts, claim)
-    made = await in_turns(complete(upload, parts, stored, claim))
-    chosen, headers = [stored[one.number] for one in made.chosen], decode_headers(begun.headers)
-    await _check_content(context, row, begun, chosen, claim.customer_key, deadline=deadline)
+    assembled = await in_turns(complete(upload, parts, stored, claim))
+    chosen, headers = [stored[part.number] for part in assembled.chosen], decode_headers(upload_row.headers)
+    await _check_content(context, row, upload_row, chosen, claim.customer_key, deadline=deadline)
     receipt = await propose(
         context,
         row,
-        lambda now: commands.CompleteUpload(
+        lambda current: commands.CompleteUpload(
             bucket=bucket,
             key=key,
-            bucket_epoch=require_same_rules(row, now).epoch,
+            bucket_epoch=require_same_rules(row, current).epoch,
             upload=upload_id,
-            parts=made.chosen,
-            etag=made.etag,
-            checksum=checksum_text(made.checksum),
+            parts=assembled.chosen,
+            etag=assembled.etag,
+            checksum=checksum_text(assembled.checksum),
             precondition=shard_precondition(precondition),
-            versioning=now.versioning,
-            lock=lock_for(context, now, key, headers),
+            versioning=current.versioning,
+            lock=lock_for(context, current, key, headers),
             imported=imported,
         ),
         deadline=deadline,
@@ -250,12 +263,12 @@ async def complete_upload(
     return ObjectInfo(
         bucket=bucket,
         key=key,
-        size=made.size,
-        etag=made.etag,
+        size=assembled.size,
+        etag=assembled.etag,
         modified_unix_ms=stamp_ms(receipt.stamp),
         headers=headers,
-        checksum=made.checksum,
-        part_count=len(made.chosen),
+        checksum=assembled.checksum,
+        part_count=len(assembled.chosen),
         encryption=upload.encryption,
         version=version_name(receipt.count),
     )
@@ -265,13 +278,13 @@ async def _check_content(
     context: Context, row: BucketRow, upload: UploadRow, parts: list[PartRow], customer_key: bytes, *, deadline: float
 ) -> None:
     """Applies the bucket's rules and screening to the object that the parts would make."""
-    if (judge := await validator_for(context, row, deadline=deadline)) is not None:
+    if (validator := await validator_for(context, row, deadline=deadline)) is not None:
         size = sum(part.size for part in parts)
-        await validate_upload(context, judge, row, upload, size, parts[0].number, deadline=deadline)
+        await validate_upload(context, validator, row, upload, size, parts[0].number, deadline=deadline)
     await screen_edges(context, row, upload, parts, customer_key, deadline=deadline)
 
 
-async def _completed_before(
+async def _replay_completion(
     context: Context,
     row: BucketRow,
     key: str,
@@ -282,30 +295,30 @@ async def _completed_before(
     *,
     deadline: float,
 ) -> ObjectInfo:
-    """What the upload became, for a client that asks again. Raises NotFound objects.no_such_upload."""
+    """Returns the original result for a retried completion. Raises NotFound objects.no_such_upload."""
     bucket = row.name
     answer = await context.meta.read(FindCompleted(bucket=bucket, key=key, upload=upload_id), deadline=deadline)
-    found = answer.completed
-    if found is None or found.etag != composite_etag([part.etag for part in parts]):
+    completed = answer.completed
+    if completed is None or completed.etag != composite_etag([part.etag for part in parts]):
         raise _no_such_upload(bucket, key, upload_id)
-    if is_draft(found.version):
+    if is_draft(completed.version):
         pact, writes = context.meta.view.pact(bucket), plugged(context.regions.strong_writes)
         if pact is None:
             raise _no_such_upload(bucket, key, upload_id)
-        await writes.resume(pact, row, key, found.version, shard_precondition(precondition), deadline=deadline)
-        found = replace(found, version=CURRENT)
-    await end_write(majority, found.version)
+        await writes.resume(pact, row, key, completed.version, shard_precondition(precondition), deadline=deadline)
+        completed = replace(completed, version=CURRENT)
+    await end_write(majority, completed.version)
     context.gate.require_lease()
     return ObjectInfo(
         bucket=bucket,
         key=key,
-        size=found.size,
-        etag=found.etag,
-        modified_unix_ms=stamp_ms(found.stamp),
+        size=completed.size,
+        etag=completed.etag,
+        modified_unix_ms=stamp_ms(completed.stamp),
         headers=ObjectHeaders(),
-        checksum=parse_checksum(found.checksum),
+        checksum=parse_checksum(completed.checksum),
         part_count=len(parts),
-        version=version_name(found.version),
+        version=version_name(completed.version),
     )
 
 
@@ -321,11 +334,11 @@ def _no_such_upload(bucket: str, key: str, upload_id: str) -> NotFound:
 async def abort_upload(
     context: Context, caller: Caller, bucket: str, key: str, upload_id: str, *, deadline: float
 ) -> None:
-    """Raises NotFound objects.no_such_upload."""
-    at = await visit(context, caller, bucket, deadline=deadline)
-    if at.rules is not None:
-        found = (await context.meta.read(GetUpload(bucket=bucket, key=key, upload=upload_id), deadline=deadline)).upload
-        at.require_upload(Action.ABORT_MULTIPART_UPLOAD, key, found)
+    """Discards an incomplete upload. Raises NotFound objects.no_such_upload."""
+    access = await visit(context, caller, bucket, deadline=deadline)
+    if access.rules is not None:
+        row = (await context.meta.read(GetUpload(bucket=bucket, key=key, upload=upload_id), deadline=deadline)).upload
+        access.require_upload(Action.ABORT_MULTIPART_UPLOAD, key, row)
     await context.meta.keyed(commands.AbortUpload(bucket=bucket, key=key, upload=upload_id), deadline=deadline)
 
 
@@ -341,40 +354,40 @@ async def list_parts(
     customer_key: bytes = b"",
     deadline: float,
 ) -> PartPage:
-    """Raises NotFound objects.no_such_upload."""
-    at = await visit(context, caller, bucket, deadline=deadline)
+    """Returns one page of an upload's parts. Raises NotFound objects.no_such_upload."""
+    access = await visit(context, caller, bucket, deadline=deadline)
     try:
-        upload, rows, truncated = await _part_page(
+        upload, rows, truncated = await _read_parts(
             context, bucket, key, upload_id, after=after, limit=min(limit, PARTS_PER_LOOK), deadline=deadline
         )
     except NotFound:
-        at.require_upload(Action.LIST_MULTIPART_UPLOAD_PARTS, key, None)
+        access.require_upload(Action.LIST_MULTIPART_UPLOAD_PARTS, key, None)
         raise
-    at.require_upload(Action.LIST_MULTIPART_UPLOAD_PARTS, key, upload)
+    access.require_upload(Action.LIST_MULTIPART_UPLOAD_PARTS, key, upload)
     if customer_key:
-        check_customer_key(context.keys, at.row, key, upload.sealing, customer_key)
-    owner = at.owner_of(decode_headers(upload.headers))
+        check_customer_key(context.keys, access.row, key, upload.sealing, customer_key)
+    owner = access.owner_of(decode_headers(upload.headers))
     return PartPage(
-        upload=upload_info(upload, owner), parts=tuple(_part_info(row) for row in rows), truncated=truncated
+        upload=upload_info(upload, owner), parts=tuple(_build_part_info(row) for row in rows), truncated=truncated
     )
 
 
-async def _all_parts(
+async def _read_all_parts(
     context: Context, bucket: str, key: str, upload_id: str, *, deadline: float
 ) -> tuple[UploadRow, dict[int, PartRow]]:
-    found: dict[int, PartRow] = {}
+    parts: dict[int, PartRow] = {}
     after = 0
     while True:
-        upload, rows, truncated = await _part_page(
+        upload, rows, truncated = await _read_parts(
             context, bucket, key, upload_id, after=after, limit=PARTS_PER_LOOK, deadline=deadline
         )
-        found.update((row.number, row) for row in rows)
+        parts.update((row.number, row) for row in rows)
         if not truncated or not rows:
-            return upload, found
+            return upload, parts
         after = rows[-1].number
 
 
-async def _part_page(
+async def _read_parts(
     context: Context, bucket: str, key: str, upload_id: str, *, after: int, limit: int, deadline: float
 ) -> tuple[UploadRow, tuple[PartRow, ...], bool]:
     query = ListParts(bucket=bucket, key=key, upload=upload_id, after=after, limit=limit)
@@ -384,7 +397,7 @@ async def _part_page(
     return answer.upload, answer.parts, answer.truncated
 
 
-def _part_info(row: PartRow) -> PartInfo:
+def _build_part_info(row: PartRow) -> PartInfo:
     return PartInfo(
         number=row.number,
         size=row.size,

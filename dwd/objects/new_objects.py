@@ -1,7 +1,7 @@
-"""Whether a caller may write an object, and whose it is then.
+"""Authorizes object writes and determines the new object's owner.
 
-Owner and access control list ride in the object's headers, and only where they differ from what most objects have: the
-bucket's owner, and nobody else.
+The owner and ACL are stored in the object's headers, but only if they differ from the default. By default, an object is
+private to the bucket's owner.
 """
 
 from __future__ import annotations
@@ -40,8 +40,9 @@ async def admit(
     said: Said = NOTHING_SAID,
     deadline: float,
 ) -> ObjectHeaders:
-    """The headers of an object that the caller may write at `key`; they say whose it is. Raises PermissionDenied, and
-    as `list_wanted` does.
+    """Authorizes a write to `key`, and returns the headers to store, including the owner and ACL.
+
+    `wish` is the requested ACL. Raises PermissionDenied and the errors of `list_wanted`.
     """
     at.require(Action.PUT_OBJECT, key, said=said)
     if headers.tags:
@@ -59,65 +60,76 @@ async def admit(
         headers = headers if kms == headers.kms else replace(headers, kms=kms)
     if at.rules is None and wish is None:
         return replace(headers, access="") if headers.access else headers
-    return await _owned(context, at, headers, wish, deadline=deadline)
+    return await _apply_ownership(context, at, headers, wish, deadline=deadline)
 
 
-def _admit_encryption(context: Context, row: BucketRow, chosen: Encryption, asked: KmsOptions) -> KmsOptions | None:
-    """Returns the options that the object keeps. Raises PermissionDenied, InvalidArgument, Unavailable."""
+def _admit_encryption(
+    context: Context, row: BucketRow, encryption: Encryption, requested: KmsOptions
+) -> KmsOptions | None:
+    """Checks the encryption, and returns the KMS options to store.
+
+    Raises PermissionDenied, InvalidArgument or Unavailable.
+    """
     options = decode_options(known_document(context, row.name, ENCRYPTION_OPTIONS))
-    if chosen.mode is EncryptionMode.CUSTOMER_KEY and options.blocks_customer_keys:
+    if encryption.mode is EncryptionMode.CUSTOMER_KEY and options.blocks_customer_keys:
         raise PermissionDenied("objects.access_denied", "the bucket's encryption configuration blocks SSE-C")
-    if chosen.mode is not EncryptionMode.NAMED_KEY:
-        if asked.context:
+    if encryption.mode is not EncryptionMode.NAMED_KEY:
+        if requested.context:
             raise InvalidArgument("s3.invalid_argument", "An encryption context requires aws:kms encryption.")
         return None
-    bucket_key = options.bucket_key if asked.bucket_key is None else asked.bucket_key
-    if asked.context:
+    bucket_key = options.bucket_key if requested.bucket_key is None else requested.bucket_key
+    if requested.context:
         require_known(context, OPTIONS_VERSION)
     elif not bucket_key or context.meta.version(CONTROL_GROUP) < OPTIONS_VERSION:
         return None  # release 1.1 accepts the flag without keeping it, and such writes must work during an upgrade
-    return KmsOptions(context=asked.context, bucket_key=bucket_key)
+    return KmsOptions(context=requested.context, bucket_key=bucket_key)
 
 
-async def _owned(
-    context: Context, at: BucketAccess, headers: ObjectHeaders, wish: AclSpec | None, *, deadline: float
+async def _apply_ownership(
+    context: Context, access: BucketAccess, headers: ObjectHeaders, requested_acl: AclSpec | None, *, deadline: float
 ) -> ObjectHeaders:
-    rules = at.rules or await context.rules.of(at.row)
-    if rules.ownership is Ownership.ENFORCED and (wish is None or _changes_nothing(wish, at.caller, rules.owner)):
+    rules = access.rules or await context.rules.of(access.row)
+    if rules.ownership is Ownership.ENFORCED and (
+        requested_acl is None or _changes_nothing(requested_acl, access.caller, rules.owner)
+    ):
         return replace(headers, access="")
-    owner = _owner(at.caller, rules, wish)
+    owner = _choose_owner(access.caller, rules, requested_acl)
     acl = canned_acl(Canned.PRIVATE, owner, rules.owner)
-    if wish is not None:
-        acl = await list_wanted(context, rules, wish, owner, deadline=deadline)
+    if requested_acl is not None:
+        acl = await list_wanted(context, rules, requested_acl, owner, deadline=deadline)
     return replace(headers, access=access_of(ObjectRules(owner=owner, acl=acl), rules.owner))
 
 
-def _owner(caller: Caller, rules: BucketRules, wish: AclSpec | None) -> str:
-    """What nobody in particular writes belongs to the bucket's owner: somebody must be able to use it."""
-    given = rules.ownership is Ownership.PREFERRED and wish is not None and gives_it_away(wish, rules.owner)
-    return rules.owner if given or not caller.user or caller.user.startswith(ROLE) else caller.user
+def _choose_owner(caller: Caller, rules: BucketRules, acl: AclSpec | None) -> str:
+    """Returns the new object's owner. Writes by roles and anonymous callers go to the bucket's owner, so that someone
+    can use them.
+    """
+    is_transferred = rules.ownership is Ownership.PREFERRED and acl is not None and gives_it_away(acl, rules.owner)
+    return rules.owner if is_transferred or not caller.user or caller.user.startswith(ROLE) else caller.user
 
 
-def _changes_nothing(wish: AclSpec, caller: Caller, bucket_owner: str) -> bool:
-    """Whether a list says what is so in every bucket without lists. AWS refuses `private` there, and with it clients
-    that always send it, like rclone 1.60; from the bucket's owner, or a caller with policies, it means what holds.
+def _changes_nothing(acl: AclSpec, caller: Caller, bucket_owner: str) -> bool:
+    """Returns whether the ACL only restates what applies in a bucket with ACLs disabled.
+
+    AWS refuses `private` there, which breaks clients that always send it, such as rclone 1.60. It is accepted here from
+    the bucket's owner or a caller with policies.
     """
     may_say_private = caller.user == bucket_owner or caller.rights is not None
-    return gives_it_away(wish, bucket_owner) or (wish.canned is Canned.PRIVATE and may_say_private)
+    return gives_it_away(acl, bucket_owner) or (acl.canned is Canned.PRIVATE and may_say_private)
 
 
 def grants_more(wish: AclSpec | None, bucket_owner: str) -> bool:
-    """Returns whether a list lets in anybody but the owners of the object and the bucket."""
+    """Returns whether the ACL grants access to anyone but the owners of the object and the bucket."""
     return wish is not None and wish.canned is not Canned.PRIVATE and not gives_it_away(wish, bucket_owner)
 
 
 def gives_it_away(wish: AclSpec, bucket_owner: str) -> bool:
-    """Whether a list does no more than give the bucket's owner full control."""
+    """Returns whether the ACL only gives the bucket's owner full control."""
     if wish.canned is not None:
         return wish.canned is Canned.BUCKET_OWNER_FULL_CONTROL
     return wish.grants == (Grant(bucket_owner, Permission.FULL_CONTROL),)
 
 
 def access_of(rules: ObjectRules, bucket_owner: str) -> str:
-    """For the headers of an object: nothing where its owner is the bucket's, and nobody else is let in."""
+    """Encodes an object's owner and ACL for its headers. The default encodes as an empty string."""
     return "" if rules == decode_object("", bucket_owner) else encode_object(rules)

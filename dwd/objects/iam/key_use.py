@@ -52,12 +52,12 @@ class KeyUseRecorder:
     async def work(self) -> Progress:
         if not self._seen or self._meta.version(CONTROL_GROUP) < VERSION:
             return Progress.IDLE
-        now_ms, due = self._clock.unix_ms(), defaultdict[int, list[str]](list)
+        now_ms, keys_by_record = self._clock.unix_ms(), defaultdict[int, list[str]](list)
         self._stored = {key: used_ms for key, used_ms in self._stored.items() if now_ms - used_ms < RESOLUTION_MS}
         self._seen = set(filter(self._exists, self._seen - self._stored.keys()))
         for key in self._seen:
-            due[zlib.crc32(key.encode()) % RECORDS].append(key)
-        for number, keys in due.items():
+            keys_by_record[zlib.crc32(key.encode()) % RECORDS].append(key)
+        for number, keys in keys_by_record.items():
             uses = dict.fromkeys(keys, now_ms)
             await self._records.update(str(number), partial(self._merge_uses, uses))
             self._stored |= uses

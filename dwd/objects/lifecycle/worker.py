@@ -1,7 +1,7 @@
-"""Carries out the lifecycle rules of buckets, on the leader of each shard.
+"""Applies bucket lifecycle rules on the leader of each shard.
 
-Where no bucket has rules nothing is looked at. Where a pass stands is noted in the shard every few seconds, so that the
-next leader goes on from there. What is done twice does no harm (dwd.objects.lifecycle.executor).
+Only buckets with rules are scanned. The scan cursor is saved in the shard every few seconds, so that the next leader
+resumes from it. Repeating an action is harmless (dwd.objects.lifecycle.executor).
 """
 
 from __future__ import annotations
@@ -36,9 +36,9 @@ from dwd.runtime.worker import UNTIL_CHANGE, Progress
 CURSOR = "lifecycle"
 IDLE_SECONDS = 10.0
 NOTED_SECONDS = 10.0
-"""How much of a pass is walked again at most when its leader dies."""
+"""The checkpoint interval, which bounds the work repeated after a leader fails."""
 PAGES = 16
-"""Looked at in one piece of work, each of another bucket or shard."""
+"""Pages scanned in one call of `work`, each from a different bucket or shard."""
 BUCKETS_A_PIECE = 50
 
 _SCANNED = metrics.counter(
@@ -57,31 +57,31 @@ class Ruled:
 
 
 @dataclass(slots=True, kw_only=True)
-class _Walk:
-    """A bucket in a shard led here. `at` None: there was no pass yet."""
+class _ScanState:
+    """The scan state of a bucket in a shard that this node leads. `at` is None before the first pass."""
 
     at: Pass | None
     noted_at: float
-    """When `at` was last written down, on the monotonic clock."""
+    """When `at` was last saved, on the monotonic clock."""
 
 
 class LifecycleWorker:
-    """Worker "objects.lifecycle"."""
+    """A worker that scans buckets and executes the lifecycle actions that are due."""
 
     name = "objects.lifecycle"
 
     def __init__(self, *, meta: MetaClient, clock: Clock) -> None:
         self._meta, self._clock = meta, clock
-        self._ruled: tuple[Sequence[str], tuple[Ruled, ...]] = ((), ())
-        """The buckets with rules as they were read last."""
-        self._walks: dict[tuple[GroupId, str], _Walk] = {}
-        self._turn = 0
-        """Whose it is among those that are due."""
+        self._cached_rules: tuple[Sequence[str], tuple[Ruled, ...]] = ((), ())
+        """The cached names and rules of the buckets that have lifecycle rules."""
+        self._scans: dict[tuple[GroupId, str], _ScanState] = {}
+        self._next_scan = 0
+        """The round-robin position among the scans that are due."""
 
     @property
     def idle_seconds(self) -> float:
-        """Shorter where a day is."""
-        day_ms = self._calendar().day_ms
+        """The polling interval, which shrinks if lifecycle days are shortened."""
+        day_ms = self._read_calendar().day_ms
         return IDLE_SECONDS if day_ms == DAY_MS else min(IDLE_SECONDS, day_ms / 1_000 / PASSES_A_DAY / 2)
 
     @property
@@ -89,8 +89,9 @@ class LifecycleWorker:
         return 0.0 if self._meta.view.buckets_with(LIFECYCLE) else UNTIL_CHANGE
 
     async def work(self) -> Progress:
-        """The next pages of what is due. Raises the first failure once all had their turn, and Unavailable while this
-        node cannot know whether the rules still hold.
+        """Processes the next page of up to PAGES scans.
+
+        Raises the first failure after trying them all, and Unavailable if this node's rules may be stale.
         """
         federation = self._meta.view.federation()
         if federation is not None and not federation.own.takes_writes:
@@ -98,55 +99,57 @@ class LifecycleWorker:
         if self._meta.view.buckets_with(LIFECYCLE):
             await self._meta.freshness.ensure()
         names = self._meta.view.buckets_with(LIFECYCLE)
-        if names is not self._ruled[0]:
-            self._ruled = (names, await in_turns(self._read(names)))
-        due = await in_turns(self._due(self._ruled[1]))
-        turn = self._turn % max(1, len(due))
-        self._turn = turn + PAGES
-        trouble, busy = list[DwError](), len(due) > PAGES
-        for group, ruled in (due[turn:] + due[:turn])[:PAGES]:
+        if names is not self._cached_rules[0]:
+            self._cached_rules = (names, await in_turns(self._read(names)))
+        due = await in_turns(self._find_due_scans(self._cached_rules[1]))
+        start = self._next_scan % max(1, len(due))
+        self._next_scan = start + PAGES
+        errors, busy = list[DwError](), len(due) > PAGES
+        for group, bucket in (due[start:] + due[:start])[:PAGES]:
             try:
-                busy |= await self._page(group, ruled)
+                busy |= await self._page(group, bucket)
             except DwError as error:
-                trouble.append(error)
-        if trouble:
-            raise trouble[0]
+                errors.append(error)
+        if errors:
+            raise errors[0]
         return Progress.BUSY if busy else Progress.IDLE
 
     def _read(self, names: Sequence[str]) -> Work[tuple[Ruled, ...]]:
-        view, found = self._meta.view, list[Ruled]()
+        view, buckets = self._meta.view, list[Ruled]()
         for number, name in enumerate(names, 1):
             row, document = view.bucket(name), view.documents(name).get(LIFECYCLE, b"")
             if row is not None and row.state is BucketState.ACTIVE:
                 try:
-                    found.append(Ruled(row=row, rules=decode_rules(document), digest=digest_of(document)))
+                    buckets.append(Ruled(row=row, rules=decode_rules(document), digest=digest_of(document)))
                 except Corrupt as error:
                     _log.error("cannot read lifecycle rules", bucket=name, error=error.message)
             if not number % BUCKETS_A_PIECE:
                 yield
-        return tuple(found)
+        return tuple(buckets)
 
-    def _due(self, ruled: Sequence[Ruled]) -> Work[list[tuple[GroupId, Ruled]]]:
-        """Where a pass goes on or begins, or where nothing is known yet; walks of others are forgotten."""
-        calendar, now_ms, walks = self._calendar(), self._clock.unix_ms(), dict[tuple[GroupId, str], _Walk]()
-        found = []
-        for number, one in enumerate(ruled, 1):
-            for group in self._meta.holders(one.row.name) if self._is_held(one.row.name) else ():
+    def _find_due_scans(self, ruled: Sequence[Ruled]) -> Work[list[tuple[GroupId, Ruled]]]:
+        """Returns the scans that are due or whose state is unknown. Forgets those that this node no longer runs."""
+        calendar, now_ms, scans = self._read_calendar(), self._clock.unix_ms(), dict[tuple[GroupId, str], _ScanState]()
+        due_scans = []
+        for number, bucket in enumerate(ruled, 1):
+            for group in self._meta.holders(bucket.row.name) if self._has_current_replica(bucket.row.name) else ():
                 if not self._meta.leads(group):
                     continue
-                walk = self._walks.get((group, one.row.name))
-                if walk is not None:
-                    walks[group, one.row.name] = walk
-                if walk is None or pass_now(walk.at, one.digest, now_ms, calendar) is not None:
-                    found.append((group, one))
+                scan = self._scans.get((group, bucket.row.name))
+                if scan is not None:
+                    scans[group, bucket.row.name] = scan
+                if scan is None or pass_now(scan.at, bucket.digest, now_ms, calendar) is not None:
+                    due_scans.append((group, bucket))
             if not number % BUCKETS_A_PIECE:
                 yield
-        self._walks = walks
-        return found
+        self._scans = scans
+        return due_scans
 
-    def _is_held(self, bucket: str) -> bool:
-        """A region that holds the bucket no more has stale copies, and what it did to them would reach the others.
-        One that holds a part would sweep delete markers that hide versions elsewhere. Old disks are stale too.
+    def _has_current_replica(self, bucket: str) -> bool:
+        """Returns whether this region has a complete and current replica of the bucket.
+
+        A region that dropped the bucket or runs on outdated disks has stale copies, and actions on them would
+        replicate. A partial replica would remove delete markers that hide versions elsewhere.
         """
         view = self._meta.view
         federation = view.federation()
@@ -155,20 +158,20 @@ class LifecycleWorker:
         try:
             require_caught_up(view, federation)
             return view.replication(bucket).holds_all(federation.own)
-        except (Unavailable, VersionRefused):  # the sender names the bucket; the others go on
+        except (Unavailable, VersionRefused):  # the sender reports the bucket; other buckets continue
             return False
 
     async def _page(self, group: GroupId, ruled: Ruled) -> bool:
-        """The next page, if a pass is due; whether there may be more."""
+        """Processes the next page if a pass is due. Returns whether there may be more."""
         row = ruled.row
-        walk = self._walks.get((group, row.name)) or await self._resume(group, row.name)
-        self._walks[group, row.name] = walk
-        calendar = self._calendar()
-        at = pass_now(walk.at, ruled.digest, self._clock.unix_ms(), calendar)
-        if at is None:
+        scan = self._scans.get((group, row.name)) or await self._resume(group, row.name)
+        self._scans[group, row.name] = scan
+        calendar = self._read_calendar()
+        cursor = pass_now(scan.at, ruled.digest, self._clock.unix_ms(), calendar)
+        if cursor is None:
             return False
         scanner = Scanner(meta=self._meta, bucket=row, rules=ruled.rules, calendar=calendar)
-        page = await scanner.look(group, at, deadline=self._soon())
+        page = await scanner.look(group, cursor, deadline=self._soon())
         _SCANNED.add(page.scanned)
         try:
             await ActionExecutor(meta=self._meta, clock=self._clock, bucket=row, rules=ruled.digest, group=group).act(
@@ -177,20 +180,20 @@ class LifecycleWorker:
         except Conflict as error:
             if error.code != "meta.bucket_stale":
                 raise
-            return False  # the page comes again, once this node knows how the bucket changed
-        walk.at = page.behind
-        if page.behind.ended or self._clock.monotonic() >= walk.noted_at + NOTED_SECONDS:
+            return False  # the page is retried once this node knows how the bucket changed
+        scan.at = page.behind
+        if page.behind.ended or self._clock.monotonic() >= scan.noted_at + NOTED_SECONDS:
             value = page.behind.encode()
             await self._meta.shard(group, SetCursor(bucket=row.name, name=CURSOR, value=value), deadline=self._soon())
-            walk.noted_at = self._clock.monotonic()
+            scan.noted_at = self._clock.monotonic()
         return not page.behind.ended
 
-    async def _resume(self, group: GroupId, bucket: str) -> _Walk:
-        """From where the leader before noted it."""
-        kept = await self._meta.read_group(group, GetCursor(bucket=bucket, name=CURSOR), deadline=self._soon())
-        return _Walk(at=decode_pass(kept.value), noted_at=self._clock.monotonic())
+    async def _resume(self, group: GroupId, bucket: str) -> _ScanState:
+        """Loads the cursor that the previous leader saved."""
+        saved = await self._meta.read_group(group, GetCursor(bucket=bucket, name=CURSOR), deadline=self._soon())
+        return _ScanState(at=decode_pass(saved.value), noted_at=self._clock.monotonic())
 
-    def _calendar(self) -> Calendar:
+    def _read_calendar(self) -> Calendar:
         topology = self._meta.view.topology_or_none()
         return REAL_DAYS if topology is None else calendar_of(topology)
 

@@ -20,7 +20,7 @@ from dwd.meta.records import Records
 
 KIND = "notifying.room"
 RESERVES = 2
-"""Outboxes stop this many reserves before the disk is full, because audited requests are refused at one."""
+"""Outboxes leave this multiple of the disk reserve free, because audited requests fail at one reserve."""
 DISK_BYTES_PER_BYTE = 2
 """Allows for pages of SQLite that are partly empty."""
 STEP_BYTES = 16 * MIB
@@ -37,7 +37,10 @@ class OutboxSpace:
 
 
 class DiskBudget:
-    """`disk` blocks, and returns the free and the total bytes of this node's data disk."""
+    """Reports and reads the disk space available to outboxes.
+
+    `disk` is a blocking call that returns the free and total bytes of this node's data disk.
+    """
 
     def __init__(self, *, node: NodeId, meta: MetaClient, disk: Callable[[], tuple[int, int]], clock: Clock) -> None:
         self._name, self._meta, self._disk = hex_id(node), meta, disk
@@ -47,21 +50,21 @@ class DiskBudget:
         """Updates this node's record. `outbox_bytes` is what each shard may need, or 0 while no bucket has rules."""
         if self._meta.version(CONTROL_GROUP) < OUTBOX_VERSION:
             return
-        known, room = self._known(), await self._measure(outbox_bytes) if outbox_bytes else None
-        old = known.get(self._name)
-        if room is not None and (old is None or _differs(old, room)):
-            await self._records.put(self._name, room)
-        elif room is None and old is not None:
+        reports, space = self._read_reports(), await self._measure(outbox_bytes) if outbox_bytes else None
+        old = reports.get(self._name)
+        if space is not None and (old is None or _differs(old, space)):
+            await self._records.put(self._name, space)
+        elif space is None and old is not None:
             await self._records.remove(self._name)
-        for removed in known.keys() - {hex_id(row.node) for row in self._meta.view.topology().nodes}:
+        for removed in reports.keys() - {hex_id(row.node) for row in self._meta.view.topology().nodes}:
             await self._records.remove(removed)
 
     def by_shard(self) -> dict[int, int]:
         """Returns the least free space among each shard's live replicas. Shards with enough are left out."""
-        known, least = self._known(), dict[int, int]()
+        reports, least = self._read_reports(), dict[int, int]()
         for row in self._meta.view.topology().nodes:
-            if row.liveness is Liveness.UP and (room := known.get(hex_id(row.node))):
-                least |= {group: min(room.event_bytes, least.get(group, room.event_bytes)) for group in room.shards}
+            if row.liveness is Liveness.UP and (space := reports.get(hex_id(row.node))):
+                least |= {group: min(space.event_bytes, least.get(group, space.event_bytes)) for group in space.shards}
         return least
 
     async def _measure(self, outbox_bytes: int) -> OutboxSpace | None:
@@ -72,8 +75,8 @@ class DiskBudget:
             return None
         return OutboxSpace(event_bytes=spare - spare % STEP_BYTES, shards=shards)
 
-    def _known(self) -> dict[str, OutboxSpace]:
-        return {kept.name: kept.value for kept in self._records.known(self._meta.view)}
+    def _read_reports(self) -> dict[str, OutboxSpace]:
+        return {record.name: record.value for record in self._records.known(self._meta.view)}
 
 
 def _differs(old: OutboxSpace, new: OutboxSpace) -> bool:

@@ -1,4 +1,4 @@
-"""Keeps the outboxes of the shards led here within their bound, and their rules equal to those of the control group.
+"""Enforces outbox size limits in the shards that this node leads, and syncs their notification rules.
 
 A request that changes rules gives them to the shards itself. This worker does it after an upgrade or a restore, and
 after a request that failed halfway.
@@ -49,7 +49,10 @@ _log = structlog.get_logger("dwd.notifying")
 
 
 class _Comparison(NamedTuple):
-    """A shard at `position` had the rules of `buckets`. That object is replaced whenever a bucket changes."""
+    """Records that a shard at `position` had the current rules.
+
+    `buckets` is compared by identity, because it is replaced whenever a bucket changes.
+    """
 
     buckets: Sequence[str]
     position: LogIndex
@@ -57,7 +60,7 @@ class _Comparison(NamedTuple):
 
 
 class OutboxWorker:
-    """Worker "objects.outbox". `backlog` and `fullness` are the readings of the gauges."""
+    """A worker that maintains outboxes. `backlog` and `fullness` hold the values of its gauges."""
 
     name = "objects.outbox"
 
@@ -78,30 +81,30 @@ class OutboxWorker:
             await asyncio.Event().wait()
 
     async def work(self) -> Progress:
-        """Raises the first failure, once no other shard has more to do."""
-        busy, trouble = False, list[DwError]()
+        """Trims full outboxes and reconciles their rules. Raises the first failure once no shard has more work."""
+        busy, errors = False, list[DwError]()
         bound = OUTBOX_BYTES_MAX.of(self._meta.view.topology())
         try:
             await self._room.report(bound if self._meta.view.buckets_with(KIND) else 0)
         except DwError as error:
-            trouble.append(error)
-        found = await self._outboxes.queues()
-        self.backlog = sum(queue.events for queues in found.values() for queue in queues)
-        bounds = self._bounds({group: _size(queues) for group, queues in found.items()}, bound)
-        self.fullness = max((_size(queues) / bounds[group] for group, queues in found.items()), default=0.0)
+            errors.append(error)
+        outboxes = await self._outboxes.queues()
+        self.backlog = sum(queue.events for queues in outboxes.values() for queue in queues)
+        bounds = self._compute_limits({group: _sum_bytes(queues) for group, queues in outboxes.items()}, bound)
+        self.fullness = max((_sum_bytes(queues) / bounds[group] for group, queues in outboxes.items()), default=0.0)
         self.idle_seconds = LOOK_SECONDS if self.backlog or self._meta.view.buckets_with(KIND) else REST_SECONDS
-        self._compared = {group: last for group, last in self._compared.items() if group in found}
-        for group, queues in found.items():
+        self._compared = {group: last for group, last in self._compared.items() if group in outboxes}
+        for group, queues in outboxes.items():
             try:
-                busy |= _size(queues) > bounds[group] and await self._shrink(group)
+                busy |= _sum_bytes(queues) > bounds[group] and await self._shrink(group)
                 await self._reconcile(group)
             except DwError as error:
-                trouble.append(error)
-        if trouble and not busy:
-            raise trouble[0]
+                errors.append(error)
+        if errors and not busy:
+            raise errors[0]
         return Progress.BUSY if busy else Progress.IDLE
 
-    def _bounds(self, sizes: Mapping[GroupId, int], bound: int) -> dict[GroupId, int]:
+    def _compute_limits(self, sizes: Mapping[GroupId, int], bound: int) -> dict[GroupId, int]:
         """Lowers the bound of each shard to what its disks allow. The outboxes that have events share the space."""
         budgets, growing = self._room.by_shard() if sizes else {}, max(1, sum(map(bool, sizes.values())))
         floored = {group: max(size, OUTBOX_BYTES_MIN) for group, size in sizes.items() if group in budgets}
@@ -110,11 +113,11 @@ class OutboxWorker:
         return {group: min(bound, allowed.get(group, bound)) for group in sizes}
 
     async def _shrink(self, group: GroupId) -> bool:
-        """Drops events of the longest queue, which spares the webhooks that are well. Returns whether it did."""
+        """Drops events of the longest queue, which spares healthy webhooks. Returns whether it did."""
         await self._meta.freshness.ensure()  # the bound may have been raised
         queues = await self._outboxes.queues_of(group)
         bound = OUTBOX_BYTES_MAX.of(self._meta.view.topology())
-        excess = _size(queues) - min(bound, self._caps.get(group, bound))
+        excess = _sum_bytes(queues) - min(bound, self._caps.get(group, bound))
         if excess <= 0:
             return False
         longest = max(queues, key=lambda queue: queue.size_bytes)
@@ -133,17 +136,17 @@ class OutboxWorker:
             return
         present = await subscriptions(self._meta, group, deadline=self._soon())
         names = sorted({*buckets, *present})
-        differing = (name if self._correction(group, name, present.get(name), 0) else "" for name in names)
+        differing = (name if self._build_correction(group, name, present.get(name), 0) else "" for name in names)
         if due := list(filter(None, await in_turns(collect(differing, BUCKETS_A_PIECE)))):
             revision = self._meta.view.log_index()
             await self._meta.refresh_view(deadline=self._soon())  # the rules must not be older than their revision
             for name in due:
-                if command := self._correction(group, name, present.get(name), revision):
+                if command := self._build_correction(group, name, present.get(name), revision):
                     await self._meta.shard(group, command, deadline=self._soon())
         else:
             self._compared[group] = _Comparison(buckets, position, now + REST_SECONDS)
 
-    def _correction(
+    def _build_correction(
         self, group: GroupId, bucket: str, present: Subscription | None, revision: int
     ) -> SetSubscription | None:
         if group not in self._meta.holders(bucket):
@@ -157,5 +160,5 @@ class OutboxWorker:
         return self._clock.monotonic() + CALL_SECONDS
 
 
-def _size(queues: Sequence[EventQueue]) -> int:
+def _sum_bytes(queues: Sequence[EventQueue]) -> int:
     return sum(queue.size_bytes for queue in queues)

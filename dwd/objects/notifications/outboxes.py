@@ -1,4 +1,4 @@
-"""Reads what the outboxes of the shards led here hold."""
+"""Reads the event queues of the shards that this node leads."""
 
 from __future__ import annotations
 
@@ -25,37 +25,37 @@ class Outboxes:
 
     def __init__(self, meta: MetaClient, clock: Clock) -> None:
         self._meta, self._clock = meta, clock
-        self._known: dict[GroupId, tuple[LogIndex, Sequence[EventQueue]]] = {}
+        self._queue_cache: dict[GroupId, tuple[LogIndex, Sequence[EventQueue]]] = {}
 
     async def queues(self) -> Mapping[GroupId, Sequence[EventQueue]]:
         """Has an item for each shard with an outbox that is led here. One that does not answer holds up no other."""
         meta = self._meta
         led = [group for group in meta.shards() if meta.leads(group) and meta.version(group) >= OUTBOX_VERSION]
-        self._known = {group: self._known.get(group, (LogIndex(0), ())) for group in led}
+        self._queue_cache = {group: self._queue_cache.get(group, (LogIndex(0), ())) for group in led}
         for group in led:
-            if self._known[group][0] != (position := meta.position(group)):
+            if self._queue_cache[group][0] != (position := meta.position(group)):
                 try:
-                    self._known[group] = (position, await self.queues_of(group))
+                    self._queue_cache[group] = (position, await self.queues_of(group))
                 except DwError as error:
                     _log.info("cannot read outbox", group=group, error=error.message)
-        return {group: queues for group, (_, queues) in self._known.items()}
+        return {group: queues for group, (_, queues) in self._queue_cache.items()}
 
     async def queues_of(self, group: GroupId) -> list[EventQueue]:
         """Reads the queues of one shard, without the cache."""
-        found, query = list[EventQueue](), ListQueues()
+        queues, query = list[EventQueue](), ListQueues()
         while True:
             page = await self._meta.read_group(group, query, deadline=self._clock.monotonic() + CALL_SECONDS)
-            found += page.queues
+            queues += page.queues
             if len(page.queues) < PAGE_MAX:
-                return found
-            query = ListQueues(after_bucket=found[-1].bucket, after_webhook=found[-1].webhook)
+                return queues
+            query = ListQueues(after_bucket=queues[-1].bucket, after_webhook=queues[-1].webhook)
 
 
 async def subscriptions(meta: MetaClient, group: GroupId, *, deadline: float) -> dict[str, Subscription]:
     """Returns the shard's subscriptions by bucket."""
-    found: dict[str, Subscription] = {}
+    by_bucket: dict[str, Subscription] = {}
     while True:
-        page = await meta.read_group(group, ListSubscriptions(after=next(reversed(found), "")), deadline=deadline)
-        found |= {one.bucket: one for one in page.subscriptions}
+        page = await meta.read_group(group, ListSubscriptions(after=next(reversed(by_bucket), "")), deadline=deadline)
+        by_bucket |= {subscription.bucket: subscription for subscription in page.subscriptions}
         if len(page.subscriptions) < PAGE_MAX:
-            return found
+            return by_bucket

@@ -1,4 +1,4 @@
-"""Sends one webhook its events from the shards led here.
+"""Delivers events to one webhook from the shards that this node leads.
 
 Invariant: a message begins at the head of its queue, and events leave the queue only after the webhook has taken them.
 So the first deliveries of a key's events are in order, whoever leads the shard. A message may come twice.
@@ -31,11 +31,11 @@ MESSAGE_EVENTS_MAX = 200
 TURN_SECONDS = 5.0
 """The longest turn of one webhook. A slow one gets the rest of its queues in its next turn."""
 SMALLER_SECONDS = 300.0
-"""Messages stay smaller for so long after an answer 413."""
+"""How long smaller messages are sent after an HTTP 413 response."""
 SKEW_MS_MAX = 60_000
-"""The control group dates a bucket, and a shard its events, so closer times do not prove which came first."""
+"""The allowed clock skew between the control group, which timestamps buckets, and shards, which timestamp events."""
 _REFUSALS = frozenset({400, 403, 409, 413, 422, 500})
-"""One event may be the cause of these answers, so they pause its queue and not the whole webhook."""
+"""A single event may cause these HTTP statuses, so they pause only its queue, not the whole webhook."""
 
 Queue = tuple[GroupId, str]
 """A shard and a bucket."""
@@ -47,7 +47,7 @@ _log = structlog.get_logger("dwd.notifying")
 
 @dataclass(slots=True, kw_only=True)
 class WebhookDestination(Destination):
-    """A webhook, or one of its queues. The back-off also ends when the remote of the webhook is changed."""
+    """The backoff state of a webhook or one of its queues. Changing the webhook's remote ends the backoff."""
 
     webhook: Webhook | None = None
 
@@ -60,7 +60,7 @@ class WebhookDestination(Destination):
 
 
 class Sender:
-    """`name` is the one that rules give the webhook."""
+    """Delivers events to the webhook that rules call `name`."""
 
     def __init__(self, *, meta: MetaClient, clock: Clock, poster: Poster, region: str, name: str) -> None:
         self._meta, self._clock, self._poster = meta, clock, poster
@@ -75,13 +75,13 @@ class Sender:
     async def send(
         self, webhook: Webhook, rules: Mapping[str, Sequence[Rule]], led: Collection[GroupId], queues: Collection[Queue]
     ) -> bool:
-        """Sends a message of each queue, or of fewer where that takes long. Returns whether there may be more."""
+        """Sends one message from each queue until TURN_SECONDS have passed. Returns whether there may be more."""
         self.feed.keep(led)
         self._pauses = {queue: self._pauses[queue] for queue in queues if queue in self._pauses}
         self.refusal = self.refusal if self._pauses else None
         more, until = False, self._clock.monotonic() + TURN_SECONDS
         due = [*((group, _FEED) for group in led), *(queue for queue in queues if queue[0] in led)]
-        for group, bucket in sorted(due, key=lambda one: (one <= self._last, one)):
+        for group, bucket in sorted(due, key=lambda queue: (queue <= self._last, queue)):
             if self._clock.monotonic() >= until:
                 return True
             self._last = (group, bucket)
@@ -95,7 +95,7 @@ class Sender:
         return more
 
     async def discard_unwanted(self, queues: Collection[Queue], *, remote_exists: bool) -> None:
-        """Empties the queues of a webhook that fails, where their bucket names it no more.
+        """Empties a failing webhook's queues if their bucket's rules no longer use it.
 
         The events of a deleted bucket stay as long as the remote does, also when its name is used again.
         """
@@ -118,7 +118,7 @@ class Sender:
             return True
         query = PeekQueue(bucket=bucket, webhook=self._name, limit=1)
         head = await self._meta.read_group(group, query, deadline=self._soon())
-        return remote_exists and any(one.stamp < row.created for one in head.events)
+        return remote_exists and any(event.stamp < row.created for event in head.events)
 
     async def _send(self, group: GroupId, bucket: str, webhook: Webhook) -> bool:
         now, pause = self._clock.monotonic(), self._pauses.get((group, bucket))
@@ -130,12 +130,12 @@ class Sender:
         if not head.events:
             return False
         events = [
-            ObjectEvent(bucket, one.key, one.position >> ORDINAL_BITS, one.stamp, decode_details(one.details))
-            for one in head.events
+            ObjectEvent(bucket, row.key, row.position >> ORDINAL_BITS, row.stamp, decode_details(row.details))
+            for row in head.events
         ]
-        if len(self._permitted(bucket, events)) < len(events):
+        if len(self._filter_permitted(bucket, events)) < len(events):
             await self._meta.refresh_view(deadline=self._soon())
-            events = self._permitted(bucket, events)
+            events = self._filter_permitted(bucket, events)
         try:
             if events:
                 await self._poster.post(webhook, message(events, self._region))
@@ -160,12 +160,17 @@ class Sender:
         await self._meta.shard(group, command, deadline=self._soon())
         return head.more
 
-    def _permitted(self, bucket: str, events: list[ObjectEvent]) -> list[ObjectEvent]:
-        """A shard may keep the rules of a former owner for a moment, who must not hear of the new owner's objects."""
+    def _filter_permitted(self, bucket: str, events: list[ObjectEvent]) -> list[ObjectEvent]:
+        """Drops events that could reveal a new bucket owner's objects to the former owner.
+
+        A shard may briefly keep the former owner's rules.
+        """
         if (row := self._meta.view.bucket(bucket)) is None:
             return events
         earlier_unix_ms = stamp_ms(row.created) - SKEW_MS_MAX
-        return [one for one in events if one.details.owner == row.owner or stamp_ms(one.stamp) < earlier_unix_ms]
+        return [
+            event for event in events if event.details.owner == row.owner or stamp_ms(event.stamp) < earlier_unix_ms
+        ]
 
     def _soon(self) -> float:
         return self._clock.monotonic() + CALL_SECONDS

@@ -1,4 +1,4 @@
-"""Requests to webhooks: short deadlines, answers that are bounded or not read, signed where the remote has a key."""
+"""Posts to webhooks with short timeouts and bounded responses. Requests are signed if the remote has a key."""
 
 from __future__ import annotations
 
@@ -18,14 +18,14 @@ from dwd.net.http.egress import PRIVATE, EgressPolicy, posted
 SECONDS = 10.0
 """The timeout of one whole request."""
 REACH = EgressPolicy(networks=PRIVATE)
-"""A remote is a server that an admin named, and it is usually the site's own."""
+"""Private networks are allowed, because an admin registers each remote and it is usually on site."""
 SIGNATURE = "X-Dwd-Signature-256"
 """`sha256=` and the HMAC of the body in hex."""
 
 
 @frozen
 class Webhook:
-    """Where to post to. `authority` (PEM) signed its certificate, where the system's do not do."""
+    """A webhook endpoint. `authority` is its CA certificate (PEM), if the system's CAs do not cover it."""
 
     name: str
     url: str
@@ -39,41 +39,45 @@ class Webhook:
 
 
 class Poster(Protocol):
-    """Tells webhooks."""
+    """Delivers messages to webhooks."""
 
     async def post(self, webhook: Webhook, body: bytes) -> None:
-        """Raises Unavailable notifying.webhook_failed unless it took the message."""
+        """Sends a message. Raises Unavailable notifying.webhook_failed unless the webhook accepts it."""
         ...
 
 
 class HttpPoster:
-    """A connection for each message: webhooks are told in batches, seconds apart."""
+    """Opens a connection for each message, because events are sent in batches that are seconds apart."""
 
     async def post(self, webhook: Webhook, body: bytes) -> None:
-        async with self._posted(webhook, body) as answer:
+        async with self._send_request(webhook, body) as answer:
             if answer.status // 100 != 2:
-                raise _failed(webhook, f"it returned status {answer.status}", status=answer.status)
+                raise _build_delivery_error(webhook, f"it returned status {answer.status}", status=answer.status)
 
     async def ask(self, webhook: Webhook, body: bytes, *, bytes_max: int) -> bytes:
-        """Returns the body of an answer 200. Raises Conflict notifying.webhook_declined for any other answer, and
-        Unavailable notifying.webhook_failed without a whole one.
+        """Posts `body` and returns the body of the 200 response.
+
+        Raises Conflict notifying.webhook_declined for any other response, and Unavailable notifying.webhook_failed if
+        no complete response arrives.
         """
-        async with self._posted(webhook, body) as answer:
+        async with self._send_request(webhook, body) as answer:
             if answer.status != HTTPStatus.OK:
-                raise _declined(webhook, f"returned status {answer.status}")
+                raise _build_declined_error(webhook, f"returned status {answer.status}")
             if answer.content_length is None and "chunked" not in answer.headers.get("Transfer-Encoding", "").lower():
-                raise _declined(webhook, "did not specify the length of its response")
-            if any(one.lower() not in {"", "identity"} for one in answer.headers.getall("Content-Encoding", ())):
-                raise _declined(webhook, "returned an encoded response, but only identity is accepted")
+                raise _build_declined_error(webhook, "did not specify the length of its response")
+            if any(
+                encoding.lower() not in {"", "identity"} for encoding in answer.headers.getall("Content-Encoding", ())
+            ):
+                raise _build_declined_error(webhook, "returned an encoded response, but only identity is accepted")
             received = bytearray()
-            async for piece in answer.content.iter_any():
-                received += piece
+            async for chunk in answer.content.iter_any():
+                received += chunk
                 if len(received) > bytes_max:
-                    raise _declined(webhook, f"returned more than {bytes_max:,} bytes")
+                    raise _build_declined_error(webhook, f"returned more than {bytes_max:,} bytes")
             return bytes(received)
 
     @asynccontextmanager
-    async def _posted(self, webhook: Webhook, body: bytes) -> AsyncIterator[aiohttp.ClientResponse]:
+    async def _send_request(self, webhook: Webhook, body: bytes) -> AsyncIterator[aiohttp.ClientResponse]:
         headers = {"Content-Type": "application/json"}
         if webhook.secret:
             headers[SIGNATURE] = "sha256=" + hmac.digest(webhook.secret.encode(), body, "sha256").hex()
@@ -85,10 +89,10 @@ class HttpPoster:
         except DwError as error:
             if not error.code.startswith("outgoing."):
                 raise
-            raise _failed(webhook, error.message) from error
+            raise _build_delivery_error(webhook, error.message) from error
 
 
-def _failed(webhook: Webhook, why: str, **fields: int) -> Unavailable:
+def _build_delivery_error(webhook: Webhook, why: str, **fields: int) -> Unavailable:
     return Unavailable(
         "notifying.webhook_failed",
         f"delivery to webhook {webhook.remote} failed: {why}",
@@ -97,6 +101,6 @@ def _failed(webhook: Webhook, why: str, **fields: int) -> Unavailable:
     )
 
 
-def _declined(webhook: Webhook, why: str) -> Conflict:
+def _build_declined_error(webhook: Webhook, why: str) -> Conflict:
     hint = "the request is retried later; the webhook must return 200 with Content-Length and no Content-Encoding"
     return Conflict("notifying.webhook_declined", f"webhook {webhook.remote} {why}", hint=hint)

@@ -35,7 +35,7 @@ class Part(Enum):
 
 @frozen
 class Stretch:
-    """Keys with a prefix, looked at in one way. Nothing is due for what became what it is after `before_ms`."""
+    """A scan range: rows of one kind under a prefix. Rows newer than `before_ms` are not due."""
 
     part: Part
     prefix: str

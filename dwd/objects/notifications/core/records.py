@@ -1,4 +1,4 @@
-"""The message that a webhook gets. Source: AWS, "Event message structure", versions 2.1 and 2.3."""
+"""Builds webhook messages. Source: AWS, "Event message structure", versions 2.1 and 2.3."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from dwd.objects.s3protocol.dates import iso_date
 SERVICE = "s3.amazonaws.com"
 """Stands for the principal and the address where no request caused the event. Parsers of AWS's events expect it."""
 
-_OF_VERSION_2_1 = ("ObjectCreated:", "ObjectRemoved:", Event.RESTORE_BEGUN, Event.RESTORED)
+_VERSION_2_1_EVENTS = ("ObjectCreated:", "ObjectRemoved:", Event.RESTORE_BEGUN, Event.RESTORED)
 _REMOVALS = ("ObjectRemoved:", "LifecycleExpiration:")
 
 
@@ -32,25 +32,29 @@ class ObjectEvent(NamedTuple):
 
 
 def message(events: Iterable[ObjectEvent], region: str) -> bytes:
-    """Returns the body of a request, with a record for each event and each rule that wants it."""
-    records = [_record(one, rule_id, region) for one in events for rule_id in one.details.rule_ids]
+    """Returns the body of a request, with a record for each event and each rule that matches it."""
+    records = [_build_record(event, rule_id, region) for event in events for rule_id in event.details.rule_ids]
     return json.dumps({"Records": records}, separators=(",", ":"), check_circular=False).encode()
 
 
-def _record(one: ObjectEvent, rule_id: str, region: str) -> dict[str, object]:
-    details, sequencer = one.details, f"{one.sequence:016X}"
-    subject: dict[str, object] = {"key": quote_plus(one.key, safe="/"), "sequencer": sequencer}
+def _build_record(event: ObjectEvent, rule_id: str, region: str) -> dict[str, object]:
+    details, sequencer = event.details, f"{event.sequence:016X}"
+    subject: dict[str, object] = {"key": quote_plus(event.key, safe="/"), "sequencer": sequencer}
     if not details.event.startswith(_REMOVALS):
         subject |= {"size": details.size, "eTag": details.etag}
     if version := version_name(details.version):
         subject["versionId"] = version
     request_id = details.request_id or sequencer
-    bucket = {"name": one.bucket, "ownerIdentity": {"principalId": details.owner}, "arn": f"arn:aws:s3:::{one.bucket}"}
+    bucket = {
+        "name": event.bucket,
+        "ownerIdentity": {"principalId": details.owner},
+        "arn": f"arn:aws:s3:::{event.bucket}",
+    }
     record: dict[str, object] = {
-        "eventVersion": "2.1" if details.event.startswith(_OF_VERSION_2_1) else "2.3",
+        "eventVersion": "2.1" if details.event.startswith(_VERSION_2_1_EVENTS) else "2.3",
         "eventSource": "aws:s3",
         "awsRegion": region,
-        "eventTime": iso_date(stamp_ms(one.stamp)),
+        "eventTime": iso_date(stamp_ms(event.stamp)),
         "eventName": details.event,
         "userIdentity": {"principalId": details.principal or SERVICE},
         "requestParameters": {"sourceIPAddress": details.address or SERVICE},
