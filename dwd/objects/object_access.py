@@ -1,7 +1,6 @@
-"""Who owns an object, and who may use it besides: decided when it is written, changed through its access control list.
+"""Reads and changes object ACLs, and explains access decisions.
 
-Both ride in the object's headers, and only where they differ from what every object of a bucket has: its owner's, and
-nobody else's.
+The owner and ACL are set when an object is written. Its headers store them unless it is private to the bucket's owner.
 """
 
 from __future__ import annotations
@@ -32,38 +31,38 @@ from dwd.objects.versions import describe
 async def acl(
     context: Context, caller: Caller, bucket: str, key: str, *, version: str = "", deadline: float
 ) -> OwnedAcl:
-    at = await visit(context, caller, bucket, deadline=deadline)
-    name = await wanted_version(context, at.row, key, version, deadline=deadline)
+    access = await visit(context, caller, bucket, deadline=deadline)
+    name = await wanted_version(context, access.row, key, version, deadline=deadline)
     query = HeadObject(bucket=bucket, key=key, version=name)
-    answer = await look(context, at, key, query.version, query, deadline=deadline)
-    found = at.found(Action.GET_OBJECT_ACL, key, answer, version=version)
-    rules = await context.rules.of(at.row)
+    answer = await look(context, access, key, query.version, query, deadline=deadline)
+    row = access.found(Action.GET_OBJECT_ACL, key, answer, version=version)
+    rules = await context.rules.of(access.row)
     enforced = rules.ownership is Ownership.ENFORCED
-    said = decode_object("" if enforced else decode_headers(found.headers).access, rules.owner)
-    return OwnedAcl(owner=said.owner, acl=said.acl)
+    object_rules = decode_object("" if enforced else decode_headers(row.headers).access, rules.owner)
+    return OwnedAcl(owner=object_rules.owner, acl=object_rules.acl)
 
 
 async def set_acl(
     context: Context, caller: Caller, bucket: str, key: str, wish: AclSpec, *, version: str = "", deadline: float
 ) -> None:
-    at = await visit(context, caller, bucket, deadline=deadline)
-    name = await wanted_version(context, at.row, key, version, deadline=deadline)
+    access = await visit(context, caller, bucket, deadline=deadline)
+    name = await wanted_version(context, access.row, key, version, deadline=deadline)
     query = HeadObject(bucket=bucket, key=key, version=name)
-    answer = await look(context, at, key, query.version, query, deadline=deadline)
-    found = at.found(Action.PUT_OBJECT_ACL, key, answer, version=version)
-    rules = await context.rules.of(at.row)
+    answer = await look(context, access, key, query.version, query, deadline=deadline)
+    row = access.found(Action.PUT_OBJECT_ACL, key, answer, version=version)
+    rules = await context.rules.of(access.row)
     if rules.ownership is Ownership.ENFORCED and gives_it_away(wish, rules.owner):
-        return  # so it is already; clients that copy lists along with objects say it again
-    owner = decode_object(decode_headers(found.headers).access, rules.owner).owner
-    wanted = await list_wanted(context, rules, wish, owner, deadline=deadline)
-    before = decode_headers(found.headers)
+        return  # already in effect; clients that copy ACLs with objects send this
+    owner = decode_object(decode_headers(row.headers).access, rules.owner).owner
+    new_acl = await list_wanted(context, rules, wish, owner, deadline=deadline)
+    before = decode_headers(row.headers)
 
     def change(headers: ObjectHeaders) -> ObjectHeaders:
         nonlocal before
         before = headers
         if decode_object(headers.access, rules.owner).owner != owner:
             raise Conflict("objects.object_replaced", "the object was overwritten concurrently")
-        return replace(headers, access=access_of(ObjectRules(owner=owner, acl=wanted), rules.owner))
+        return replace(headers, access=access_of(ObjectRules(owner=owner, acl=new_acl), rules.owner))
 
     await describe(
         context, caller, bucket, key, change, version=version, action=Action.PUT_OBJECT_ACL, deadline=deadline
@@ -81,7 +80,7 @@ async def explain(
     said: Said = NOTHING_SAID,
     deadline: float,
 ) -> Decision:
-    """What would be decided, of an object by what is there now."""
+    """Returns the access decision that the request would get, given the object's current state."""
     caller = add_node_facts(context, caller)
     if action.on_cluster:
         decision = decide_on_cluster(request_of(caller, action, bucket, said=said))

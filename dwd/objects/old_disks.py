@@ -1,5 +1,6 @@
-"""A region that runs on old disks serves no objects until it has caught up. `dwd.regions.replication.rollback` finds
-that out.
+"""Stops a region that started from outdated disks from serving objects until it has caught up.
+
+`dwd.regions.replication.rollback` detects that condition.
 """
 
 from __future__ import annotations
@@ -9,7 +10,7 @@ from dwd.base.regions import Federation, Region
 from dwd.meta.view import ControlView
 
 BEHIND = "region-behind"
-"""The kind of the records that name, by their clusters, the peers that this region has to catch up with."""
+"""The kind of the records that list the peer clusters that this region must catch up with."""
 
 
 def old_disks(own: Region, peer: Region) -> Unavailable:
@@ -22,7 +23,7 @@ def old_disks(own: Region, peer: Region) -> Unavailable:
 
 
 def require_caught_up(view: ControlView, federation: Federation) -> None:
-    """Raises Unavailable geo.old_disks."""
+    """Raises Unavailable geo.old_disks while this region is catching up with a peer."""
     for record in view.records(f"{BEHIND}/"):
         for peer in federation.peers():
             if record.path.endswith(peer.cluster):

@@ -28,7 +28,10 @@ _NO_HEADERS: Said = {_ALGORITHM: (), _KEY_ID: (), _CUSTOMER: ()}
 async def authorize_part(
     context: Context, caller: Caller, bucket: str, key: str, upload_id: str, *, completes: bool = False, deadline: float
 ) -> BucketRow:
-    """Returns the bucket. Reads the upload only if a policy asks for encryption. Raises PermissionDenied."""
+    """Authorizes the request and returns the bucket row, or raises PermissionDenied.
+
+    Reads the upload only if a policy has a condition on encryption.
+    """
     access = await visit(context, caller, bucket, deadline=deadline)
     operation, policies = NOTHING_SAID if completes else NOT_CREATING, access.list_policies()
     if all(policy.keys.isdisjoint(_NO_HEADERS) for policy in policies):
@@ -46,7 +49,7 @@ async def authorize_part(
         for encryption in possible
         for headers in _list_headers(encryption, bucket_encryption(access.row), key_ids)
     ]
-    if not any(access.decide(Action.PUT_OBJECT, key, said=said).allowed for said in requests[1:]):
+    if not any(access.decide(Action.PUT_OBJECT, key, said=request).allowed for request in requests[1:]):
         access.require(Action.PUT_OBJECT, key, said=requests[0])
     return access.row
 

@@ -1,4 +1,4 @@
-"""What gateways know of objects: typed requests and answers, no HTTP.
+"""Defines the object API that gateways call, as typed requests and responses without HTTP.
 
 `deadline` is in seconds of the monotonic clock everywhere. Keys are str whose UTF-8 form is at most 1,024 bytes.
 """
@@ -44,48 +44,50 @@ from dwd.objects.values import (
 from dwd.runtime.files import Buffer
 
 STEP_SECONDS = 30.0
-"""The longest that one step of a download may take: whoever reads a large object slowly is not cut off."""
+"""The timeout of one download step. There is no overall timeout, so slow clients can read large objects."""
 
 
 class ObjectReader(Protocol):
-    """An opened object: its facts and its verified bytes."""
+    """An opened object, with its metadata and verified data."""
 
     @property
     def info(self) -> ObjectInfo: ...
 
     @property
     def range(self) -> ByteRange:
-        """What `chunks` yields; the whole object unless a range was asked for."""
+        """The byte range that `chunks` yields, by default the whole object."""
         ...
 
     @property
     def checksum(self) -> Checksum | None:
-        """Of what `chunks` yields; None where none is known: of ranges that are neither the object nor a part."""
+        """The checksum of `range`, or None if unknown. Only whole objects and parts have one."""
         ...
 
     def chunks(self) -> AsyncGenerator[Buffer, None]:
-        """To be closed by whoever stops early. However long the reader takes to ask, each next piece comes in
-        STEP_SECONDS or not at all. Raises Corrupt, Unavailable, DeadlineExceeded.
+        """Yields the data, each chunk within STEP_SECONDS of being requested.
+
+        A caller that stops early must close the generator. Raises Corrupt, Unavailable or DeadlineExceeded.
         """
         ...
 
     def spans(self) -> AsyncGenerator[list[Buffer], None]:
-        """Yields what `chunks` does, with the pieces that came together in one list, which the caller may empty."""
+        """Yields the same data as `chunks`, in one list per fetch. The caller may empty each list."""
         ...
 
     def within(self, wanted: ByteRange) -> ObjectReader:
-        """Returns a reader of a part of `range`. It reads the same version, and needs no new look at the object."""
+        """Returns a reader for a subrange of the same version, without another object lookup."""
         ...
 
 
 class Objects(Uploads, Protocol):
-    """The object API of a region. Every method raises Unavailable, Busy, DeadlineExceeded or OutcomeUnknown besides
-    what it names; NotFound codes: objects.no_such_bucket, objects.no_such_key, objects.no_such_upload.
+    """The object API of a region. Any method may raise Unavailable, Busy, DeadlineExceeded or OutcomeUnknown.
+
+    NotFound has the codes objects.no_such_bucket, objects.no_such_key and objects.no_such_upload.
     """
 
     @property
     def access(self) -> AccessControl:
-        """Who may use buckets and objects."""
+        """The access control API for buckets and objects."""
         ...
 
     async def create_bucket(
@@ -101,8 +103,10 @@ class Objects(Uploads, Protocol):
         then: Sequence[Action] = (),
         deadline: float,
     ) -> BucketInfo:
-        """`compression`, `encryption` None: the cluster's default. The caller must be allowed `then` on the new bucket.
-        Raises AlreadyExists: objects.bucket_owned_by_you / objects.bucket_exists; InvalidArgument.
+        """Creates a bucket. The caller must be allowed the actions in `then` on it.
+
+        `compression` and `encryption` default to the cluster's settings. Raises InvalidArgument, and AlreadyExists
+        objects.bucket_owned_by_you or objects.bucket_exists.
         """
         ...
 
@@ -117,23 +121,26 @@ class Objects(Uploads, Protocol):
         options: EncryptionOptions | None = None,
         deadline: float,
     ) -> BucketInfo:
-        """For objects stored from the answer on. None leaves what it is; `to_default` gives up the bucket's own
-        encryption for the cluster's default. Raises InvalidArgument, NotFound objects.no_such_named_key.
+        """Sets the compression and encryption of future objects. None leaves a setting unchanged.
+
+        `to_default` restores the cluster's default encryption. Raises InvalidArgument, and NotFound
+        objects.no_such_named_key.
         """
         ...
 
     async def delete_bucket(self, caller: Caller, bucket: str, *, deadline: float) -> None:
-        """Raises Conflict objects.bucket_not_empty."""
+        """Deletes an empty bucket. Raises Conflict objects.bucket_not_empty."""
         ...
 
     async def set_versioning(self, caller: Caller, bucket: str, versioning: Versioning, *, deadline: float) -> None:
-        """Acknowledged once no write can go by the earlier setting. Raises InvalidArgument for OFF where versions were
-        kept; Conflict objects.locked_bucket for SUSPENDED where versions are locked.
+        """Changes the versioning state, and returns once no write can use the old one.
+
+        Raises InvalidArgument for OFF, and Conflict objects.locked_bucket for SUSPENDED under Object Lock.
         """
         ...
 
     async def document(self, caller: Caller, bucket: str, kind: str, *, deadline: float) -> bytes:
-        """A document that clients keep with the bucket (policy, CORS rules ...); empty where there is none."""
+        """Returns a bucket configuration document, such as its CORS rules. It is empty if unset."""
         ...
 
     async def read_document_time(self, bucket: str, kind: str, *, deadline: float) -> int:
@@ -145,31 +152,33 @@ class Objects(Uploads, Protocol):
         ...
 
     def known_document(self, bucket: str, kind: str) -> bytes:
-        """What this node knows of a document, whoever asks: it may be a moment old."""
+        """Returns this node's copy of a document, without an access check. It may be slightly stale."""
         ...
 
     async def set_document(
         self, caller: Caller, bucket: str, kind: str, document: bytes, *, replaces: bytes | None = None, deadline: float
     ) -> None:
-        """Keep the document, or remove it where it is empty. Raises Conflict if `replaces` is not the stored one."""
+        """Stores the document, or removes it if empty. Raises Conflict if `replaces` is not the stored one."""
         ...
 
     async def destinations(self, caller: Caller, bucket: str, *, deadline: float) -> tuple[Rule, ...]:
-        """Returns the rules by which the bucket is replicated to other regions; none where it names none."""
+        """Returns the bucket's cross-region replication rules, if it has any."""
         ...
 
     async def set_destinations(self, caller: Caller, bucket: str, rules: tuple[Rule, ...], *, deadline: float) -> None:
-        """Has this region hold the bucket, and others what the rules choose. With none, a bucket that names no regions
-        stays in all. Raises InvalidArgument geo.no_federation, geo.invalid_region.
+        """Keeps the whole bucket in this region, and replicates what the rules select to others.
+
+        Without rules, a bucket that lists no regions stays in all. Raises InvalidArgument geo.no_federation or
+        geo.invalid_region.
         """
         ...
 
     def serving_url(self, bucket: str) -> str:
-        """Returns where requests go that this region does not serve; empty unless the bucket redirects them."""
+        """Returns the redirect URL for requests that this region does not serve, or an empty string."""
         ...
 
     def expiry(self, info: ObjectInfo) -> Due | None:
-        """When the latest version of an object expires, and by which lifecycle rule; None: it does not."""
+        """Returns when and by which lifecycle rule the latest version expires, or None."""
         ...
 
     async def bucket(
@@ -181,7 +190,7 @@ class Objects(Uploads, Protocol):
         key: str | None = None,
         deadline: float,
     ) -> BucketInfo:
-        """`action`: what the caller must be allowed, at `key` if one is given; None: nothing."""
+        """Returns the bucket if the caller is allowed `action`, on `key` if given. None skips the check."""
         ...
 
     async def require_writable(self, caller: Caller, bucket: str, prefix: str, *, deadline: float) -> None:
@@ -204,10 +213,11 @@ class Objects(Uploads, Protocol):
         acl: AclSpec | None = None,
         deadline: float,
     ) -> ObjectInfo:
-        """`encryption` None: as the bucket says. `idempotency_key`: where the same user sent the same request with it
-        within a day, by whatever node, nothing is stored and the answer is that of then. Raises Conflict
-        objects.precondition_failed, objects.idempotency_key_reused (another request had it); NotFound
-        objects.no_such_named_key.
+        """Stores an object. `encryption` defaults to the bucket's setting.
+
+        If the user repeats a request with its `idempotency_key` within a day, any node returns the original response
+        and stores nothing. Raises Conflict objects.precondition_failed, Conflict objects.idempotency_key_reused (by a
+        different request) and NotFound objects.no_such_named_key.
         """
         ...
 
@@ -223,13 +233,12 @@ class Objects(Uploads, Protocol):
         version: str = "",
         deadline: float,
     ) -> ObjectReader:
-        """`deadline` is that of opening alone; reading has one for each step (STEP_SECONDS). `version` as ObjectInfo
-        names it; empty: the latest.
+        """Opens `version`, or the latest. `deadline` covers only opening; each read step gets STEP_SECONDS.
 
-        Raises InvalidArgument objects.range_not_satisfiable (field size), objects.no_such_part,
-        objects.customer_key_needed, objects.customer_key_not_used; PermissionDenied objects.customer_key_wrong;
-        NotFound objects.no_such_version, objects.is_delete_marker (fields `version`, `marker`, also where the latest is
-        one).
+        Raises InvalidArgument objects.range_not_satisfiable (field `size`), objects.no_such_part,
+        objects.customer_key_needed or objects.customer_key_not_used. Raises PermissionDenied
+        objects.customer_key_wrong, and NotFound objects.no_such_version or objects.is_delete_marker. Errors for a
+        delete marker, even the latest, have the fields `version` and `marker`.
         """
         ...
 
@@ -244,9 +253,7 @@ class Objects(Uploads, Protocol):
         action: Action = Action.GET_OBJECT,
         deadline: float,
     ) -> ObjectInfo:
-        """`action`: what the caller must be allowed; a customer's key is wanted for GET_OBJECT alone. Raises as `open`
-        does.
-        """
+        """Returns the metadata if `action` is allowed. Only GET_OBJECT needs the SSE-C key. Raises as `open` does."""
         ...
 
     async def attributes(
@@ -261,7 +268,7 @@ class Objects(Uploads, Protocol):
         limit: int = 1_000,
         deadline: float,
     ) -> Attributes:
-        """With up to `limit` parts behind the first `after`. Raises as `open` does."""
+        """Returns the attributes and up to `limit` parts, skipping the first `after`. Raises as `open` does."""
         ...
 
     async def delete(
@@ -274,7 +281,7 @@ class Objects(Uploads, Protocol):
         idempotency_key: str = "",
         deadline: float,
     ) -> Deletion:
-        """Where versions are kept a delete marker hides them, and none goes. `idempotency_key` as in `put`."""
+        """Deletes the object, or adds a delete marker if versioned. See `put` for `idempotency_key`."""
         ...
 
     async def delete_seen(
@@ -288,8 +295,10 @@ class Objects(Uploads, Protocol):
         bypass: bool = False,
         deadline: float,
     ) -> Deletion:
-        """Delete the object, or the version named, if it is as the client says; what is not there is deleted already.
-        Raises Conflict objects.precondition_failed, InvalidArgument objects.null_is_not_fixed; as `delete_version`.
+        """Deletes the object or version if it matches the conditions in `sighting`. A missing one counts as deleted.
+
+        Raises Conflict objects.precondition_failed, InvalidArgument objects.null_is_not_fixed and the errors of
+        `delete_version`.
         """
         ...
 
@@ -304,7 +313,10 @@ class Objects(Uploads, Protocol):
         expected_stamp: int = 0,
         deadline: float,
     ) -> Deletion:
-        """Delete one version for good. `bypass`: also one in governance. Raises PermissionDenied objects.locked."""
+        """Permanently deletes one version. `bypass` overrides governance retention.
+
+        Raises PermissionDenied objects.locked.
+        """
         ...
 
     async def describe(
@@ -319,9 +331,10 @@ class Objects(Uploads, Protocol):
         said: Said = NOTHING_SAID,
         deadline: float,
     ) -> ObjectInfo:
-        """Change what is said of an object (tags, access), and not its bytes or date. `change` may be called again when
-        somebody else changes it at the same time. `said`: what policies may ask of the request's body. Raises as `head`
-        does.
+        """Updates an object's headers, such as tags or the ACL, but not its data or modification time.
+
+        `change` may be called again after a concurrent update. `said` holds policy condition values from the request
+        body. Raises as `head` does.
         """
         ...
 
@@ -337,16 +350,19 @@ class Objects(Uploads, Protocol):
         bypass: bool = False,
         deadline: float,
     ) -> ObjectInfo:
-        """Lock a version until a time, hold it, or both; None leaves what is. Raises PermissionDenied objects.locked
-        where a lock would become weaker, InvalidArgument objects.bucket_without_lock; else as `head` does.
+        """Sets a version's retention, legal hold or both. None leaves a setting unchanged.
+
+        Raises PermissionDenied objects.locked if the lock would weaken, InvalidArgument objects.bucket_without_lock,
+        and the errors of `head`.
         """
         ...
 
     async def restore(
         self, caller: Caller, bucket: str, key: str, *, days: int, version: str = "", deadline: float
     ) -> bool:
-        """Have a copy on this cluster, for so many days from now, of an object whose class is kept elsewhere. True: it
-        is being made; False: there is one already, or the object is here anyway. Raises as `head` does.
+        """Keeps a local copy of an object from a remote tier for `days` days from now.
+
+        Returns True if the copy is being made, and False if the data is already local. Raises as `head` does.
         """
         ...
 
@@ -364,13 +380,14 @@ class Objects(Uploads, Protocol):
         acl: AclSpec | None = None,
         deadline: float,
     ) -> ObjectInfo:
-        """`headers` makes the copy's out of the source's; `encryption` as in `put`. Raises Conflict
-        objects.precondition_failed.
+        """Copies an object. `headers` derives the copy's headers from the source's.
+
+        See `put` for `encryption`. Raises Conflict objects.precondition_failed.
         """
         ...
 
     async def list(self, caller: Caller, request: ListRequest, *, deadline: float) -> ListPage: ...
 
     async def list_versions(self, caller: Caller, request: VersionRequest, *, deadline: float) -> VersionPage:
-        """Of a bucket that never kept versions: its objects, each called "null"."""
+        """Returns one page of versions. In a bucket that was never versioned, each has the id "null"."""
         ...

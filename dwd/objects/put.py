@@ -1,4 +1,7 @@
-"""Put: small objects ride in their command, large ones go into blocks first; the command makes them exist."""
+"""Implements PutObject. An object exists once its metadata command commits.
+
+Small objects are stored inline in the command. Large ones are first written to blocks.
+"""
 
 from __future__ import annotations
 
@@ -44,8 +47,8 @@ async def put(
     imported: commands.Imported | None = None,
     deadline: float,
 ) -> ObjectInfo:
-    """Raises InvalidArgument for a key S3 does not allow, and as the port says."""
-    row, headers = await _admitted(context, caller, bucket, key, headers, acl, encryption, deadline=deadline)
+    """Stores an object. Raises InvalidArgument for a key that S3 does not allow; see also `Objects.put`."""
+    row, headers = await _authorize_put(context, caller, bucket, key, headers, acl, encryption, deadline=deadline)
     majority = await begin_write(context, caller, row, key, blind=precondition == NO_CONDITION, deadline=deadline)
     body = await validated(context, row, key, headers, body, deadline=deadline)
     encoded = kept_headers(context, headers)
@@ -80,11 +83,11 @@ async def put(
             imported=imported,
         )
 
-    told = (stored.size, stored.etag, encoded, precondition.if_match, precondition.if_none_match)
-    once = once_for(caller, idempotency_key, row, key, "put", *told)
+    request_fields = (stored.size, stored.etag, encoded, precondition.if_match, precondition.if_none_match)
+    once = once_for(caller, idempotency_key, row, key, "put", *request_fields)
     receipt = await first_receipt(upload.commit(lambda: propose(context, row, command, deadline=deadline, once=once)))
     await end_write(majority, receipt.count)
-    return _info(protection, stored, headers, checksum, receipt)
+    return _build_object_info(protection, stored, headers, checksum, receipt)
 
 
 async def _renew_majority(context: Context, caller: Caller, target: Target, upload: Upload) -> Majority | None:
@@ -96,7 +99,7 @@ async def _renew_majority(context: Context, caller: Caller, target: Target, uplo
         raise
 
 
-def _info(
+def _build_object_info(
     protection: Protection, stored: Stored, headers: ObjectHeaders, checksum: Checksum | None, receipt: Receipt
 ) -> ObjectInfo:
     return ObjectInfo(
@@ -114,7 +117,7 @@ def _info(
     )
 
 
-async def _admitted(
+async def _authorize_put(
     context: Context,
     caller: Caller,
     bucket: str,
@@ -128,12 +131,12 @@ async def _admitted(
     """Returns the bucket and the headers to keep, if the caller may write that key."""
     NEW_KEY.check(key)
     context.gate.require_open()
-    at = await visit(context, caller, bucket, deadline=deadline)
-    return at.row, await admit(context, at, key, headers, acl, encryption, deadline=deadline)
+    access = await visit(context, caller, bucket, deadline=deadline)
+    return access.row, await admit(context, access, key, headers, acl, encryption, deadline=deadline)
 
 
 def kept_headers(context: Context, headers: ObjectHeaders, *, initiator: str = "") -> bytes:
-    """As metadata keeps them. Raises Unavailable where a node may not know what they say yet."""
+    """Encodes the headers for storage. Raises Unavailable if some node may be too old to understand them."""
     if needs_version(headers, initiator):
         require_known(context, classes.VERSION if headers.storage_class else versions.VERSION)
     return encode_headers(headers, initiator=initiator)

@@ -94,8 +94,8 @@ class PutBatcher:
             with tracing.span("objects.bundle") as span:
                 put = _Put(data, key, deadline, asyncio.get_running_loop().create_future(), span)
                 self._gather(batch_key, put)
-                if seat := await put.seat:
-                    return seat
+                if entry := await put.seat:
+                    return entry
         self._writing[batch_key] += 1
         try:
             owner = Owner(bucket=batch_key.bucket, key=key)
@@ -110,13 +110,13 @@ class PutBatcher:
             self._blocks.discard((seat.stored,))
 
     def _gather(self, batch_key: BatchKey, put: _Put) -> None:
-        gathered = self._gathered.get(batch_key)
-        if gathered is None or len(gathered.puts) == MEMBERS_MAX or gathered.length + len(put.data) > BLOCK_BYTES:
+        batch = self._gathered.get(batch_key)
+        if batch is None or len(batch.puts) == MEMBERS_MAX or batch.length + len(put.data) > BLOCK_BYTES:
             self._send(batch_key)
             timer = asyncio.get_running_loop().call_later(WAIT_SECONDS_MAX, self._send, batch_key)
-            gathered = self._gathered[batch_key] = _Batch(timer)
-        gathered.puts.append(put)
-        gathered.length += len(put.data)
+            batch = self._gathered[batch_key] = _Batch(timer)
+        batch.puts.append(put)
+        batch.length += len(put.data)
 
     def _written(self, batch_key: BatchKey) -> None:
         self._writing[batch_key] -= 1
@@ -126,20 +126,24 @@ class PutBatcher:
 
     def _send(self, batch_key: BatchKey) -> None:
         """Flushes the puts that are waiting."""
-        gathered = self._gathered.pop(batch_key, None)
-        if gathered is None:
+        batch = self._gathered.pop(batch_key, None)
+        if batch is None:
             return
-        gathered.timer.cancel()
-        puts = [put for put in gathered.puts if not put.seat.done()]
+        batch.timer.cancel()
+        puts = [put for put in batch.puts if not put.seat.done()]
         try:
-            task = self._tasks.spawn(self._write_bundle(batch_key, puts), name="bundle") if _pays(puts) else None
+            task = (
+                self._tasks.spawn(self._write_bundle(batch_key, puts), name="bundle")
+                if _saves_fragments(puts)
+                else None
+            )
         except DwError:
             task = None
         if task is None:
-            _leave_alone(puts)
+            _release_unbatched(puts)
             return
         self._writing[batch_key] += 1
-        task.add_done_callback(lambda _: _leave_alone(puts))
+        task.add_done_callback(lambda _: _release_unbatched(puts))
         task.add_done_callback(lambda _: self._written(batch_key))
 
     async def _write_bundle(self, batch_key: BatchKey, puts: list[_Put]) -> None:
@@ -162,19 +166,19 @@ class PutBatcher:
             self._blocks.discard((stored,))
 
 
-def _pays(puts: list[_Put]) -> bool:
+def _saves_fragments(puts: list[_Put]) -> bool:
     """Returns whether a shared block saves fragments.
 
     It saves none for two puts that would each be replicated, but together are large enough for erasure coding.
     """
     match [len(put.data) for put in puts]:
-        case [one, other]:
-            return not max(one, other) < SMALL_BLOCK_BYTES <= one + other
+        case [first, second]:
+            return not max(first, second) < SMALL_BLOCK_BYTES <= first + second
         case lengths:
             return len(lengths) > 1
 
 
-def _leave_alone(puts: list[_Put]) -> None:
+def _release_unbatched(puts: list[_Put]) -> None:
     """Tells each put that got no entry to write its own block."""
     for put in puts:
         if not put.seat.done():

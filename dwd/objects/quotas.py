@@ -1,17 +1,17 @@
 """Computes how much the quotas still allow a write to store.
 
-The shard that takes the write knows to the byte what it holds of the bucket (dwd.meta.core.shard.quotas). What lies
-elsewhere, in other shards and in other buckets of the same owner, is looked up here and may be a moment old: so much
-may a quota be passed by writes that go to several shards or buckets at once.
+The shard that takes the write knows its own usage of the bucket exactly (dwd.meta.core.shard.quotas). Usage in other
+shards and in the owner's other buckets is cached here. Concurrent writes to several shards or buckets can therefore
+exceed a quota until the cache is refreshed.
 
-Parts count once their upload is completed, so that an object can be replaced by an upload of its size. Until then they
-may take as much space again as the quota gives.
+Parts count once their upload is completed, so that an upload can replace an object of the same size. Until then, they
+have an additional allowance equal to the quota.
 
-A quota over all regions counts each object once, wherever it lies. It limits the writes of clients, and never a copy
-that comes from another region: two regions that have filled it at once must still converge.
+A federation-wide quota counts each object once, wherever it is stored. It limits client writes but never replication,
+because two regions that fill it concurrently must still converge.
 
-The bytes of conflict records are looked up here too. They count only against clients: neither a copy from another
-region nor the decision that frees them may wait for them.
+Conflict records also count only against client writes. They must block neither replication nor the conflict resolution
+that frees them.
 """
 
 from __future__ import annotations
@@ -34,50 +34,50 @@ from dwd.meta.usage import buckets_of, by_shard, conflict_bytes_in, usage_in
 
 FRESH_SECONDS = 1.0
 LOOK_SECONDS = 5.0
-"""A shard without a leader holds up writes to others for so long, and then only the one write that looks."""
+"""The timeout of a usage refresh. It bounds how long a leaderless shard delays the write that refreshes."""
 OLD_SECONDS = 60.0
 """A cached value is served this much longer while it is refreshed."""
 REST_SHARE = 10.0
-"""What took long to look up is believed that much longer."""
+"""A value is cached for at least this multiple of the time that its lookup took."""
 KNOWN_MAX = 10_000
-"""Holders whose usage is remembered; past it all are looked up again."""
+"""The usage cache is cleared when it holds this many buckets and users."""
 BLOCKS_SHARE = 2
-"""So many times its quota a bucket or user may hold in blocks: once in objects, once in parts of unfinished uploads."""
+"""The multiple of its quota that a bucket or user may store in blocks, including incomplete uploads."""
 
 
 @dataclass(slots=True)
-class _Known:
-    """What a bucket or a user stores, by shard and bucket; good until `until` on the monotonic clock."""
+class _CachedUsage:
+    """The cached usage of a bucket or user, by shard and bucket. It expires at the monotonic time `until`."""
 
     held: dict[GroupId, dict[str, Usage]] = field(default_factory=dict)
     bytes: int = 0
     objects: int = 0
     packed: int = 0
-    """Bytes that lie in blocks, those of unfinished uploads among them."""
+    """Bytes stored in blocks, including those of incomplete uploads."""
     conflict_bytes: int = 0
     abroad: dict[str, Usage] = field(default_factory=dict)
-    """By how much the buckets that are not all here are larger than what this region has of them."""
+    """For each partially replicated bucket, the usage beyond what this region stores."""
     until: float = -math.inf
     looking: asyncio.Lock = field(default_factory=asyncio.Lock)
 
 
 class Quotas:
-    """One a node."""
+    """Checks writes against quotas. Each node has one instance, which caches usage."""
 
     def __init__(self, meta: MetaClient, clock: Clock) -> None:
         self._meta, self._clock = meta, clock
-        self._known: dict[tuple[Holder, str], _Known] = {}
+        self._usage_cache: dict[tuple[Holder, str], _CachedUsage] = {}
         self._conflicts: dict[GroupId, tuple[float, dict[str, int]]] = {}
-        """Until when each shard's count of conflict records is good, and their bytes by bucket."""
+        """For each shard, a cache expiry time and the bytes of conflict records by bucket."""
         self._map_epoch = 0
-        """What is known is known by shard, and so only under one map."""
+        """Usage is cached by shard, so it is valid only for this shard map epoch."""
         self.abroad: Callable[[Sequence[str], float], Awaitable[dict[str, Usage | None]]] | None = None
-        """Is `dwd.regions.replication.remote_usage.RemoteUsage.abroad`, which is built after this."""
+        """Is set later to `dwd.regions.replication.remote_usage.RemoteUsage.abroad`, which is built after this."""
 
     async def room_for(
         self, row: BucketRow, key: str, *, replica: bool = False, resolving: bool = False, deadline: float
     ) -> Room | None:
-        """Returns what the bucket may grow to in the shard of the key; None where no quota holds."""
+        """Returns the bucket's size limit in the key's shard, or None if no quota applies."""
         view, budgets = self._meta.view, list[Room]()
         federal = not replica and view.federation() is not None
         with_conflicts = federal and not resolving
@@ -85,33 +85,40 @@ class Quotas:
             own, shared = view.quota(holder, name), view.federal_quota(holder, name) if federal else NO_QUOTA
             if own is shared is NO_QUOTA:
                 continue
-            alone = holder is Holder.BUCKET and shared is NO_QUOTA and len(self._meta.holders(name)) == 1
-            known = _Known() if alone and not with_conflicts else await self._usage(holder, name, deadline)
-            if with_conflicts and known.conflict_bytes:
-                known = replace(known, bytes=known.bytes + known.conflict_bytes)
-            here = (view.group_of(row.name, key), row.name)
-            budgets += (_left(own, known, *here), _left(shared, _with_abroad(known), *here))
+            is_single_shard = holder is Holder.BUCKET and shared is NO_QUOTA and len(self._meta.holders(name)) == 1
+            cached = (
+                _CachedUsage()
+                if is_single_shard and not with_conflicts
+                else await self._load_usage(holder, name, deadline)
+            )
+            if with_conflicts and cached.conflict_bytes:
+                cached = replace(cached, bytes=cached.bytes + cached.conflict_bytes)
+            location = (view.group_of(row.name, key), row.name)
+            budgets += (
+                _compute_remaining(own, cached, *location),
+                _compute_remaining(shared, _add_remote_usage(cached), *location),
+            )
         if not budgets:
             return None
-        return Room(bytes=min(one.bytes for one in budgets), objects=min(one.objects for one in budgets))
+        return Room(bytes=min(budget.bytes for budget in budgets), objects=min(budget.objects for budget in budgets))
 
     def explain(self, error: PermissionDenied, row: BucketRow) -> PermissionDenied:
         """Names conflict records in a quota's refusal, since no listing shows them. S3 clients see only the message."""
         view, size = self._meta.view, 0
         for holder in ((Holder.BUCKET, row.name), (Holder.USER, row.owner)):
-            if holder in self._known and (view.quota(*holder).bytes or view.federal_quota(*holder).bytes):
-                size = max(size, self._known[holder].conflict_bytes)
+            if holder in self._usage_cache and (view.quota(*holder).bytes or view.federal_quota(*holder).bytes):
+                size = max(size, self._usage_cache[holder].conflict_bytes)
         if error.code != "meta.quota_exceeded" or not size:
             return error
-        more = f"conflict records use {size} bytes, which an operator can free with `dwctl geo conflict resolve`"
-        return PermissionDenied(error.code, f"{error.message}; {more}", hint=error.hint)
+        explanation = f"conflict records use {size} bytes, which an operator can free with `dwctl geo conflict resolve`"
+        return PermissionDenied(error.code, f"{error.message}; {explanation}", hint=error.hint)
 
     async def admit_part(self, row: BucketRow, size: int, *, deadline: float) -> None:
         """Raises PermissionDenied meta.quota_exceeded where unfinished uploads leave no space for a part."""
         for holder, name in ((Holder.BUCKET, row.name), (Holder.USER, row.owner)):
             limits = (self._meta.view.quota(holder, name).bytes, self._meta.view.federal_quota(holder, name).bytes)
-            most = BLOCKS_SHARE * min(filter(None, limits), default=0)
-            if most and (await self._usage(holder, name, deadline)).packed + size > most:
+            bytes_max = BLOCKS_SHARE * min(filter(None, limits), default=0)
+            if bytes_max and (await self._load_usage(holder, name, deadline)).packed + size > bytes_max:
                 raise PermissionDenied(
                     "meta.quota_exceeded",
                     (
@@ -121,60 +128,65 @@ class Quotas:
                     hint="complete or abort uploads, or ask an operator for a larger quota",
                 )
 
-    async def _usage(self, holder: Holder, name: str, deadline: float) -> _Known:
+    async def _load_usage(self, holder: Holder, name: str, deadline: float) -> _CachedUsage:
         """Returns recent usage. While one writer refreshes it, the others use the cached value. If that is too old,
         they wait until their own deadline.
         """
         epoch = self._meta.view.topology().shard_map.epoch
-        if len(self._known) >= KNOWN_MAX or epoch != self._map_epoch:
-            self._known.clear()
+        if len(self._usage_cache) >= KNOWN_MAX or epoch != self._map_epoch:
+            self._usage_cache.clear()
             self._conflicts.clear()
             self._map_epoch = epoch
-        known = self._known.setdefault((holder, name), _Known())
+        cached = self._usage_cache.setdefault((holder, name), _CachedUsage())
         now = self._clock.monotonic()
-        if known.looking.locked() and now < known.until + OLD_SECONDS:
-            return known
+        if cached.looking.locked() and now < cached.until + OLD_SECONDS:
+            return cached
         with suppress(TimeoutError):  # the write itself fails then, for its deadline is over
-            async with asyncio.timeout(deadline - now) as waiting, known.looking:
+            async with asyncio.timeout(deadline - now) as waiting, cached.looking:
                 waiting.reschedule(None)
                 began = self._clock.monotonic()
-                if began >= known.until:
-                    await self._look(known, holder, name, min(deadline, began + LOOK_SECONDS))
+                if began >= cached.until:
+                    await self._look(cached, holder, name, min(deadline, began + LOOK_SECONDS))
                     now = self._clock.monotonic()
-                    known.until = now + max(FRESH_SECONDS, REST_SHARE * (now - began))
-        return known
+                    cached.until = now + max(FRESH_SECONDS, REST_SHARE * (now - began))
+        return cached
 
-    async def _look(self, known: _Known, holder: Holder, name: str, deadline: float) -> None:
-        """Ask all shards at once. Those that do not answer count with what they said last."""
+    async def _look(self, known: _CachedUsage, holder: Holder, name: str, deadline: float) -> None:
+        """Queries all shards concurrently. A shard that fails keeps its previous usage."""
 
-        async def ask(group: GroupId, names: Sequence[str]) -> dict[str, Usage]:
+        async def read_shard_usage(group: GroupId, names: Sequence[str]) -> dict[str, Usage]:
             try:
-                return {one.bucket: one for one in await usage_in(self._meta, group, names, deadline=deadline)}
+                return {usage.bucket: usage for usage in await usage_in(self._meta, group, names, deadline=deadline)}
             except DwError:
                 return known.held.get(group, {})
 
         buckets = [name] if holder is Holder.BUCKET else await buckets_of(self._meta, name)
-        asked = by_shard(self._meta, buckets)
+        buckets_by_shard = by_shard(self._meta, buckets)
         answers, conflicts = await asyncio.gather(
-            asyncio.gather(*(ask(group, names) for group, names in asked.items())),
-            asyncio.gather(*(self._conflict_bytes(group, names, deadline) for group, names in asked.items())),
+            asyncio.gather(*(read_shard_usage(group, names) for group, names in buckets_by_shard.items())),
+            asyncio.gather(
+                *(self._count_conflict_bytes(group, names, deadline) for group, names in buckets_by_shard.items())
+            ),
         )
         known.conflict_bytes = sum(conflicts)
-        known.held = dict(zip(asked, answers, strict=True))
-        known.bytes = sum(one.bytes for answer in answers for one in answer.values())
-        known.objects = sum(one.objects for answer in answers for one in answer.values())
-        known.packed = sum(one.packed for answer in answers for one in answer.values())
+        known.held = dict(zip(buckets_by_shard, answers, strict=True))
+        known.bytes = sum(usage.bytes for answer in answers for usage in answer.values())
+        known.objects = sum(usage.objects for answer in answers for usage in answer.values())
+        known.packed = sum(usage.packed for answer in answers for usage in answer.values())
         if self.abroad is not None and self._meta.view.federal_quota(holder, name) is not NO_QUOTA:
             with suppress(DwError):
-                told = (await self.abroad(buckets, deadline)).items()
-                known.abroad = {bucket: last for bucket, one in told if (last := one or known.abroad.get(bucket))}
+                remote = (await self.abroad(buckets, deadline)).items()
+                known.abroad = {bucket: last for bucket, usage in remote if (last := usage or known.abroad.get(bucket))}
 
-    async def _conflict_bytes(self, group: GroupId, buckets: Sequence[str], deadline: float) -> int:
-        """One count of a shard serves all holders. A shard that does not answer counts with what it said last."""
+    async def _count_conflict_bytes(self, group: GroupId, buckets: Sequence[str], deadline: float) -> int:
+        """Returns the size of the buckets' conflict records in one shard.
+
+        All quotas share the shard's cached count, which is kept if the shard does not respond.
+        """
         until, sizes = self._conflicts.get(group, (-math.inf, {}))
         began = self._clock.monotonic()
         if began >= until:
-            if began < until + OLD_SECONDS:  # meanwhile the other holders go by the last count
+            if began < until + OLD_SECONDS:  # meanwhile the other holders use the last count
                 self._conflicts[group] = (deadline, sizes)
             with suppress(DwError):
                 sizes = await conflict_bytes_in(self._meta, group, deadline=deadline)
@@ -183,17 +195,17 @@ class Quotas:
         return sum(sizes.get(bucket, 0) for bucket in buckets) if sizes else 0
 
 
-def _with_abroad(known: _Known) -> _Known:
-    if not (more := known.abroad.values()):
-        return known
-    size, objects = sum(one.bytes for one in more), sum(one.objects for one in more)
-    return replace(known, bytes=max(0, known.bytes + size), objects=max(0, known.objects + objects))
+def _add_remote_usage(cached: _CachedUsage) -> _CachedUsage:
+    if not (remote := cached.abroad.values()):
+        return cached
+    size, objects = sum(usage.bytes for usage in remote), sum(usage.objects for usage in remote)
+    return replace(cached, bytes=max(0, cached.bytes + size), objects=max(0, cached.objects + objects))
 
 
-def _left(quota: Quota, known: _Known, group: GroupId, bucket: str) -> Room:
-    """Of the quota, after what lies elsewhere."""
-    here = known.held.get(group, {}).get(bucket, Usage(bucket=bucket, objects=0, bytes=0, uploads=0))
+def _compute_remaining(quota: Quota, cached: _CachedUsage, group: GroupId, bucket: str) -> Room:
+    """Returns the quota minus the usage in other shards and buckets."""
+    local = cached.held.get(group, {}).get(bucket, Usage(bucket=bucket, objects=0, bytes=0, uploads=0))
     return Room(
-        bytes=max(0, quota.bytes - known.bytes + here.bytes) if quota.bytes else INTEGER_MAX,
-        objects=max(0, quota.objects - known.objects + here.objects) if quota.objects else INTEGER_MAX,
+        bytes=max(0, quota.bytes - cached.bytes + local.bytes) if quota.bytes else INTEGER_MAX,
+        objects=max(0, quota.objects - cached.objects + local.objects) if quota.objects else INTEGER_MAX,
     )

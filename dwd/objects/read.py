@@ -1,12 +1,12 @@
-"""Open and read: one linearizable look at the metadata, then verified bytes with one block fetched ahead.
+"""Reads objects: one linearizable metadata lookup, then verified data with one block of read-ahead.
 
-Invariants: a reader holds at most two spans, each at most a block, and all readers of a node share one memory budget
-(`dwd.objects.memory_budgets`): the more there are, the narrower the span of each, and a reader that gets no memory soon
-goes on in narrow spans, one at a time. Each step has a deadline of its own, the whole has none, so that slow clients
-can read large objects; within a step what may pass by itself (a node that fails over, a device that is busy) is tried
-again: half an answer cannot be taken back. Only the first block fails at once when its nodes are known to be down. A
-block that cannot be read is looked up again: repair and changes of profile move blocks while they are read. A read that
-waits for a device that hangs yields its memory to others. Only a quick remote tier is read further ahead.
+Invariants: a reader holds at most two spans, each at most a block. Only a fast remote tier is read further ahead. A
+node's readers share one memory budget (`dwd.objects.memory_budgets`), so spans shrink as readers are added. A reader
+that gets no memory soon fetches one small span at a time. One that waits for a hung device lends its memory to others.
+
+Only single steps have deadlines, so slow clients can read large objects. Transient failures are retried, because a
+partly sent response cannot be withdrawn. Only the first block fails at once if its nodes are known to be down. An
+unreadable block is looked up again, because repair and profile changes move blocks during reads.
 """
 
 from __future__ import annotations
@@ -54,14 +54,14 @@ T = TypeVar("T")
 OUTAGE_STEPS = 10
 """A read that began waits this many times STEP_SECONDS for a partition or pause to end."""
 SPANS_MAX = 2
-"""Of one reader: the one being sent and the one behind it."""
+"""One reader holds the span being sent and the next one."""
 AGAIN_SECONDS_MIN = 0.05
 AGAIN_SECONDS_MAX = 1.0
-"""Pause before a block is asked for again; doubles from one to the other."""
+"""The backoff between attempts to read a block doubles from the minimum to this maximum."""
 UNPACK_INLINE_BYTES_MAX = 64 * KIB + 16
-"""A record costs less to open than to hand to another thread."""
+"""Decrypting one record costs less than handing it to another thread."""
 BLOCKS_PER_LOOK = 1_000
-"""Block rows fetched with the object's: an object of up to 4 GiB needs no second look while it is streamed."""
+"""Block rows fetched with the object row. An object of up to 4 GiB needs no second lookup."""
 
 
 async def head(
@@ -75,17 +75,18 @@ async def head(
     action: Action = Action.GET_OBJECT,
     deadline: float,
 ) -> ObjectInfo:
-    """`action`: what the caller must be allowed. Only who reads the object must have the customer's key, not who asks
-    for its tags or lock. Raises as `Visit.found` does, and then as Unsealer does.
+    """Returns an object's metadata if the caller is allowed `action`. Only GET_OBJECT needs the SSE-C key.
+
+    Raises the errors of `BucketAccess.found`, then those of `Unsealer`.
     """
-    at = await visit(context, caller, bucket, deadline=deadline)
-    name = await wanted_version(context, at.row, key, version, deadline=deadline)
+    access = await visit(context, caller, bucket, deadline=deadline)
+    name = await wanted_version(context, access.row, key, version, deadline=deadline)
     query = HeadObject(bucket=bucket, key=key, version=name)
-    answer = await look(context, at, key, query.version, query, deadline=deadline)
-    found = at.found(action, key, answer, version=version)
-    if action is Action.GET_OBJECT and (customer_key or found.sealing):
-        check_customer_key(context.keys, at.row, key, found.sealing, customer_key)
-    return object_info(found, replication=await status_of(context, found, deadline=deadline))
+    answer = await look(context, access, key, query.version, query, deadline=deadline)
+    row = access.found(action, key, answer, version=version)
+    if action is Action.GET_OBJECT and (customer_key or row.sealing):
+        check_customer_key(context.keys, access.row, key, row.sealing, customer_key)
+    return object_info(row, replication=await status_of(context, row, deadline=deadline))
 
 
 async def open_object(
@@ -101,15 +102,17 @@ async def open_object(
     copied: bool = False,
     deadline: float,
 ) -> Reader:
-    """`copied`: as the source of a copy. Raises as `Visit.found` does; InvalidArgument objects.range_not_satisfiable,
-    objects.no_such_part; as Unsealer does.
+    """Opens an object for reading. `copied` means that it is the source of a copy.
+
+    Raises InvalidArgument objects.range_not_satisfiable or objects.no_such_part, and the errors of `BucketAccess.found`
+    and `Unsealer`.
     """
-    at = await visit(context, caller, bucket, source=copied, deadline=deadline)
-    asked = await wanted_version(context, at.row, key, version, deadline=deadline)
+    access = await visit(context, caller, bucket, source=copied, deadline=deadline)
+    version_id = await wanted_version(context, access.row, key, version, deadline=deadline)
     part: PartBounds | None = None
     if part_number is not None:
-        bounds = GetPartBounds(bucket=bucket, key=key, number=part_number, version=asked)
-        part = (await look(context, at, key, asked, bounds, deadline=deadline)).part
+        bounds = GetPartBounds(bucket=bucket, key=key, number=part_number, version=version_id)
+        part = (await look(context, access, key, version_id, bounds, deadline=deadline)).part
         wanted = None if part is None else RangeRequest(first=part.offset, last=part.offset + part.size - 1)
     query = GetObject(
         bucket=bucket,
@@ -118,22 +121,22 @@ async def open_object(
         length=wanted.last + 1 - (wanted.first or 0) if wanted is not None and wanted.last is not None else -1,
         suffix=wanted.suffix if wanted is not None and wanted.suffix is not None else -1,
         limit=BLOCKS_PER_LOOK,
-        version=asked,
+        version=version_id,
     )
-    answer = await look(context, at, key, query.version, query, deadline=deadline)
-    found = at.found(Action.GET_OBJECT, key, answer, version=version)
+    answer = await look(context, access, key, query.version, query, deadline=deadline)
+    row = access.found(Action.GET_OBJECT, key, answer, version=version)
     if part_number is not None and part is None:
         raise InvalidArgument("objects.no_such_part", f"{bucket}/{key} has no part {part_number}")
-    if found.sealing:
-        await context.keys.load(object_encryption(found.sealing).named_key)
-    unsealer = Unsealer(context.keys, at.row, key, found.sealing, customer_key)
-    status = await status_of(context, found, deadline=deadline)
+    if row.sealing:
+        await context.keys.load(object_encryption(row.sealing).named_key)
+    unsealer = Unsealer(context.keys, access.row, key, row.sealing, customer_key)
+    status = await status_of(context, row, deadline=deadline)
     if part is None:
-        return Reader(context, found, answer, resolve(wanted, found.size), unsealer, replication=status)
-    if part.etag not in {"", found.etag}:
+        return Reader(context, row, answer, resolve(wanted, row.size), unsealer, replication=status)
+    if part.etag not in {"", row.etag}:
         raise Unavailable("objects.changed_meanwhile", "the object was replaced during the lookup of one of its parts")
     span = ByteRange(start=part.offset, end=part.offset + part.size)
-    return Reader(context, found, answer, span, unsealer, parse_checksum(part.checksum), replication=status)
+    return Reader(context, row, answer, span, unsealer, parse_checksum(part.checksum), replication=status)
 
 
 class Reader:
@@ -171,22 +174,22 @@ class Reader:
 
     @property
     def version(self) -> int:
-        """The name of the version that was opened, as metadata has it."""
+        """The internal id of the opened version."""
         return self._row.version
 
     @property
     def seen(self) -> LogIndex:
-        """When what metadata says of it had changed last."""
+        """The log index of the last change to the version's metadata."""
         return self._row.changed
 
     @property
     def sealing(self) -> bytes:
-        """As the row had it when it was opened."""
+        """The object's encryption metadata at the time it was opened."""
         return self._row.sealing
 
     @property
     def extents(self) -> Sequence[PlacedBlock]:
-        """Returns all extents of the range, or none where one look did not bring them all."""
+        """Returns all extents of the range, or none if the first lookup was truncated."""
         return () if self._answer.more else self._answer.blocks
 
     @property
@@ -215,9 +218,9 @@ class Reader:
     def spans(self) -> AsyncGenerator[list[Buffer], None]:
         """See ObjectReader."""
         elsewhere = self._answer.inline is not None or isinstance(self._answer, RemoteAnswer)
-        return self._from_answer() if elsewhere else self._from_blocks()
+        return self._stream_inline_or_remote() if elsewhere else self._stream_blocks()
 
-    async def _from_answer(self) -> AsyncGenerator[list[Buffer], None]:
+    async def _stream_inline_or_remote(self) -> AsyncGenerator[list[Buffer], None]:
         """Yields the bytes that came with the row, or fetches them by read-through."""
         if self._answer.inline is not None:
             yield [self._open_inline(self._answer.inline)]
@@ -237,7 +240,7 @@ class Reader:
         whole = self._range.start == 0 and self._range.end == len(plain)
         return plain if whole else memoryview(plain)[self._range.start : self._range.end]
 
-    async def _from_blocks(self) -> AsyncGenerator[list[Buffer], None]:
+    async def _stream_blocks(self) -> AsyncGenerator[list[Buffer], None]:
         """Fetches a span while the one before it is being sent, if memory allows. A lone one needs no task."""
         held = self._context.budgets.held
         if held.slow and len(self._answer.blocks) > 1:
@@ -290,7 +293,7 @@ class Reader:
         is_tiered = is_remote_tier(span.placed.owned.stored.profile)
         began = self._context.clock.monotonic() if is_tiered else 0.0
         pieces = await self._retry_if_begun(
-            span.position, partial(self._plain, span.placed, span.position, span.length)
+            span.position, partial(self._read_plaintext, span.placed, span.position, span.length)
         )
         if is_tiered:
             span.tier_seconds = self._context.clock.monotonic() - began
@@ -313,11 +316,11 @@ class Reader:
                 await asyncio.sleep(AGAIN_SECONDS_MAX)
         return await step()
 
-    async def _plain(self, placed: PlacedBlock, position: int, length: int) -> Sequence[Buffer]:
+    async def _read_plaintext(self, placed: PlacedBlock, position: int, length: int) -> Sequence[Buffer]:
         stored = placed.content
         start = placed.start + position - placed.offset
         end = start + length
-        deadline = self._step()
+        deadline = self._compute_step_deadline()
         packed = self._unsealer.block(
             packing=stored.packing,
             length=stored.length,
@@ -329,16 +332,16 @@ class Reader:
             return await self._read(placed, start, end, deadline)
         table, span = None, packed.table_span()
         if span is not None and (start, end) != (0, stored.plain_length):
-            table = packed.read_table(_joined(await self._read(placed, *span, deadline)))
+            table = packed.read_table(_join_pieces(await self._read(placed, *span, deadline)))
         first, last = packed.span(start, end, table)
-        data = _joined(await self._read(placed, first, last, deadline))
+        data = _join_pieces(await self._read(placed, first, last, deadline))
         if last - first <= UNPACK_INLINE_BYTES_MAX:
             return [packed.unpack(data, start, end, table)]
         loop = asyncio.get_running_loop()
         return [await loop.run_in_executor(self._context.hashing, packed.unpack, data, start, end, table)]
 
     async def _read(self, placed: PlacedBlock, start: int, end: int, deadline: float) -> list[memoryview]:
-        """Bytes [start, end) of the block as it is stored."""
+        """Reads the stored bytes [start, end) of the block, retrying and following moves."""
         owner, pause = Owner(bucket=placed.owned.bucket, key=placed.owned.key), AGAIN_SECONDS_MIN
         if self._last_moved is not None and self._last_moved.offset == placed.offset:
             placed = self._last_moved
@@ -370,17 +373,17 @@ class Reader:
                     placed = self._last_moved = moved
                     continue
                 is_first = placed.offset <= self._range.start
-                hopeless = (
+                is_fatal = (
                     isinstance(error, Corrupt) or error.code == AWAY or (is_first and error.fields.get(KNOWN_DOWN))
                 )
-                if hopeless or self._context.clock.monotonic() + pause >= deadline:
+                if is_fatal or self._context.clock.monotonic() + pause >= deadline:
                     raise
             await asyncio.sleep(pause)
             pause = backoff.doubled(pause, AGAIN_SECONDS_MIN, AGAIN_SECONDS_MAX)
 
-    def _step(self) -> float:
+    def _compute_step_deadline(self) -> float:
         return self._context.clock.monotonic() + STEP_SECONDS
 
 
-def _joined(pieces: Sequence[memoryview]) -> Buffer:
+def _join_pieces(pieces: Sequence[memoryview]) -> Buffer:
     return pieces[0] if len(pieces) == 1 else b"".join(pieces)

@@ -24,7 +24,7 @@ from dwd.runtime.request_window import RequestWindow
 from dwd.runtime.tasks import Tasks
 
 SLOW_CROWD = 8
-"""Beside so many slow downloads, a new one is paced until it proves to be fast."""
+"""With this many slow downloads active, a new one is paced until it proves to be fast."""
 TIERED_BYTES = MIB
 """The paced span of a block in a remote tier, while memory is spare. Each span there is a billed request."""
 REMOTE_KEPT_BYTES = 512 * KIB
@@ -35,7 +35,7 @@ REMOTE_SPANS_MAX = 8
 
 @dataclass(slots=True)
 class Span:
-    """Part of a block on its way. `end` it once, when its bytes are sent or nobody wants them."""
+    """A part of a block that is being fetched or sent. Call `end` once, after it is sent or abandoned."""
 
     placed: PlacedBlock
     position: int
@@ -113,9 +113,9 @@ class SpanQueue:
         widest = held.tier_span_bytes(tier) if tier else BLOCK_BYTES
         if self._pace is not None and self._pace.span_bytes:
             lease = held.take_spare(min(widest, TIERED_BYTES)) if tier else None
-            length = self._length_within(placed, lease.size if lease else self._pace.span_bytes)
+            length = self._compute_span_length(placed, lease.size if lease else self._pace.span_bytes)
         else:
-            length = self._length_within(placed, min(widest, held.span_bytes()))
+            length = self._compute_span_length(placed, min(widest, held.span_bytes()))
             if length > NARROW_BYTES and (lease := await held.take(length, line=self)) is None:
                 length = NARROW_BYTES
         self.spans.append(span := Span(placed, self.position, length, lease, tier))
@@ -124,7 +124,7 @@ class SpanQueue:
             blocks.popleft()
         return span
 
-    def _length_within(self, placed: PlacedBlock, width: int) -> int:
+    def _compute_span_length(self, placed: PlacedBlock, width: int) -> int:
         """Returns the rest of the block if that fits in `width`, or else the distance to a multiple of `width`."""
         rest = min(self._end, placed.end) - self.position
         return rest if rest <= width else width - (placed.start + self.position - placed.offset) % width
@@ -196,7 +196,7 @@ class _RemoteBlocks:
         self._pace.on_change = self._drop_ahead
 
     async def take(self, position: int) -> tuple[list[Buffer], Lease | None]:
-        """Returns the bytes from there to the end of their block, and their memory if that is reserved already."""
+        """Returns the bytes from `position` to the end of the block, and their memory lease if one is held."""
         if self._ahead and self._ahead[0].start != position:
             self._drop_ahead()
         self._request_ahead(self._ahead[-1].end if self._ahead else position)

@@ -1,4 +1,4 @@
-"""Sends the events of the shards led here to their webhooks. One that fails or is slow holds up no other."""
+"""Delivers events from the shards that this node leads. A slow or failing webhook does not delay the others."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from dwd.runtime.turns import in_turns
 from dwd.runtime.worker import Progress
 
 WEBHOOKS_AT_ONCE = 16
-"""Only so many slow ones together hold up the rest. Those that have failed share as many slots of their own."""
+"""The limit on concurrent deliveries. Webhooks that have failed use a separate pool of the same size."""
 BUCKETS_A_PIECE = 50
 LOOK_SECONDS, REST_SECONDS = 1.0, 60.0
 
@@ -36,9 +36,9 @@ RulesOf = Mapping[str, Mapping[str, Sequence[Rule]]]
 
 
 class NotifyWorker:
-    """Worker "objects.notify". `webhook_of` finds a webhook by the name that rules give; None: there is none.
+    """A worker that schedules webhook deliveries. `webhook_of` looks up a webhook by name, or returns None.
 
-    Each webhook has its turns in a task of its own among `tasks`, which may outlive the call of `work` that began it.
+    Each webhook is served by its own task, which may outlive the call of `work` that started it.
     """
 
     name = "objects.notify"
@@ -56,7 +56,7 @@ class NotifyWorker:
         self._meta, self._clock, self._tasks, self._poster = meta, clock, tasks, poster
         self._webhook_of, self._region = webhook_of, region
         self._rules: tuple[Sequence[str], RulesOf] = ((), {})
-        """The buckets with rules as they were read last, and those rules."""
+        """The cached names and rules of the buckets that have notification rules."""
         self._outboxes = Outboxes(meta, clock)
         self._queues: dict[str, list[Queue]] = {}
         """The queues that had events at the last poll, by webhook."""
@@ -64,40 +64,40 @@ class NotifyWorker:
         self._webhooks: dict[str, WebhookDestination] = {}
         self._slots = asyncio.Semaphore(WEBHOOKS_AT_ONCE)
         self._retry_slots = asyncio.Semaphore(WEBHOOKS_AT_ONCE)
-        self._trouble: list[Exception] = []
-        """The errors of turns since `work` last raised one."""
+        self._errors: list[Exception] = []
+        """The delivery errors since `work` last raised one."""
         self._raised = False
 
     @property
     def idle_seconds(self) -> float:
-        """Is long while there are no subscribers, since a change of the control state wakes the worker."""
+        """The polling interval. It is long without subscribers, because a control state change wakes the worker."""
         return LOOK_SECONDS if self._rules[1] or self._queues else REST_SECONDS
 
     async def work(self) -> Progress:
-        """Starts a turn for each idle webhook, and waits briefly for all to end. Raises the first failure."""
+        """Starts a delivery task for each idle webhook, and waits briefly for all to end. Raises the first failure."""
         names = self._meta.view.buckets_with(KIND)
         if names is not self._rules[0]:
             self._rules = (names, await in_turns(self._read(names)))
-        found, self._queues = await self._outboxes.queues(), {}
-        for group, queues in found.items():
+        outboxes, self._queues = await self._outboxes.queues(), {}
+        for group, queues in outboxes.items():
             for queue in queues:
                 self._queues.setdefault(queue.webhook, []).append((group, queue.bucket))
         if any(map(self._meta.leads, self._meta.shards())):
             names_in_use = {*self._rules[1], *self._queues, *self._senders}
             webhooks = ((name, self._webhooks.setdefault(name, WebhookDestination())) for name in names_in_use)
-            start_rounds(webhooks, self._turn, self._tasks, name=self.name)
-        turns = [state.task for state in self._webhooks.values() if state.task and not state.task.done()]
-        if not turns:
+            start_rounds(webhooks, self._deliver, self._tasks, name=self.name)
+        deliveries = [state.task for state in self._webhooks.values() if state.task and not state.task.done()]
+        if not deliveries:
             return Progress.IDLE
-        ended, running = await asyncio.wait(turns, timeout=LOOK_SECONDS)
-        # Failures in a row would make the whole worker back off, and so hold up the webhooks that are well.
-        self._raised = bool(self._trouble) and not self._raised
+        ended, running = await asyncio.wait(deliveries, timeout=LOOK_SECONDS)
+        # Failures in a row would make the whole worker back off, and so delay healthy webhooks.
+        self._raised = bool(self._errors) and not self._raised
         if self._raised:
-            first, self._trouble = self._trouble[0], []
+            first, self._errors = self._errors[0], []
             raise first
-        return Progress.BUSY if running or any(turn.result() for turn in ended) else Progress.IDLE
+        return Progress.BUSY if running or any(task.result() for task in ended) else Progress.IDLE
 
-    async def _turn(self, name: str, state: WebhookDestination) -> bool:
+    async def _deliver(self, name: str, state: WebhookDestination) -> bool:
         """Sends pages to the webhook for a limited time. Returns whether there may be more."""
         has_failed = state.pause_seconds > 0 or self._sender(name).refusal is not None
         async with self._retry_slots if has_failed else self._slots:
@@ -107,7 +107,7 @@ class NotifyWorker:
                     if self._clock.monotonic() >= until:
                         return True
             except Exception as error:  # noqa: BLE001 - `work` raises it
-                self._trouble.append(error)
+                self._errors.append(error)
             return False
 
     async def _send_page(self, name: str, state: WebhookDestination) -> bool:
@@ -124,7 +124,7 @@ class NotifyWorker:
             if state.holds(webhook, self._clock.monotonic()):
                 return False
             if webhook is None:
-                raise _missing(name.partition("/")[0], min(rules) if rules else queues[0][1])
+                raise _build_missing_error(name.partition("/")[0], min(rules) if rules else queues[0][1])
             more = await sender.send(webhook, rules, led, queues)
         except WrongShard:  # its children have the events
             return False
@@ -147,20 +147,20 @@ class NotifyWorker:
 
     def _read(self, names: Sequence[str]) -> Work[RulesOf]:
         """Reads the rules of the buckets `names`."""
-        found: dict[str, dict[str, list[Rule]]] = {}
+        rules: dict[str, dict[str, list[Rule]]] = {}
         for number, bucket in enumerate(names, 1):
             try:
                 for rule in decode_rules(self._meta.view.documents(bucket).get(KIND, b"")):
-                    found.setdefault(rule.webhook, {}).setdefault(bucket, []).append(rule)
+                    rules.setdefault(rule.webhook, {}).setdefault(bucket, []).append(rule)
             except Corrupt as error:
                 _log.error("cannot read notification rules", bucket=bucket, error=error.message)
             if not number % BUCKETS_A_PIECE:
                 yield
-        return found
+        return rules
 
 
-def _missing(remote: str, bucket: str) -> NotFound:
-    """The error that `dwctl worker list` and the log show."""
+def _build_missing_error(remote: str, bucket: str) -> NotFound:
+    """Returns the error that `dwctl worker list` and the log show."""
     return NotFound(
         "notifying.webhook_missing",
         f"bucket {bucket} notifies webhook {remote}, which does not exist",
