@@ -41,7 +41,7 @@ class RemoteAnswer(ObjectAnswer):
 
 
 def open_seeding(view: ControlView, own: Region, settings: Replication, bucket: str) -> str:
-    """Returns the name of the bucket's seeding in this region, until that has ended."""
+    """Returns the name of the bucket's unfinished initial copy to this region, or an empty string."""
     if not (own.joined_unix_ms or settings.added):
         return ""
     name = settings.seeding(own, view.shared_bucket(bucket))
@@ -59,7 +59,7 @@ async def find_remote(
     writing: bool,
     deadline: float,
 ) -> RemoteSource | None:
-    """Returns None if this region can answer by itself. Raises as `ReadThrough.find` does."""
+    """Returns a remote source for the version, or None to serve it locally. Raises as `ReadThrough.find` does."""
     seeding = bool(open_seeding(context.meta.view, federation.own, settings, row.name))
     if not seeding:
         if not settings.read_through:
@@ -67,8 +67,10 @@ async def find_remote(
         query = HeadObject(bucket=row.name, key=key, version=version or LATEST)
         if writing and (await context.meta.read(query, deadline=deadline)).object is not None:
             return None
-    surely = writing or seeding or settings.is_filtered(federation.own)
-    return await plugged(context.regions.lenders).find(federation, row, key, version, surely=surely, deadline=deadline)
+    must_confirm = writing or seeding or settings.is_filtered(federation.own)
+    return await plugged(context.regions.lenders).find(
+        federation, row, key, version, surely=must_confirm, deadline=deadline
+    )
 
 
 async def read_through(
@@ -84,20 +86,23 @@ async def read_through(
 ) -> A:
     """Answers HeadObject, GetObject, GetPartBounds or GetObjectParts. Raises as `ReadThrough` and its source do."""
     if not open_seeding(context.meta.view, federation.own, settings, row.name):
-        own = await context.meta.read(query, deadline=deadline)
-        if not _is_miss(own):
-            return own
-    loan = await find_remote(context, federation, settings, row, key, version, writing=False, deadline=deadline)
-    if loan is None:
+        local = await context.meta.read(query, deadline=deadline)
+        if not _is_miss(local):
+            return local
+    source = await find_remote(context, federation, settings, row, key, version, writing=False, deadline=deadline)
+    if source is None:
         return await context.meta.read(query, deadline=deadline)  # it may have come meanwhile
-    return await remote_answer(loan, row, key, version, query)
+    return await remote_answer(source, row, key, version, query)
 
 
 async def remote_answer(loan: RemoteSource, row: BucketRow, key: str, version: int, query: Query[A]) -> A:
-    """Answers such a query from a `RemoteSource`."""
+    """Answers one of the queries that `read_through` accepts from the remote source `loan`."""
     content, inline = await loan.describe()
-    found = remote_row(row.name, key, CURRENT if version == CURRENT else loan.name, content, inline)
-    return cast("A", _about_parts(query, found, content) or RemoteAnswer(object=found, inline=inline, loan=loan))
+    object_row = remote_row(row.name, key, CURRENT if version == CURRENT else loan.name, content, inline)
+    return cast(
+        "A",
+        _answer_parts_query(query, object_row, content) or RemoteAnswer(object=object_row, inline=inline, loan=loan),
+    )
 
 
 def remote_row(bucket: str, key: str, version: int, content: Content, inline: bytes | None = None) -> ObjectRow:
@@ -127,16 +132,18 @@ def _is_miss(answer: object) -> bool:
     return isinstance(answer, ObjectAnswer | ObjectPartsAnswer) and answer.object is None
 
 
-def _about_parts(query: object, found: ObjectRow, content: Content) -> PartBoundsAnswer | ObjectPartsAnswer | None:
+def _answer_parts_query(query: object, row: ObjectRow, content: Content) -> PartBoundsAnswer | ObjectPartsAnswer | None:
     if isinstance(query, GetObjectParts):
         page = content.parts[max(query.after, 0) :][: query.limit]
         return ObjectPartsAnswer(
-            object=found, parts=tuple(ObjectPart(size=one.size, checksum=one.checksum) for one in page)
+            object=row, parts=tuple(ObjectPart(size=part.size, checksum=part.checksum) for part in page)
         )
     if not isinstance(query, GetPartBounds):
         return None
-    sizes, at = content.list_sizes, query.number - 1
-    if not 0 <= at < len(sizes):
+    sizes, index = content.list_sizes, query.number - 1
+    if not 0 <= index < len(sizes):
         return PartBoundsAnswer(part=None)
-    checksum = content.parts[at].checksum if content.parts else content.checksum
-    return PartBoundsAnswer(part=PartBounds(offset=sum(sizes[:at]), size=sizes[at], checksum=checksum, etag=found.etag))
+    checksum = content.parts[index].checksum if content.parts else content.checksum
+    return PartBoundsAnswer(
+        part=PartBounds(offset=sum(sizes[:index]), size=sizes[index], checksum=checksum, etag=row.etag)
+    )

@@ -1,4 +1,4 @@
-"""Whether this region takes a write now, later or not at all.
+"""Decides whether this region accepts, delays or rejects a write.
 
 A planned failover closes the region for a moment and opens it again. Writes wait for that, so that none fails.
 """
@@ -19,7 +19,7 @@ from dwd.objects.regions_port import DRAFTED_FIELD, Lease
 T = TypeVar("T")
 
 HOLD_SECONDS_MAX = 20.0
-"""Less than clients wait for an answer. Their retries cover the rest of the minute that a switch may take."""
+"""Shorter than client timeouts. Client retries cover the rest of the minute that a planned failover may take."""
 LOOK_SECONDS = 0.05
 GATE_SECONDS = 0.25
 """The delay between tries at a shard that is still closed, although the federation config has opened the region."""
@@ -27,31 +27,34 @@ GATE_SECONDS = 0.25
 
 @frozen(kw_only=False)
 class RegionGate:
-    """Every method raises Unavailable geo.region_closed. Outside of a federation none does."""
+    """Admits writes to this region. In a federation, any method may raise Unavailable geo.region_closed."""
 
     view: ControlView
     clock: Clock
     lease: Lease | None
 
     def require_open(self) -> None:
-        """Passes during a switch too. That spares storing a body in vain; the shards have the last word."""
+        """Rejects a write early if the region is closed, except during a planned failover.
+
+        This avoids storing a body needlessly. The shards make the final decision.
+        """
         if (federation := self.view.federation()) is not None:
             self.require_lease()
             if not federation.own.takes_writes and not federation.is_switching():
                 raise region_closed(federation.why_closed())
 
     def require_lease(self) -> None:
-        """Comes before acknowledging again a write that was made earlier."""
-        if why := self._why_lapsed():
+        """Checks the region's write lease. Call it before acknowledging a retry of an earlier write."""
+        if why := self._explain_lapsed_lease():
             raise region_closed(why)
 
     async def await_open(self, *, deadline: float) -> None:
-        """Waits for a switch to end."""
-        await self._await_open(self._hold_until(deadline))
+        """Waits for a planned failover to end."""
+        await self._await_open(self._compute_wait_deadline(deadline))
 
     async def write(self, commit: Callable[[], Awaitable[T]], *, deadline: float) -> T:
-        """Commits once the region is open. Raises OutcomeUnknown where the region's lease has ended meanwhile."""
-        until = self._hold_until(deadline)
+        """Commits once the region is open. Raises OutcomeUnknown if the region's lease has ended meanwhile."""
+        until = self._compute_wait_deadline(deadline)
         while True:
             await self._await_open(until)
             try:
@@ -61,7 +64,7 @@ class RegionGate:
                     raise
                 await asyncio.sleep(GATE_SECONDS)
             else:
-                if why := self._why_lapsed():
+                if why := self._explain_lapsed_lease():
                     raise OutcomeUnknown("geo.lease_ended", why, hint="write to another region")
                 return written
 
@@ -73,9 +76,9 @@ class RegionGate:
             await asyncio.sleep(LOOK_SECONDS)
             self.require_open()
 
-    def _hold_until(self, deadline: float) -> float:
+    def _compute_wait_deadline(self, deadline: float) -> float:
         return min(self.clock.monotonic() + HOLD_SECONDS_MAX, deadline - GATE_SECONDS)
 
-    def _why_lapsed(self) -> str:
+    def _explain_lapsed_lease(self) -> str:
         federation = self.view.federation()
         return "" if federation is None or self.lease is None else self.lease.why_lapsed(federation)

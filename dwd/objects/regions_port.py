@@ -31,10 +31,10 @@ P = TypeVar("P")
 Change = Draftable | DeleteSeen | VersionCommand
 """The commands by which clients change an object."""
 DRAFTED_FIELD = "drafted"
-"""A field of errors: a draft took the write's blocks over, so the writer must not give them up."""
+"""An error field which says that a pending strong write now owns the blocks, so the writer must not discard them."""
 STARTING = "this node has not yet checked with the other regions whether its disks are outdated"
 BORROWED = LogIndex(0)
-"""Stands for the last change of a row that was read from another region."""
+"""The placeholder log index of a row that was read from another region."""
 
 
 class RemoteSource(Protocol):
@@ -44,11 +44,11 @@ class RemoteSource(Protocol):
 
     @property
     def name(self) -> int:
-        """The name of the version."""
+        """The version's internal id."""
         ...
 
     async def describe(self) -> tuple[Content, bytes | None]:
-        """Returns content and inline bytes, sealed as this region would keep them."""
+        """Returns the metadata and inline data, encrypted as this region would store them."""
         ...
 
     def chunks(self, wanted: ByteRange, unsealer: Unsealer) -> AsyncGenerator[Buffer, None]:
@@ -56,7 +56,7 @@ class RemoteSource(Protocol):
         ...
 
     async def bring(self) -> None:
-        """Returns once this region has the version."""
+        """Copies the version to this region, and waits until it has arrived."""
         ...
 
 
@@ -75,30 +75,31 @@ class ReadThrough(Protocol):
     async def find(
         self, federation: Federation, row: BucketRow, key: str, version: int, *, surely: bool, deadline: float
     ) -> RemoteSource | None:
-        """Returns None unless another region has a better answer than this one. With `surely` it raises Unavailable
-        geo.not_here_yet where no version is known and some region does not answer.
+        """Returns a remote source, or None unless another region has a better result than this one.
+
+        With `surely`, raises Unavailable geo.not_here_yet if no version is found and some region does not respond.
         """
         ...
 
 
 class Copies(Protocol):
-    """What lies in regions, whether they hold its bucket or not."""
+    """Checks which regions still store a bucket's objects, whether or not it is replicated there."""
 
     async def lie_in(self, region: Region, bucket: str, *, deadline: float) -> bool:
-        """Returns whether the region has objects of the bucket. Raises Unavailable where it does not answer."""
+        """Returns whether the region has objects of the bucket. Raises Unavailable if it does not respond."""
         ...
 
 
 class Disks(Protocol):
-    """Tells whether regions run on old disks."""
+    """Detects regions that were started from outdated disks."""
 
     async def why_behind(self, charter: FederationConfig, region: Region, source: Region) -> str:
-        """Returns a reason while the region may lack what it had acknowledged to the source. Raises DwError."""
+        """Explains why `region` may lack writes that it acknowledged to `source`, if it may. Raises DwError."""
         ...
 
 
 class Uploads(Protocol):
-    """The multipart uploads that go on through this region, wherever they began."""
+    """Lists the multipart uploads that can be continued through this region, wherever they began."""
 
     async def page(
         self, federation: Federation, query: ListUploads, *, deadline: float
@@ -108,48 +109,55 @@ class Uploads(Protocol):
 
 
 class Majority(Protocol):
-    """The regions that one request about one key goes to. `version` is one that matters besides the latest."""
+    """A cross-region quorum for one request on one key. `version` is included in addition to the latest version."""
 
     async def learn(self, version: int) -> None:
-        """Brings here what a majority has of the key. Raises Unavailable geo.no_quorum."""
+        """Copies the key's state from a majority of regions to this one. Raises Unavailable geo.no_quorum."""
         ...
 
     async def spread(self, version: int, *, written: bool) -> None:
-        """Returns once a majority has what is here. Raises OutcomeUnknown geo.quorum_incomplete if the request has
-        `written`, else Unavailable geo.no_quorum.
+        """Replicates the key's local state to a majority of regions.
+
+        Raises OutcomeUnknown geo.quorum_incomplete if `written` is true, otherwise Unavailable geo.no_quorum.
         """
         ...
 
 
 class OtherRegions(Protocol):
-    """The other regions, as requests meet them."""
+    """Provides cross-region quorums and RPO backpressure for requests."""
 
     def majority(
         self, federation: Federation, row: BucketRow, settings: Replication, key: str, *, deadline: float
     ) -> Majority:
-        """Returns the way of one request to a majority. Nobody is asked yet."""
+        """Creates the quorum handle for one request, without contacting any region."""
         ...
 
     async def guard(self, row: BucketRow, settings: Replication, *, deadline: float) -> None:
-        """Holds a write up while lag threatens the bucket's RPO. Raises Busy geo.rpo_exceeded."""
+        """Delays a write while replication lag threatens the bucket's RPO. Raises Busy geo.rpo_exceeded."""
         ...
 
 
 class StrongReads(Protocol):
-    """Comes before a read of a strong bucket. Raises Unavailable geo.no_quorum, geo.bytes_away; Busy."""
+    """The read barrier for buckets that are linearizable across regions. `pact` is the bucket's consensus
+    configuration.
+
+    Its methods raise Busy, and Unavailable geo.no_quorum or geo.bytes_away.
+    """
 
     async def settle(self, pact: Pact, key: str, *, deadline: float) -> None:
-        """Returns once this region shows every write of the key that any region had answered or shown before."""
+        """Waits until this region reflects every write to the key that any region has acknowledged or served."""
         ...
 
     async def settle_range(self, pact: Pact, prefix: str, after: str, *, deadline: float) -> dict[str, Unavailable]:
-        """Does so for all keys with the prefix behind `after`. Returns those whose bytes are away, with the error."""
+        """Runs `settle` for the prefix's keys after `after`. Returns an error for each whose data is unreachable."""
         ...
 
 
 class StrongWrites(Protocol):
-    """Changes objects of a strong bucket. Raises what a shard would; Unavailable geo.no_quorum, geo.strong_changing;
-    Busy; InvalidArgument geo.level_not_offered; OutcomeUnknown geo.quorum_incomplete.
+    """Writes to buckets that are linearizable across regions.
+
+    Besides a shard's errors, its methods raise Busy, Unavailable geo.no_quorum or geo.strong_changing, InvalidArgument
+    geo.level_not_offered and OutcomeUnknown geo.quorum_incomplete.
     """
 
     async def write(self, pact: Pact, row: BucketRow, change: Change, *, once: Once | None, deadline: float) -> Receipt:
@@ -159,21 +167,21 @@ class StrongWrites(Protocol):
     async def resume(
         self, pact: Pact, row: BucketRow, key: str, name: int, condition: Precondition, *, deadline: float
     ) -> bool:
-        """Finishes the draft of a request that comes again, or repeats its outcome. Returns Receipt.existed."""
+        """Finishes a retried request's pending write, or repeats its outcome. Returns `Receipt.existed`."""
         ...
 
 
 class Lease(Protocol):
-    """This region's right to acknowledge writes while it may have been failed over."""
+    """This region's lease on acknowledging writes, which fences it after a failover."""
 
     def why_lapsed(self, federation: Federation) -> str:
-        """Returns why no write may be acknowledged now, if none may."""
+        """Returns why the lease has lapsed, or an empty string while it is valid."""
         ...
 
 
 @dataclass(slots=True)
 class RegionPorts:
-    """Holds the ports, which are built on the object API and therefore after it."""
+    """Holds the ports. They are set late, because they depend on the object API."""
 
     port: OtherRegions | None = None
     lenders: ReadThrough | None = None
@@ -187,7 +195,7 @@ class RegionPorts:
     """It is set once this node has asked the other regions whether its disks are old."""
 
     async def await_first_check(self, clock: Clock, *, deadline: float) -> None:
-        """Raises Unavailable geo.starting at the deadline."""
+        """Waits for the startup check for outdated disks. Raises Unavailable geo.starting at the deadline."""
         if self.first_check is not None and not self.first_check.is_set():
             try:
                 await asyncio.wait_for(self.first_check.wait(), deadline - clock.monotonic())

@@ -1,4 +1,4 @@
-"""Which regions hold a bucket, and how far a version has come on its way to them."""
+"""Configures which regions store a bucket, and reports the replication status of versions."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ DISKS_SECONDS = 3.0
 
 
 async def destinations(context: Context, caller: Caller, bucket: str, *, deadline: float) -> tuple[Rule, ...]:
-    """Returns the rules of the other regions that the bucket names. One that has none gets a rule for everything."""
+    """Returns the bucket's replication rules for other regions. A region without rules gets a match-all rule."""
     settings = decode_replication(await document(context, caller, bucket, REPLICATION, deadline=deadline))
     federation = context.meta.view.federation()
     if federation is None:
@@ -44,7 +44,7 @@ async def destinations(context: Context, caller: Caller, bucket: str, *, deadlin
 async def set_destinations(
     context: Context, caller: Caller, bucket: str, rules: tuple[Rule, ...], *, deadline: float
 ) -> None:
-    """Has this region hold the bucket, and others what the rules choose. Raises as the port says."""
+    """Keeps the bucket here and replicates what the rules select. See `Objects.set_destinations` for errors."""
     row = await bucket_for(context, caller, Action.PUT_REPLICATION_CONFIGURATION, bucket, deadline=deadline)
     federation = context.meta.view.federation()
     if federation is None:
@@ -73,19 +73,21 @@ async def set_destinations(
 async def refuse_stale_copies(
     context: Context, federation: Federation, bucket: str, before: Replication, after: Replication, *, deadline: float
 ) -> None:
-    """Raises SafetyRefused geo.stale_copies where a region would return with objects whose deletion is forgotten."""
+    """Raises SafetyRefused geo.stale_copies if a re-added region may have objects whose tombstones have expired."""
     if stamp_ms(Stamp(context.meta.view.shared_bucket(bucket))) + RECENT_MS > context.clock.unix_ms():
         return
-    for region in (one for one in federation.charter.members() if after.holds(one) and not before.holds(one)):
+    for region in (
+        member for member in federation.charter.members() if after.holds(member) and not before.holds(member)
+    ):
         try:
-            found = "has" if await plugged(context.regions.copies).lie_in(region, bucket, deadline=deadline) else ""
+            finding = "has" if await plugged(context.regions.copies).lie_in(region, bucket, deadline=deadline) else ""
         except (Unavailable, DeadlineExceeded):
-            found = "is unreachable and may have"
-        if found:
+            finding = "is unreachable and may have"
+        if finding:
             raise SafetyRefused(
                 "geo.stale_copies",
                 (
-                    f"region {region.name} {found} stale copies of {bucket} from before it was removed from the "
+                    f"region {region.name} {finding} stale copies of {bucket} from before it was removed from the "
                     "bucket; it would serve objects that were deleted over a week ago"
                 ),
                 hint=(
@@ -97,54 +99,63 @@ async def refuse_stale_copies(
 
 
 async def refuse_old_disks(context: Context, federation: Federation, before: Replication, after: Replication) -> None:
-    """Raises SafetyRefused geo.stale_copies where a region would leave while one that stays catches up on old disks.
+    """Raises SafetyRefused geo.stale_copies if a region would drop data that another needs to catch up.
 
-    Catching up fetches only from holders. Silence refuses nothing, so that a lost region can be taken out.
+    A region on outdated disks catches up only from regions that hold the bucket. A missing response does not block the
+    change, so that a lost region can be removed.
     """
     holders = list(filter(before.holds, federation.charter.members()))
-    leaving = [one for one in holders if not after.holds(one) or (before.holds_all(one) and not after.holds_all(one))]
-    pairs = [(one, source) for one in filter(after.holds, holders) for source in leaving if one != source]
+    leaving = [
+        region
+        for region in holders
+        if not after.holds(region) or (before.holds_all(region) and not after.holds_all(region))
+    ]
+    pairs = [(region, source) for region in filter(after.holds, holders) for source in leaving if region != source]
     if not pairs:
         return
     disks, reasons = plugged(context.regions.disks), list[str]()
 
-    async def ask(pair: tuple[Region, Region]) -> None:
+    async def check_pair(pair: tuple[Region, Region]) -> None:
         with suppress(Unavailable, DeadlineExceeded, TimeoutError):
             async with asyncio.timeout(DISKS_SECONDS):
                 if why := await disks.why_behind(federation.charter, *pair):
                     reasons.append(f"{why}, so it may still need the copies in {pair[1].name}")
 
-    await for_each_concurrent(pairs, ask, at_once=len(pairs))
+    await for_each_concurrent(pairs, check_pair, at_once=len(pairs))
     if reasons:
         hint = "wait for its `region.caught_up` event; if it is waiting for a lost region, fail that region over first"
         raise SafetyRefused("geo.stale_copies", min(reasons), hint=hint)
 
 
 def serving_url(context: Context, bucket: str) -> str:
-    """Returns the URL of S3 in the best other region that holds all of the bucket, where the bucket redirects."""
+    """Returns the S3 URL of the best other region with a full replica, if the bucket enables redirects."""
     federation = context.meta.view.federation()
     if federation is None or not (settings := context.meta.view.replication(bucket)).redirect:
         return ""
-    pact = context.meta.view.pact(bucket)
-    stand_ins = [one for one in federation.charter.stand_ins(federation.own) if not pact or one.number in pact.holders]
-    return next((one.s3_url for one in stand_ins if one.s3_url and settings.holds_all(one)), "")
+    strong_config = context.meta.view.pact(bucket)
+    fallbacks = [
+        region
+        for region in federation.charter.stand_ins(federation.own)
+        if not strong_config or region.number in strong_config.holders
+    ]
+    return next((region.s3_url for region in fallbacks if region.s3_url and settings.holds_all(region)), "")
 
 
 def checked_regions(federation: Federation, names: Iterable[str]) -> tuple[str, ...]:
     """Returns the names sorted. Raises InvalidArgument geo.invalid_region unless each stores objects."""
-    storing = [region.name for region in federation.charter.members() if not region.witness]
-    wanted = tuple(sorted(set(names)))
-    for name in wanted:
-        if name not in storing:
+    data_regions = [region.name for region in federation.charter.members() if not region.witness]
+    sorted_names = tuple(sorted(set(names)))
+    for name in sorted_names:
+        if name not in data_regions:
             raise InvalidArgument(
                 "geo.invalid_region",
-                f"{name[:64]!r} is not a data region; choose from {', '.join(storing)}",
+                f"{name[:64]!r} is not a data region; choose from {', '.join(data_regions)}",
             )
-    return wanted
+    return sorted_names
 
 
 async def status_of(context: Context, found: ObjectRow, *, deadline: float) -> ReplicationStatus | None:
-    """Returns None unless a rule chooses the version. What is not known to have arrived is pending."""
+    """Returns the version's replication status, or None if no rule selects it. Unconfirmed means pending."""
     meta = context.meta
     federation = meta.view.federation()
     if federation is None:
@@ -156,18 +167,18 @@ async def status_of(context: Context, found: ObjectRow, *, deadline: float) -> R
         return ReplicationStatus.REPLICA
     query = GetDelivery(bucket=found.bucket, slot=Slot(key=found.key, name=found.version or NULL_VERSION))
     answer = await meta.read_key(found.bucket, found.key, query, nearby=True, deadline=deadline)
-    return _status(federation, settings, found, answer)
+    return _derive_status(federation, settings, found, answer)
 
 
-def _status(
-    federation: Federation, settings: Replication, found: ObjectRow, answer: DeliveryAnswer
+def _derive_status(
+    federation: Federation, settings: Replication, row: ObjectRow, answer: DeliveryAnswer
 ) -> ReplicationStatus | None:
-    if answer.dot != dot_at(found.modified, region_of(answer.dot)):
+    if answer.dot != dot_at(row.modified, region_of(answer.dot)):
         return ReplicationStatus.PENDING  # it has no entry yet, or was replaced a moment ago
     if region_of(answer.dot) != federation.own.number:
         return ReplicationStatus.REPLICA
     if answer.filters != tuple(fingerprint(settings.filters(region)) for region in settings.peers(federation)):
-        return ReplicationStatus.PENDING  # the shard goes by earlier rules
+        return ReplicationStatus.PENDING  # the shard still uses older rules
     peers = {region.number for region in settings.peers(federation)} - set(answer.left_out)
     if not peers:
         return None

@@ -1,4 +1,4 @@
-"""Archived objects whose class is kept on a remote: a copy on this cluster for some days."""
+"""Implements RestoreObject: makes a temporary local copy of an object in a remote tier."""
 
 from __future__ import annotations
 
@@ -26,31 +26,31 @@ from dwd.objects.versions import DESCRIBE_TRIES
 async def restore(
     context: Context, caller: Caller, bucket: str, key: str, *, days: int, version: str = "", deadline: float
 ) -> bool:
-    """As the port says."""
-    at = await visit(context, caller, bucket, deadline=deadline)
-    require_served(context, caller, at.row)
-    await settle(context, at.row, key, deadline=deadline)
+    """Starts or extends a restore. Returns whether a new copy is being made; see `Objects.restore`."""
+    access = await visit(context, caller, bucket, deadline=deadline)
+    require_served(context, caller, access.row)
+    await settle(context, access.row, key, deadline=deadline)
     until = min(REAL_DAYS.due_ms(context.clock.unix_ms(), days), LATEST_MS)
     for _ in range(DESCRIBE_TRIES):
-        name = await wanted_version(context, at.row, key, version, deadline=deadline)
+        name = await wanted_version(context, access.row, key, version, deadline=deadline)
         query = HeadObject(bucket=bucket, key=key, version=name)
         answer = await context.meta.read(query, deadline=deadline)
-        found = at.found(Action.RESTORE_OBJECT, key, answer, version=version)
-        said = decode_headers(found.headers)
-        if not class_remote_tier(said.storage_class, context.meta.view.topology()):
+        row = access.found(Action.RESTORE_OBJECT, key, answer, version=version)
+        headers = decode_headers(row.headers)
+        if not class_remote_tier(headers.storage_class, context.meta.view.topology()):
             return False
 
-        def make(now: BucketRow, found: ObjectRow = found) -> RestoreVersion:
-            return restoring(found, now, until)
+        def build_command(current: BucketRow, row: ObjectRow = row) -> RestoreVersion:
+            return restoring(row, current, until)
 
-        if (await propose(context, at.row, make, deadline=deadline)).count:
-            return not said.restored_until_ms
+        if (await propose(context, access.row, build_command, deadline=deadline)).count:
+            return not headers.restored_until_ms
     raise Unavailable("objects.object_changing", "the object keeps being modified concurrently", hint="try again")
 
 
 def restoring(row: ObjectRow, bucket: BucketRow, until_unix_ms: int) -> RestoreVersion:
-    """The command that has a version copied here until then; 0: it goes back to where its class is kept."""
-    said = replace(decode_headers(row.headers), restored_until_ms=until_unix_ms)
+    """Builds the command that keeps a local copy until the given time. Zero sends the version back to its tier."""
+    headers = replace(decode_headers(row.headers), restored_until_ms=until_unix_ms)
     return RestoreVersion(
         bucket=row.bucket,
         key=row.key,
@@ -59,8 +59,8 @@ def restoring(row: ObjectRow, bucket: BucketRow, until_unix_ms: int) -> RestoreV
             key=row.key,
             version=NULL_VERSION if row.version == CURRENT else row.version,
             seen=row.changed,
-            headers=encode_headers(said),
+            headers=encode_headers(headers),
         ),
-        storage_class=STANDARD if until_unix_ms else said.storage_class or STANDARD,
+        storage_class=STANDARD if until_unix_ms else headers.storage_class or STANDARD,
         until_unix_ms=until_unix_ms,
     )

@@ -1,4 +1,4 @@
-"""What requests know of restores from backups that are under way or unfinished."""
+"""Defines how requests consult running or unfinished restores from backups."""
 
 from __future__ import annotations
 
@@ -14,15 +14,15 @@ class Restores(Protocol):
     """Serves reads of versions that a running restore has not written yet."""
 
     def are_running(self) -> bool:
-        """Returns whether `find` is worth a call. It asks nobody."""
+        """Returns whether a restore is running, so that `find` is worth calling. Uses only local state."""
         ...
 
     async def find(self, row: BucketRow, key: str, version: int, *, deadline: float) -> RemoteSource | None:
-        """Returns None where the cluster answers by itself. Raises Unavailable restore.not_here_yet."""
+        """Returns a source in the backup, or None to serve locally. Raises Unavailable restore.not_here_yet."""
         ...
 
     async def cover(self, row: BucketRow, key: str) -> bool:
-        """Returns whether a running or unfinished restore may place versions of the key. It asks nobody."""
+        """Returns whether a running or unfinished restore may write the key. Uses only local state."""
         ...
 
     async def unplaced(self, row: BucketRow, key: str, version: int, *, deadline: float) -> ObjectRow | None:
@@ -30,13 +30,13 @@ class Restores(Protocol):
         ...
 
     async def has_unplaced(self, row: BucketRow, *, deadline: float) -> bool:
-        """Returns whether such a backup has any version for the bucket. Raises Unavailable."""
+        """Returns whether such a restore still has versions to write to the bucket. Raises Unavailable."""
         ...
 
 
 @dataclass(slots=True)
 class RestoresSocket:
-    """Holds the port, which is built on the object API and therefore after it."""
+    """Holds the port. It is set late, because it depends on the object API."""
 
     port: Restores | None = None
 

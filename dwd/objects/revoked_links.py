@@ -15,7 +15,7 @@ def link_id(signature: str) -> str:
 
 
 def is_revoked(view: ControlView, signature: str) -> bool:
-    """Answers from the local control state, which caches the list."""
+    """Returns whether the presigned URL is revoked, according to the local control state."""
     revoked = view.records(f"{REVOKED_LINKS}/")
     path = f"{REVOKED_LINKS}/{link_id(signature)}" if revoked else ""
     return any(row.path == path for row in revoked)

@@ -28,7 +28,7 @@ class Outboxes:
         self._queue_cache: dict[GroupId, tuple[LogIndex, Sequence[EventQueue]]] = {}
 
     async def queues(self) -> Mapping[GroupId, Sequence[EventQueue]]:
-        """Has an item for each shard with an outbox that is led here. One that does not answer holds up no other."""
+        """Returns the queues of each locally led shard with an outbox. A failed read keeps the cached value."""
         meta = self._meta
         led = [group for group in meta.shards() if meta.leads(group) and meta.version(group) >= OUTBOX_VERSION]
         self._queue_cache = {group: self._queue_cache.get(group, (LogIndex(0), ())) for group in led}

@@ -43,7 +43,7 @@ from dwd.runtime.turns import in_turns
 
 PARTS_MAX = 10_000
 _FOLDER_CHARACTERS_MAX = 240
-"""The key of a probe fits into 1,024 bytes behind so many characters."""
+"""The longest prefix that keeps a probe's key within 1,024 bytes."""
 _WITH_CHECKSUM: Mapping[str, str] = {"x-amz-checksum-mode": "ENABLED"}
 
 
@@ -79,19 +79,19 @@ class HttpBucket:
         if self._store is None:
             return ASSUMED - self._refused
         async with self._store.lock:
-            if (found := self._store.load()) is None:
-                found = await probe(self.executor, folder)
-                await self._store.save(found)
-        return found - self._refused
+            if (supported := self._store.load()) is None:
+                supported = await probe(self.executor, folder)
+                await self._store.save(supported)
+        return supported - self._refused
 
     async def pages(self, *, prefix: str = "", after: str = "") -> AsyncGenerator[tuple[RemoteObject, ...], None]:
-        asked = [("list-type", "2"), ("encoding-type", "url"), ("prefix", prefix)]
+        query = [("list-type", "2"), ("encoding-type", "url"), ("prefix", prefix)]
         position = [("start-after", after)] if after else []
         keys, positions = LoopGuard(after), LoopGuard(position)
         while True:
-            answer = await self.executor.ask(Request(method="GET", query=(*asked, *position)))
+            answer = await self.executor.ask(Request(method="GET", query=(*query, *position)))
             listing = await in_turns(answers.read_listing(answer.document))
-            if not all(one.key.startswith(prefix) for one in listing.objects):
+            if not all(entry.key.startswith(prefix) for entry in listing.objects):
                 raise answers.malformed("a listing contains keys that were not requested")
             keys.advance(listing.last or None)
             yield listing.objects
@@ -103,14 +103,14 @@ class HttpBucket:
             positions.advance(position)
 
     async def keys_ever(self, prefix: str) -> AsyncGenerator[str, None]:
-        """Yields the key of every version, so also of objects that a delete marker hides."""
+        """Yields the key of every version, including objects hidden by a delete marker."""
         position: tuple[tuple[str, str], ...] = ()
         guard = LoopGuard()
         while True:
             versions, position = await self.versions(prefix, position)
             guard.advance(versions[-1] if versions else None)
-            for one in versions:
-                yield one.key
+            for version in versions:
+                yield version.key
             if not position:
                 return
 
@@ -120,28 +120,28 @@ class HttpBucket:
         """Returns a page of versions and the position of the next, which is empty at the end."""
         query = (("versions", ""), ("encoding-type", "url"), ("prefix", prefix), ("max-keys", str(limit)), *position)
         answer = await self.executor.ask(Request(method="GET", query=query))
-        versions, following = await in_turns(answers.read_versions(answer.document))
-        if following and following == position:
+        versions, next_position = await in_turns(answers.read_versions(answer.document))
+        if next_position and next_position == position:
             raise answers.malformed("a truncated listing has no continuation marker")
-        return versions, following
+        return versions, next_position
 
     async def find(self, key: str) -> RemoteObject | None:
         request = Request(method="HEAD", key=key, headers=_WITH_CHECKSUM)
         try:
-            response = await self._as_stored(request)
+            response = await self._open_as_stored(request)
         except DwError as error:
             if error.fields.get("http_status") != 404:
                 raise
             if await self._is_absent(key):
                 return None
-            response = await self._as_stored(request)
+            response = await self._open_as_stored(request)
         response.close()
         headers = lower(response.headers)
-        return await self._with_tags(object_of(key, headers), headers)
+        return await self._fetch_tags(object_of(key, headers), headers)
 
     async def first_part_bytes(self, key: str, *, etag: str) -> int:
         # To HEAD, SeaweedFS 4.18 gives the length of the whole object.
-        request = Request(method="GET", key=key, query=(("partNumber", "1"),), headers=_only(etag))
+        request = Request(method="GET", key=key, query=(("partNumber", "1"),), headers=_build_if_match(etag))
         try:
             response = await self.executor.open(request)
         except DwError as error:
@@ -159,7 +159,7 @@ class HttpBucket:
         try:
             info = object_of(key, headers)
             if wanted is None:
-                info = await self._with_tags(info, headers)
+                info = await self._fetch_tags(info, headers)
         except BaseException:
             response.close()
             raise
@@ -176,15 +176,15 @@ class HttpBucket:
         self, key: str, body: Body, *, headers: ObjectHeaders = NO_HEADERS, precondition: Precondition = NO_CONDITION
     ) -> str:
         async with self._conditional(key, precondition) as conditions:
-            said = {**headers_of(headers), **conditions}
-            return await self._send(Request(method="PUT", key=key, headers=said, streams=True), body)
+            request_headers = {**headers_of(headers), **conditions}
+            return await self._send(Request(method="PUT", key=key, headers=request_headers, streams=True), body)
 
     async def delete(self, objects: Sequence[RemoteObject]) -> tuple[Undeleted, ...]:
-        answer = await self.executor.ask(_with_document("POST", "", "delete", answers.deletion(objects)))
-        left = await in_turns(answers.read_deletion(answer.document))
-        if not {one.key for one in left} <= {one.key for one in objects}:
+        answer = await self.executor.ask(_build_xml_request("POST", "", "delete", answers.deletion(objects)))
+        undeleted = await in_turns(answers.read_deletion(answer.document))
+        if not {entry.key for entry in undeleted} <= {entry.key for entry in objects}:
             raise answers.malformed("an error refers to an object that was not in the delete request")
-        return left
+        return undeleted
 
     async def begin_upload(self, key: str, *, headers: ObjectHeaders = NO_HEADERS) -> str:
         request = Request(method="POST", key=key, query=(("uploads", ""),), headers=headers_of(headers))
@@ -198,17 +198,17 @@ class HttpBucket:
         return CompletedPart(number=number, etag=etag)
 
     async def parts(self, key: str, upload: str) -> tuple[CompletedPart, ...]:
-        found: list[CompletedPart] = []
+        parts: list[CompletedPart] = []
         after, more = 0, True
         while more:
             query = (("uploadId", upload), ("part-number-marker", str(after)))
             answer = await self.executor.ask(Request(method="GET", key=key, query=query))
-            page, following = await in_turns(answers.read_parts(answer.document))
+            page, next_marker = await in_turns(answers.read_parts(answer.document))
             if not all(after < part.number <= PARTS_MAX for part in page):
                 raise answers.malformed("a listing contains parts that were not requested")
-            found += page
-            after, more = following, following > 0
-        return tuple(found)
+            parts += page
+            after, more = next_marker, next_marker > 0
+        return tuple(parts)
 
     async def complete_upload(
         self, key: str, upload: str, parts: Sequence[CompletedPart], *, precondition: Precondition = NO_CONDITION
@@ -227,23 +227,23 @@ class HttpBucket:
                 answer = await self.executor.ask(replace(request, headers={**request.headers, **conditions}))
         except (NotFound, Conflict):
             # An earlier try may have completed it, and its answer was lost.
-            found, expected = await self.find(key), composite_etag([part.etag for part in parts])
-            if found is None or found.etag != expected:
+            current, expected = await self.find(key), composite_etag([part.etag for part in parts])
+            if current is None or current.etag != expected:
                 raise
             return expected
         if etag := await in_turns(answers.read_completion(answer.document)):
             return etag
-        found = await self.find(key)  # Ceph 16 leaves the ETag empty
-        if found is None or found.etag != composite_etag([part.etag for part in parts]):
+        current = await self.find(key)  # Ceph 16 leaves the ETag empty
+        if current is None or current.etag != composite_etag([part.etag for part in parts]):
             raise answers.malformed("a completed upload has no ETag, and its object does not exist")
-        return found.etag
+        return current.etag
 
     async def ensure_tags(self, key: str, tags: Mapping[str, str], *, etag: str) -> None:
-        found = await self.find(key)
-        if found is None or found.etag != etag or found.headers.tags:
+        current = await self.find(key)
+        if current is None or current.etag != etag or current.headers.tags:
             return
         try:
-            _ = await self.executor.command(_with_document("PUT", key, "tagging", answers.tagging(tags)))
+            _ = await self.executor.command(_build_xml_request("PUT", key, "tagging", answers.tagging(tags)))
         except DwError as error:
             if error.code != "remote.not_offered":
                 raise
@@ -269,20 +269,20 @@ class HttpBucket:
         """Locks a version or the current one in compliance mode. A longer lock stays, and a past time does nothing."""
         if until_unix_ms <= self._clock.unix_ms():
             return
-        which = (("versionId", version),) if version else ()
-        request = _with_document("PUT", key, "retention", answers.retention(until_unix_ms))
+        version_query = (("versionId", version),) if version else ()
+        request = _build_xml_request("PUT", key, "retention", answers.retention(until_unix_ms))
         try:
-            _ = await self.executor.command(replace(request, query=(*request.query, *which)))
+            _ = await self.executor.command(replace(request, query=(*request.query, *version_query)))
         except DwError as error:
             if error.retryable or isinstance(error, NotFound):
                 raise
-            head = await self.executor.ask(Request(method="HEAD", key=key, query=which))
+            head = await self.executor.ask(Request(method="HEAD", key=key, query=version_query))
             if (parse_iso_date(head.headers.get("x-amz-object-lock-retain-until-date", "")) or 0) < until_unix_ms:
                 raise
 
     async def set_legal_hold(self, key: str, *, held: bool) -> None:
         """Sets or lifts the legal hold on the current version."""
-        _ = await self.executor.command(_with_document("PUT", key, "legal-hold", answers.legal_hold(held=held)))
+        _ = await self.executor.command(_build_xml_request("PUT", key, "legal-hold", answers.legal_hold(held=held)))
 
     @asynccontextmanager
     async def _conditional(
@@ -295,7 +295,7 @@ class HttpBucket:
         if not (precondition.if_match or precondition.if_none_match):
             yield {}
             return
-        features = await self._features_at(key)
+        features = await self._probe_features(key)
         check_first |= self._probe_refused
         feature = needed_for(precondition, features)
         # Ceph 16, known by its If-Match, ignores If-None-Match once versioning is switched on, also after the probe.
@@ -307,15 +307,15 @@ class HttpBucket:
         except DwError as error:
             if feature is None or "http_status" not in error.fields:
                 raise
-            wrongly = error.code == "remote.changed" and holds(precondition, await self.find(key))
-            if error.fields["s3_code"] == "NotImplemented" or (wrongly and precondition.if_match):
+            is_spurious = error.code == "remote.changed" and holds(precondition, await self.find(key))
+            if error.fields["s3_code"] == "NotImplemented" or (is_spurious and precondition.if_match):
                 self._refused.add(feature)
-            elif not wrongly:
+            elif not is_spurious:
                 raise
             raise Unavailable("remote.condition_refused", f"the server rejects {feature}", hint="try again") from error
 
-    async def _features_at(self, key: str) -> Features:
-        """A policy may allow the write of this key and still refuse the probe's object beside it."""
+    async def _probe_features(self, key: str) -> Features:
+        """Probes the features next to `key`. Assumes them if a policy allows this key but denies the probe's object."""
         if not self._probe_refused:
             try:
                 return await self.features(key[: key.rfind("/", 0, _FOLDER_CHARACTERS_MAX) + 1])
@@ -326,7 +326,7 @@ class HttpBucket:
         return ASSUMED - self._refused
 
     async def _is_absent(self, key: str) -> bool:
-        """Asks by GET, because a 404 to HEAD may as well mean a missing bucket, or come from a proxy."""
+        """Confirms with GET, because a 404 to HEAD may also mean a missing bucket, or come from a proxy."""
         try:
             (await self.executor.open(Request(method="GET", key=key, headers={"range": "bytes=0-0"}))).close()
         except DwError as error:
@@ -335,8 +335,11 @@ class HttpBucket:
             return error.code == "remote.no_such_key"
         return False
 
-    async def _as_stored(self, request: Request) -> aiohttp.ClientResponse:
-        """Opens an object. gzip is accepted only after the server unpacked it, since others would compress then."""
+    async def _open_as_stored(self, request: Request) -> aiohttp.ClientResponse:
+        """Opens an object with its stored encoding.
+
+        Accepts gzip only after the server has decompressed the object, because other servers would then compress it.
+        """
         response = await self.executor.open(request)
         headers = lower(response.headers)
         if not is_decompressed(headers) and size_of(headers) is not None:
@@ -344,19 +347,19 @@ class HttpBucket:
         response.close()
         return await self.executor.open(replace(request, accepts_gzip=True))
 
-    async def _with_tags(self, found: RemoteObject, headers: Mapping[str, str]) -> RemoteObject:
-        """The head of an answer says only how many there are."""
+    async def _fetch_tags(self, info: RemoteObject, headers: Mapping[str, str]) -> RemoteObject:
+        """Adds the object's tags. This takes another request, because the response headers give only their count."""
         if not has_tags(headers):
-            return found
-        answer = await self.executor.ask(Request(method="GET", key=found.key, query=(("tagging", ""),)))
+            return info
+        answer = await self.executor.ask(Request(method="GET", key=info.key, query=(("tagging", ""),)))
         tags = await in_turns(answers.read_tags(answer.document))
-        return replace(found, headers=replace(found.headers, tags=tags))
+        return replace(info, headers=replace(info.headers, tags=tags))
 
     async def _get(self, key: str, etag: str, wanted: ByteRange | None) -> aiohttp.ClientResponse:
-        headers = {**_WITH_CHECKSUM, **_only(etag)}
+        headers = {**_WITH_CHECKSUM, **_build_if_match(etag)}
         if wanted is not None:
             headers["range"] = f"bytes={wanted.start}-{wanted.end - 1}"
-        response = await self._as_stored(Request(method="GET", key=key, headers=headers))
+        response = await self._open_as_stored(Request(method="GET", key=key, headers=headers))
         try:
             check_download(key, response.status, lower(response.headers), etag, wanted)
         except DwError:
@@ -365,7 +368,7 @@ class HttpBucket:
         return response
 
     async def _send(self, request: Request, body: Body) -> str:
-        """The etag of what arrived. Raises what the body raised."""
+        """Uploads the body and returns the ETag. Reraises the body's own errors."""
         sent = SentBody(body)
         digest = base64.b64encode(await sent.digest()).decode()  # AWS requires it where objects are locked by default
         headers = {**request.headers, "content-length": str(sent.length), "content-md5": digest}
@@ -380,10 +383,10 @@ class HttpBucket:
         return etag
 
 
-def _only(etag: str) -> dict[str, str]:
+def _build_if_match(etag: str) -> dict[str, str]:
     return {"if-match": answers.quoted(etag)} if etag else {}
 
 
-def _with_document(method: str, key: str, resource: str, document: bytes) -> Request:
+def _build_xml_request(method: str, key: str, resource: str, document: bytes) -> Request:
     headers = {"content-md5": content_md5(document), "content-type": "application/xml"}
     return Request(method=method, key=key, query=((resource, ""),), headers=headers, document=document)

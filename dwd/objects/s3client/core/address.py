@@ -53,7 +53,7 @@ class ServerAddress:
 
 
 def check_endpoint(url: str) -> str:
-    """Returns the endpoint normalised for `ServerAddress`. Raises InvalidArgument remote.endpoint."""
+    """Returns the endpoint normalized for `ServerAddress`. Raises InvalidArgument remote.endpoint."""
     try:
         parts = urlsplit(url if "://" in url else f"https://{url}")
         port = parts.port
@@ -70,11 +70,11 @@ def check_endpoint(url: str) -> str:
 def _bad_endpoint(url: str) -> InvalidArgument:
     return InvalidArgument(
         "remote.endpoint",
-        f"{_without_user(url)[:100]!r} is not a valid S3 endpoint",
+        f"{_strip_userinfo(url)[:100]!r} is not a valid S3 endpoint",
         hint="use a URL such as https://minio.example.com:9000, without a bucket or credentials",
     )
 
 
-def _without_user(url: str) -> str:
+def _strip_userinfo(url: str) -> str:
     """Removes everything before an "@", since it may be a secret."""
     return url.rpartition("@")[2]

@@ -1,7 +1,7 @@
-"""The documents that S3 servers answer with, as values.
+"""Parses the XML responses of S3 servers, and builds XML request bodies.
 
-Servers differ: with or without a namespace, names encoded or not, etags with or without quotes. What is not as S3 says
-raises Corrupt: a listing that was half understood would make a copy that lacks objects.
+Servers differ in whether they use a namespace, encode names and quote ETags. Invalid responses raise Corrupt, because a
+partly understood listing would produce a copy that lacks objects.
 
 Source: AWS ListObjectsV2, ListParts, CreateMultipartUpload, CompleteMultipartUpload, DeleteObjects.
 """
@@ -28,7 +28,7 @@ ROWS_A_PIECE = 200
 
 @frozen
 class Listing:
-    """A page and where the next one begins: `token` is the server's word for it, `last` the last key shown."""
+    """One page of a listing, with the continuation `token` and the `last` key."""
 
     objects: tuple[RemoteObject, ...]
     truncated: bool
@@ -37,7 +37,7 @@ class Listing:
 
 
 def read(data: bytes, root: str) -> Work[Element]:
-    """The root of an answer. Raises Corrupt remote.malformed_answer."""
+    """Parses a response and returns its root element. Raises Corrupt remote.malformed_answer."""
     if f"<{(alias := root.removesuffix('Result') + 'Response')} ".encode() in data[:200]:  # as moto names some roots
         root = alias
     try:
@@ -47,14 +47,14 @@ def read(data: bytes, root: str) -> Work[Element]:
 
 
 def read_listing(data: bytes) -> Work[Listing]:
-    """Of ListObjectsV2."""
+    """Parses a ListObjectsV2 response."""
     tree = yield from read(data, "ListBucketResult")
     decode: Callable[[str], str] = unquote_plus if text_of(tree, "EncodingType") == "url" else str
     objects: list[RemoteObject] = []
-    for number, one in enumerate(children(tree, "Contents")):
+    for number, entry in enumerate(children(tree, "Contents")):
         if number % ROWS_A_PIECE == ROWS_A_PIECE - 1:
             yield
-        objects.append(_listed(texts_of(one), decode))
+        objects.append(_parse_object(texts_of(entry), decode))
     if (parse_number(text_of(tree, "KeyCount") or "") or 0) > len(objects) or list(children(tree, "CommonPrefixes")):
         raise malformed("a listing omits some of its keys")
     token = text_of(tree, "NextContinuationToken") or ""
@@ -78,105 +78,109 @@ class ListedVersion:
 
 
 def read_versions(data: bytes) -> Work[tuple[list[ListedVersion], tuple[tuple[str, str], ...]]]:
-    """Reads ListObjectVersions: its versions, and the query that goes on, which is empty at the end."""
-    return (yield from _versions(data, ("Version",)))
+    """Parses ListObjectVersions. Returns the versions and the next page's query, which is empty at the end."""
+    return (yield from _parse_versions(data, ("Version",)))
 
 
 def read_bucket_names(data: bytes) -> Work[list[str]]:
     tree = yield from read(data, "ListAllMyBucketsResult")
-    return [text_of(one, "Name") or "" for group in children(tree, "Buckets") for one in children(group, "Bucket")]
+    return [
+        text_of(bucket, "Name") or "" for group in children(tree, "Buckets") for bucket in children(group, "Bucket")
+    ]
 
 
 def read_history(data: bytes) -> Work[tuple[list[ListedVersion], tuple[tuple[str, str], ...]]]:
     """Works like `read_versions`, with delete markers. Some servers list those last, so they are put with their key."""
-    versions, following = yield from _versions(data, ("Version", "DeleteMarker"))
-    if any(one.modified_unix_ms is None or one.size < 0 for one in versions):
+    versions, next_query = yield from _parse_versions(data, ("Version", "DeleteMarker"))
+    if any(entry.modified_unix_ms is None or entry.size < 0 for entry in versions):
         raise malformed("a version has no size or date")
-    keys = [key for key, _ in groupby(one.key for one in versions)]
-    if any(one.marker for one in versions[-1:]) and (
+    keys = [key for key, _ in groupby(entry.key for entry in versions)]
+    if any(entry.marker for entry in versions[-1:]) and (
         len(set(keys)) < len(keys) or keys != sorted(keys, key=str.encode)
     ):
-        versions.sort(key=lambda one: one.key.encode())
-    return [one if one.version else replace(one, version="null") for one in versions], following
+        versions.sort(key=lambda entry: entry.key.encode())
+    return [entry if entry.version else replace(entry, version="null") for entry in versions], next_query
 
 
-def _versions(data: bytes, kinds: tuple[str, ...]) -> Work[tuple[list[ListedVersion], tuple[tuple[str, str], ...]]]:
+def _parse_versions(
+    data: bytes, kinds: tuple[str, ...]
+) -> Work[tuple[list[ListedVersion], tuple[tuple[str, str], ...]]]:
     tree = yield from read(data, "ListVersionsResult")
     decode: Callable[[str], str] = unquote_plus if text_of(tree, "EncodingType") == "url" else str
     listed = (
         ListedVersion(
-            key=decode(text_of(one, "Key") or ""),
-            version=text_of(one, "VersionId") or "",
-            modified_unix_ms=parse_iso_date(text_of(one, "LastModified") or ""),
-            size=0 if one.name == "DeleteMarker" else _size(one),
-            etag=unquoted(text_of(one, "ETag") or ""),
-            marker=one.name == "DeleteMarker",
-            latest=(text_of(one, "IsLatest") or "").strip().lower() == "true",
+            key=decode(text_of(entry, "Key") or ""),
+            version=text_of(entry, "VersionId") or "",
+            modified_unix_ms=parse_iso_date(text_of(entry, "LastModified") or ""),
+            size=0 if entry.name == "DeleteMarker" else _parse_size(entry),
+            etag=unquoted(text_of(entry, "ETag") or ""),
+            marker=entry.name == "DeleteMarker",
+            latest=(text_of(entry, "IsLatest") or "").strip().lower() == "true",
         )
-        for one in tree.children
-        if one.name in kinds
+        for entry in tree.children
+        if entry.name in kinds
     )
     versions = yield from collect(listed, ROWS_A_PIECE)
-    following = (
+    next_query = (
         ("key-marker", decode(text_of(tree, "NextKeyMarker") or "")),
         ("version-id-marker", text_of(tree, "NextVersionIdMarker") or ""),
     )
-    truncated = _is_truncated(tree, unsaid=bool(following[0][1]))
-    if not all(one.key for one in versions) or (truncated and not following[0][1]):
+    truncated = _is_truncated(tree, unsaid=bool(next_query[0][1]))
+    if not all(entry.key for entry in versions) or (truncated and not next_query[0][1]):
         raise malformed("a version listing is missing a key")
-    return versions, following if truncated else ()
+    return versions, next_query if truncated else ()
 
 
-def _size(version: Element) -> int:
+def _parse_size(version: Element) -> int:
     """Returns -1 if the size is missing."""
     size = parse_number(text_of(version, "Size") or "")
     return -1 if size is None else size
 
 
 def _is_truncated(tree: Element, *, unsaid: bool) -> bool:
-    """Returns whether another page must be asked for. `unsaid` applies where the server leaves that out."""
-    said = text_of(tree, "IsTruncated")
-    if said is None and tree.children:
+    """Returns whether another page follows. `unsaid` is the default if the server omits IsTruncated."""
+    text = text_of(tree, "IsTruncated")
+    if text is None and tree.children:
         return unsaid
-    word = (said or "").strip().lower()
+    word = (text or "").strip().lower()
     if word not in {"true", "1", "false", "0"}:
         raise malformed("a listing does not indicate whether it is truncated")
     return word in {"true", "1"}
 
 
-def _listed(said: dict[str, str], decode: Callable[[str], str]) -> RemoteObject:
-    size, modified = parse_number(said.get("Size", "")), parse_iso_date(said.get("LastModified", ""))
-    if size is None or modified is None or not said.get("Key"):
+def _parse_object(fields: dict[str, str], decode: Callable[[str], str]) -> RemoteObject:
+    size, modified = parse_number(fields.get("Size", "")), parse_iso_date(fields.get("LastModified", ""))
+    if size is None or modified is None or not fields.get("Key"):
         raise malformed("an object has no key, size or date")
     return RemoteObject(
-        key=decode(said["Key"]),
+        key=decode(fields["Key"]),
         size=size,
-        etag=unquoted(said.get("ETag", "")),
+        etag=unquoted(fields.get("ETag", "")),
         modified_unix_ms=modified,
     )
 
 
 def read_parts(data: bytes) -> Work[tuple[tuple[CompletedPart, ...], int]]:
-    """Of ListParts: the parts, and after which number the next page begins; 0: there is none."""
+    """Parses ListParts. Returns the parts and the next part number marker, or 0 at the end."""
     tree = yield from read(data, "ListPartsResult")
-    found: list[CompletedPart] = []
-    for one in children(tree, "Part"):
-        said = texts_of(one)
-        number = parse_number(said.get("PartNumber", ""))
-        if not number or "ETag" not in said:
+    parts: list[CompletedPart] = []
+    for entry in children(tree, "Part"):
+        fields = texts_of(entry)
+        number = parse_number(fields.get("PartNumber", ""))
+        if not number or "ETag" not in fields:
             raise malformed("a part has no number or ETag")
-        found.append(CompletedPart(number=number, etag=unquoted(said["ETag"])))
-    more = _is_truncated(tree, unsaid=bool(found))
-    if more and not found:
+        parts.append(CompletedPart(number=number, etag=unquoted(fields["ETag"])))
+    more = _is_truncated(tree, unsaid=bool(parts))
+    if more and not parts:
         raise malformed("a truncated listing has no continuation marker")
-    return tuple(found), found[-1].number if more else 0
+    return tuple(parts), parts[-1].number if more else 0
 
 
 def read_tags(data: bytes) -> Work[dict[str, str]]:
-    """Of GetObjectTagging."""
+    """Parses a GetObjectTagging response."""
     tree = yield from read(data, "Tagging")
-    said = [texts_of(tag) for tags in children(tree, "TagSet") for tag in children(tags, "Tag")]
-    return {one.get("Key", ""): one.get("Value", "") for one in said}
+    entries = [texts_of(tag) for tags in children(tree, "TagSet") for tag in children(tags, "Tag")]
+    return {entry.get("Key", ""): entry.get("Value", "") for entry in entries}
 
 
 def read_completion(data: bytes) -> Work[str]:
@@ -191,31 +195,33 @@ def read_object_lock(data: bytes) -> Work[bool]:
 
 
 def read_text(data: bytes, root: str, name: str) -> Work[str]:
-    """The text of one child that must be there."""
-    found = text_of((yield from read(data, root)), name)
-    if not found:
+    """Returns the text of a required child of the root. Raises Corrupt if it is missing."""
+    text = text_of((yield from read(data, root)), name)
+    if not text:
         raise malformed(f"{root} has no {name}")
-    return found
+    return text
 
 
 def read_deletion(data: bytes) -> Work[tuple[Undeleted, ...]]:
-    """Of DeleteObjects, which answers 200 whatever became of the single ones."""
+    """Returns the per-object failures of DeleteObjects, which responds with 200 regardless."""
     tree = yield from read(data, "DeleteResult")
-    said = [texts_of(one) for one in children(tree, "Error") if text_of(one, "Code") != "NoSuchKey"]
-    return tuple(Undeleted(key=one.get("Key", ""), why=one.get("Message") or one.get("Code", "")) for one in said)
+    errors = [texts_of(error) for error in children(tree, "Error") if text_of(error, "Code") != "NoSuchKey"]
+    return tuple(
+        Undeleted(key=error.get("Key", ""), why=error.get("Message") or error.get("Code", "")) for error in errors
+    )
 
 
 def completion(parts: Iterable[CompletedPart]) -> bytes:
-    """The document that completes an upload."""
+    """Builds the body of a CompleteMultipartUpload request."""
     rows = (f"<Part>{element('PartNumber', part.number)}{element('ETag', quoted(part.etag))}</Part>" for part in parts)
     return document("CompleteMultipartUpload", *rows)
 
 
 def deletion(objects: Sequence[RemoteObject]) -> bytes:
-    """The document that deletes objects; only what could not be deleted is told."""
+    """Builds a DeleteObjects body in quiet mode, so that only failures are reported."""
     rows = (
-        f"<Object>{element('Key', one.key)}{element('ETag', quoted(one.etag)) if one.etag else ''}</Object>"
-        for one in objects
+        f"<Object>{element('Key', entry.key)}{element('ETag', quoted(entry.etag)) if entry.etag else ''}</Object>"
+        for entry in objects
     )
     return document("Delete", element("Quiet", True), *rows)
 

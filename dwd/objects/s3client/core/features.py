@@ -1,4 +1,4 @@
-"""The optional parts of S3 in which servers differ, and the conditions that each server is sent."""
+"""Lists the optional S3 features, and chooses the conditional headers that a server supports."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from dwd.objects.values import Precondition
 
 
 class Feature(StrEnum):
-    """The values are stored, and shown by `dwctl remote list`."""
+    """An optional S3 feature. The values are stored, and shown by `dwctl remote list`."""
 
     IF_NONE_MATCH = "if-none-match"
     IF_MATCH = "if-match"
@@ -28,27 +28,27 @@ _PROBE_KEY = re.compile(rf"(?:^|/){re.escape(PROBE_NAME)}[0-9a-f]{{16}}\Z")
 
 
 def is_probe(key: str) -> bool:
-    """Returns whether an object was written by a probe, and so is nobody's data."""
+    """Returns whether an object was written by a probe, and so is not user data."""
     return PROBE_NAME in key and _PROBE_KEY.search(key) is not None
 
 
 def needed_for(precondition: Precondition, features: Features) -> Feature | None:
     """Returns the feature by which the server checks a precondition, or None if it has none."""
-    fitting = (Feature.IF_MATCH, Feature.IF_MATCH_UNQUOTED) if precondition.if_match else (Feature.IF_NONE_MATCH,)
-    return next((one for one in fitting if one in features), None)
+    candidates = (Feature.IF_MATCH, Feature.IF_MATCH_UNQUOTED) if precondition.if_match else (Feature.IF_NONE_MATCH,)
+    return next((feature for feature in candidates if feature in features), None)
 
 
 def conditions_of(precondition: Precondition, feature: Feature = Feature.IF_MATCH) -> dict[str, str]:
     """Returns the headers of a conditional write."""
-    found, bare = {}, feature is Feature.IF_MATCH_UNQUOTED
+    headers, bare = {}, feature is Feature.IF_MATCH_UNQUOTED
     for name, etags in (("if-match", precondition.if_match), ("if-none-match", precondition.if_none_match)):
         if etags:
-            found[name] = ", ".join(etag if bare or etag == "*" else quoted(etag) for etag in etags)
-    return found
+            headers[name] = ", ".join(etag if bare or etag == "*" else quoted(etag) for etag in etags)
+    return headers
 
 
 def holds(precondition: Precondition, found: RemoteObject | None) -> bool:
-    """Returns whether a write may replace what was found."""
+    """Returns whether the precondition holds for the existing object, which is None if absent."""
     names = set() if found is None else {"*", found.etag}
     if precondition.if_match and names.isdisjoint(precondition.if_match):
         return False

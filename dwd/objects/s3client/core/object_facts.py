@@ -1,4 +1,4 @@
-"""What the head of an answer says of an object, and the headers that say it in a request.
+"""Converts between object metadata and the HTTP headers of S3 requests and responses.
 
 Source: AWS GetObject, HeadObject, PutObject; "User-defined object metadata" (text that is not ASCII comes back as
 encoded words).
@@ -31,11 +31,11 @@ _SYSTEM = (
 )
 _USER_PREFIX = "x-amz-meta-"
 _OWN_KEY = ("x-amz-server-side-encryption-customer-algorithm", "x-amz-server-side-encryption-aws-kms-key-id")
-"""Objects that are encrypted so have an etag of another making."""
+"""These headers mark SSE-C and SSE-KMS objects, whose ETag is not their MD5."""
 
 
 def object_of(key: str, headers: Mapping[str, str]) -> RemoteObject:
-    """`headers` have lower-case names. Raises Corrupt remote.malformed_answer."""
+    """Parses object metadata from lower-case response headers. Raises Corrupt remote.malformed_answer."""
     size = size_of(headers)
     modified = parse_http_date(headers.get("last-modified", ""))
     if size is None or modified is None:
@@ -56,16 +56,16 @@ def object_of(key: str, headers: Mapping[str, str]) -> RemoteObject:
                 for name, value in headers.items()
                 if name.startswith(_USER_PREFIX)
             },
-            lock=_lock(headers),
+            lock=_parse_lock(headers),
         ),
-        checksum=_checksum(headers),
+        checksum=_parse_checksum(headers),
         etag_is_digest=is_digest(etag) and not has_own_key(headers),
         is_encrypted="x-amz-server-side-encryption" in headers,
     )
 
 
 def size_of(headers: Mapping[str, str]) -> int | None:
-    """Of the whole object, also where a part of it is answered."""
+    """Returns the size of the whole object, even for a range response."""
     total = headers.get("content-range", "").rpartition("/")[2]
     return parse_number(total or headers.get("content-length") or headers.get("x-goog-stored-content-length", ""))
 
@@ -76,40 +76,40 @@ def is_decompressed(headers: Mapping[str, str]) -> bool:
 
 
 def check_download(key: str, status: int, headers: Mapping[str, str], etag: str, wanted: ByteRange | None) -> None:
-    """Raises Conflict or Corrupt unless an answer to GET holds the state and the bytes that were asked for."""
-    found = object_of(key, headers)
+    """Raises Conflict or Corrupt unless a GET response has the requested ETag and byte range."""
+    info = object_of(key, headers)
     if is_decompressed(headers):
         raise malformed("an object was decompressed in transit; set Cache-Control: no-transform on it")
-    if etag and found.etag != etag:
+    if etag and info.etag != etag:
         raise Conflict("remote.changed", f"the server returned a different version of {key!r} than requested")
-    start, end = (0, found.size) if wanted is None else (wanted.start, min(wanted.end, found.size))
+    start, end = (0, info.size) if wanted is None else (wanted.start, min(wanted.end, info.size))
     if "content-range" in headers:
-        right = headers["content-range"].endswith(f" {start}-{end - 1}/{found.size}")
+        is_expected_range = headers["content-range"].endswith(f" {start}-{end - 1}/{info.size}")
     else:
-        right = status == 200 and (start, end) == (0, found.size)
-    if not right:
+        is_expected_range = status == 200 and (start, end) == (0, info.size)
+    if not is_expected_range:
         raise malformed("got a different byte range than requested")
 
 
 def _is_web_page(etag: str, headers: Mapping[str, str]) -> bool:
-    """Web servers send a length and a date too, but neither S3's headers nor its kind of ETag."""
+    """Detects a plain web server's response, which has a length and a date but no S3 headers or S3-style ETag."""
     if is_digest(etag.partition("-")[0]) or any(name.startswith(("x-amz-", "x-goog-")) for name in headers):
         return False
     return not etag or headers.get("content-type", "").startswith("text/html")
 
 
 def has_own_key(headers: Mapping[str, str]) -> bool:
-    """Whether an answer is about an object whose etag is no digest of its bytes."""
+    """Returns whether the object uses SSE-C or SSE-KMS, so that its ETag is not its MD5."""
     return any(name in headers for name in _OWN_KEY)
 
 
 def has_tags(headers: Mapping[str, str]) -> bool:
-    """Whether the object has tags, which are told apart."""
+    """Returns whether the object has tags, which must be fetched separately."""
     return bool(parse_number(headers.get("x-amz-tagging-count", "")))
 
 
 def headers_of(said: ObjectHeaders) -> dict[str, str]:
-    """For a request that stores the object."""
+    """Returns the request headers that store an object with this metadata."""
     return {
         **({"x-amz-tagging": urlencode(said.tags, quote_via=quote)} if said.tags else {}),
         "content-type": said.content_type,
@@ -118,8 +118,8 @@ def headers_of(said: ObjectHeaders) -> dict[str, str]:
     }
 
 
-def _lock(headers: Mapping[str, str]) -> Lock | None:
-    """Raises Corrupt for a retention that cannot be read, so that no copy goes without it."""
+def _parse_lock(headers: Mapping[str, str]) -> Lock | None:
+    """Parses the Object Lock headers. An invalid retention raises Corrupt, so that no copy silently loses it."""
     mode = headers.get("x-amz-object-lock-mode", "").upper()
     hold = headers.get("x-amz-object-lock-legal-hold", "").upper() == "ON"
     if not mode:
@@ -130,8 +130,8 @@ def _lock(headers: Mapping[str, str]) -> Lock | None:
     return Lock(mode=LockMode[mode], until_unix_ms=until, hold=hold)
 
 
-def _checksum(headers: Mapping[str, str]) -> Checksum | None:
-    """Of the whole object: one made of its parts' says nothing about the bytes alone."""
+def _parse_checksum(headers: Mapping[str, str]) -> Checksum | None:
+    """Returns the full-object checksum. A composite one is ignored, because it depends on the part boundaries."""
     for name, kind in KIND_OF_HEADER.items():
         value = headers.get(name)
         if value is not None and "-" not in value and headers.get("x-amz-checksum-type", "") != "COMPOSITE":

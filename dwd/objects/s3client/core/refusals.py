@@ -1,7 +1,7 @@
-"""What it means that a server refuses: errors of S3 as errors of ours.
+"""Translates the error responses of S3 servers into dwd errors.
 
-A refusal may also stand in an answer of 200: CopyObject, UploadPartCopy and CompleteMultipartUpload begin to answer
-before they are done. And it may be no document of S3 at all, but the page of a proxy.
+A 200 response may also contain an error, because CopyObject, UploadPartCopy and CompleteMultipartUpload respond before
+they finish. An error body may be a proxy's page instead of S3 XML.
 
 Source: AWS "Error responses", "CopyObject" (on errors during the copy).
 """
@@ -26,7 +26,7 @@ from dwd.base.work import finish
 from dwd.objects.s3protocol.xml_read import Element, parse_document, texts_of
 
 DOCUMENT_BYTES_MAX = 64 * 1024
-"""An error is told in less."""
+"""Real error documents are smaller than this."""
 TEXT_CHARACTERS_MAX = 200
 
 _KINDS: Mapping[str, tuple[type[DwError], str, str]] = {
@@ -83,47 +83,47 @@ _BY_STATUS: Mapping[int, str] = {
     503: "SlowDown",
     504: "InternalError",
 }
-"""Where there is no document: answers to HEAD have none, and proxies write pages of their own.
+"""Fallback codes for responses without an S3 error document, such as those to HEAD or from proxies.
 
 404 and 416 are left out on purpose: only S3's own error code shows that something does not exist.
 """
 _INSUFFICIENT_STORAGE = 507
 _FULL = frozenset({"QuotaExceeded", "InsufficientCapacity", "XMinioStorageFull", "XMinioAdminBucketQuotaExceeded"})
-"""With these a server says that it has no space. The error then has the field `full`."""
+"""Error codes that mean the server is out of space. The translated error gets the field `full`."""
 
 
 @frozen
 class Refusal:
-    """`region`: where the server says that the bucket is; empty where it says nothing of it."""
+    """A translated error, and the bucket's region if the server reported it."""
 
     error: DwError
     region: str = ""
 
 
 def refusal(status: int, headers: Mapping[str, str], body: bytes) -> Refusal:
-    """What an answer of 300 or more says. `headers` have lower-case names."""
-    said = _document(body)
-    code = said.get("Code", "")
-    region = headers.get("x-amz-bucket-region", "") or said.get("Region", "")
-    return Refusal(error=_error(status, code, said.get("Message", ""), headers, body), region=region)
+    """Translates a response with status 300 or higher. `headers` have lower-case names."""
+    fields = _parse_error(body)
+    code = fields.get("Code", "")
+    region = headers.get("x-amz-bucket-region", "") or fields.get("Region", "")
+    return Refusal(error=_build_error(status, code, fields.get("Message", ""), headers, body), region=region)
 
 
 def refusal_within(body: bytes) -> DwError | None:
-    """The error that stands in an answer of 200."""
+    """Returns the error embedded in a 200 response, or None."""
     body = body.lstrip()
     if b"<Error" not in body[:DOCUMENT_BYTES_MAX]:
         return None
-    said = _document(body)
-    return _error(500, said["Code"], said.get("Message", ""), {}, body) if "Code" in said else None
+    fields = _parse_error(body)
+    return _build_error(500, fields["Code"], fields.get("Message", ""), {}, body) if "Code" in fields else None
 
 
 def is_unsupported(error: DwError) -> bool:
-    """Returns whether S3 itself, and no proxy, says that it does not take a header or an operation."""
+    """Returns whether the S3 server itself, not a proxy, rejected a header or operation as unsupported."""
     return error.fields.get("s3_code") in {"NotImplemented", "InvalidArgument", "MethodNotAllowed"}
 
 
-def _document(body: bytes) -> dict[str, str]:
-    """The texts of an error document; nothing for anything else."""
+def _parse_error(body: bytes) -> dict[str, str]:
+    """Returns the fields of an S3 error document, or an empty dict for any other body."""
     try:
         tree: Element = finish(parse_document(body[:DOCUMENT_BYTES_MAX].strip()))
     except InvalidArgument:
@@ -131,28 +131,28 @@ def _document(body: bytes) -> dict[str, str]:
     return texts_of(tree) if tree.name == "Error" else {}
 
 
-def _error(status: int, code: str, message: str, headers: Mapping[str, str], body: bytes) -> DwError:
-    found = _KINDS.get(code) or _KINDS.get(_BY_STATUS.get(status, ""))
+def _build_error(status: int, code: str, message: str, headers: Mapping[str, str], body: bytes) -> DwError:
+    translation = _KINDS.get(code) or _KINDS.get(_BY_STATUS.get(status, ""))
     if code:
-        told = f"the server returned {_short(code)}" + (f": {_short(message)}" if message else "")
+        text = f"the server returned {_shorten(code)}" + (f": {_shorten(message)}" if message else "")
     elif body:
-        told = (
-            f"the server returned status {status} with a non-S3 body ({_short(headers.get('content-type', 'bytes'))})"
+        text = (
+            f"the server returned status {status} with a non-S3 body ({_shorten(headers.get('content-type', 'bytes'))})"
         )
     else:
-        told = f"the server returned status {status}"
-    if found is None:
+        text = f"the server returned status {status}"
+    if translation is None:
         error = DwError(
-            "remote.refused", told, hint="" if code else "check the endpoint and any proxy in front of the server"
+            "remote.refused", text, hint="" if code else "check the endpoint and any proxy in front of the server"
         )
     else:
-        kind, ours, hint = found
-        error = kind(ours, told, hint=hint)
-    error.fields.update(http_status=status, s3_code=_short(code))
+        kind, dwd_code, hint = translation
+        error = kind(dwd_code, text, hint=hint)
+    error.fields.update(http_status=status, s3_code=_shorten(code))
     if status == _INSUFFICIENT_STORAGE or code in _FULL:
         error.fields["full"] = True
     return error
 
 
-def _short(text: str) -> str:
+def _shorten(text: str) -> str:
     return " ".join(text.split())[:TEXT_CHARACTERS_MAX]

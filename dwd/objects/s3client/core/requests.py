@@ -1,7 +1,8 @@
-"""A request to an S3 server, and its signature.
+"""Builds and signs requests to an S3 server.
 
-Invariants: what is signed is what is sent: the path encoded once, never normalised; a body that is known is signed with
-its digest, one that streams is not (UNSIGNED-PAYLOAD), for then its digest is known too late.
+Invariants: the signed request is exactly the sent one, with the path encoded once and never normalized. A buffered body
+is signed with its digest. A streaming body uses UNSIGNED-PAYLOAD, because its digest is known too late.
+
 Source: AWS "Authenticating Requests: Using the Authorization Header" and "... Using Query Parameters".
 """
 
@@ -29,7 +30,7 @@ from dwd.objects.s3protocol.signing import (
 
 @frozen
 class Keys:
-    """What requests are signed with. A `session_token` comes with keys that run out."""
+    """The credentials that sign requests. Temporary ones have a `session_token`."""
 
     access_key: str
     secret_key: str = field(repr=False)
@@ -38,7 +39,7 @@ class Keys:
 
 @frozen
 class Request:
-    """`key` empty: of the bucket itself. `headers` have lower-case names."""
+    """An unsigned request. An empty `key` addresses the bucket. `headers` have lower-case names."""
 
     method: str
     key: str = ""
@@ -46,16 +47,16 @@ class Request:
     headers: Mapping[str, str] = field(default_factory=dict)
     document: bytes = b""
     streams: bool = False
-    """Its body comes from elsewhere, and is not signed."""
+    """Whether the body is streamed separately, unsigned."""
     accepts_gzip: bool = False
-    """The header that says so is not signed, because proxies rewrite it."""
+    """The Accept-Encoding header is not signed, because proxies rewrite it."""
     slow: bool = False
     """The server may send white space for minutes before its answer."""
 
 
 @frozen
 class SignedRequest:
-    """`url` is encoded and to be sent as it is."""
+    """A request that is ready to send. `url` is already encoded and must not be changed."""
 
     method: str
     url: str
@@ -91,9 +92,9 @@ class Signer:
         text = string_to_sign(
             f"{request.method}\n{path}\n{query}\n{lines}\n{signed}\n{payload}", stamp=stamp, scope=scope
         )
-        made = signature(self._keys.key(keys.secret_key, stamp[:8], place.region), text)
+        digest = signature(self._keys.key(keys.secret_key, stamp[:8], place.region), text)
         headers["authorization"] = (
-            f"{ALGORITHM} Credential={keys.access_key}/{scope}, SignedHeaders={signed}, Signature={made}"
+            f"{ALGORITHM} Credential={keys.access_key}/{scope}, SignedHeaders={signed}, Signature={digest}"
         )
         if request.accepts_gzip:
             headers["accept-encoding"] = "gzip"
@@ -103,24 +104,24 @@ class Signer:
     def presign(
         self, request: Request, place: ServerAddress, keys: Keys, *, unix_seconds: int, lasts_seconds: int
     ) -> str:
-        """Returns an address with which anybody can make the request for so long. Its headers are not signed."""
+        """Returns a presigned URL that is valid for `lasts_seconds`. The request's headers are not signed."""
         base, start = place.base(self._bucket)
         path, stamp = start + encode(request.key, keep="/"), basic(unix_seconds)
         scope = scope_of(stamp[:8], place.region)
-        claim = {
+        auth_query = {
             "X-Amz-Algorithm": ALGORITHM,
             "X-Amz-Credential": f"{keys.access_key}/{scope}",
             "X-Amz-Date": stamp,
             "X-Amz-Expires": str(lasts_seconds),
             "X-Amz-SignedHeaders": "host",
         }
-        query = canonical_query((*request.query, *claim.items()))
+        query = canonical_query((*request.query, *auth_query.items()))
         canonical = f"{request.method}\n{path}\n{query}\nhost:{base.partition('://')[2]}\n\nhost\n{UNSIGNED_PAYLOAD}"
         text = string_to_sign(canonical, stamp=stamp, scope=scope)
-        made = signature(self._keys.key(keys.secret_key, stamp[:8], place.region), text)
+        digest = signature(self._keys.key(keys.secret_key, stamp[:8], place.region), text)
         if not {".", ".."}.isdisjoint(request.key.split("/")):  # browsers would take such segments out of the path
             path = start + encode(request.key)
-        return f"{base}{path}?{query}&X-Amz-Signature={made}"
+        return f"{base}{path}?{query}&X-Amz-Signature={digest}"
 
 
 def content_md5(document: bytes) -> str:
