@@ -1,5 +1,6 @@
-"""The port through which classification looks at what is written. `dwd.features.compliance.classification.write_screen`
-implements it.
+"""Defines how data classification inspects writes.
+
+`dwd.features.compliance.classification.write_screen` implements it.
 """
 
 from __future__ import annotations
@@ -11,11 +12,11 @@ from dwd.objects.upload_port import Body
 from dwd.objects.values import ObjectHeaders
 
 EDGE_BYTES = 32
-"""So much of either end of a part is looked at again when its upload is completed."""
+"""This many bytes at each end of a part are scanned again when the upload is completed."""
 
 
 class Screen(Protocol):
-    """Every method refuses with PermissionDenied."""
+    """Checks writes for sensitive data. Its methods raise PermissionDenied to reject one."""
 
     def admit(self, bucket: str, key: str, headers: ObjectHeaders) -> bool:
         """Checks a new object by key and headers. Returns whether its bytes have to pass through `screened`."""
@@ -26,7 +27,7 @@ class Screen(Protocol):
         ...
 
     def screened(self, bucket: str, key: str, headers: ObjectHeaders, body: Body, *, part: bool = False) -> Body:
-        """Returns a body that raises where it must not be stored. What touches the ends of a `part` is judged later."""
+        """Wraps the body so that forbidden content raises. Matches at the ends of a `part` are checked later."""
         ...
 
     async def admit_edges(self, bucket: str, edges: AsyncIterator[bytes | None]) -> None:

@@ -1,6 +1,6 @@
-"""The object API of a region: every verb, bound to what it works with. Constructed once a node.
+"""Binds each object operation to the node's context. Each node builds this service once.
 
-What each verb takes and raises stands at its function.
+The bound functions document their own arguments and errors.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ from dwd.runtime.observability.metrics import Audience, counter, histogram
 
 P = ParamSpec("P")
 R = TypeVar("R")
-_OF_CALLERS = (InvalidArgument, NotFound, AlreadyExists, Conflict, Unauthenticated, PermissionDenied)
+_CLIENT_ERRORS = (InvalidArgument, NotFound, AlreadyExists, Conflict, Unauthenticated, PermissionDenied)
 
 _SECONDS = histogram(
     "dwd.objects.operation.duration",
@@ -65,47 +65,47 @@ class AccessService:
     """Implements `dwd.objects.access_port.AccessControl`."""
 
     def __init__(self, context: Context) -> None:
-        def bound(verb: Callable[Concatenate[Context, P], R]) -> Callable[P, R]:
+        def bind(verb: Callable[Concatenate[Context, P], R]) -> Callable[P, R]:
             return partial(verb, context)
 
-        self.policy = bound(bucket_access.policy)
-        self.set_policy = bound(bucket_access.set_policy)
-        self.remove_policy = bound(bucket_access.remove_policy)
-        self.is_open = bound(bucket_access.is_open)
-        self.bucket_acl = bound(bucket_access.acl)
-        self.set_bucket_acl = bound(bucket_access.set_acl)
-        self.object_acl = bound(object_access.acl)
-        self.set_object_acl = bound(object_access.set_acl)
-        self.ownership = bound(bucket_access.ownership)
-        self.set_ownership = bound(bucket_access.set_ownership)
-        self.public_access_block = bound(bucket_access.public_access_block)
-        self.set_public_access_block = bound(bucket_access.set_public_access_block)
-        self.explain = bound(object_access.explain)
+        self.policy = bind(bucket_access.policy)
+        self.set_policy = bind(bucket_access.set_policy)
+        self.remove_policy = bind(bucket_access.remove_policy)
+        self.is_open = bind(bucket_access.is_open)
+        self.bucket_acl = bind(bucket_access.acl)
+        self.set_bucket_acl = bind(bucket_access.set_acl)
+        self.object_acl = bind(object_access.acl)
+        self.set_object_acl = bind(object_access.set_acl)
+        self.ownership = bind(bucket_access.ownership)
+        self.set_ownership = bind(bucket_access.set_ownership)
+        self.public_access_block = bind(bucket_access.public_access_block)
+        self.set_public_access_block = bind(bucket_access.set_public_access_block)
+        self.explain = bind(object_access.explain)
 
 
 class ObjectService:
     """Implements `dwd.objects.ports.Objects`."""
 
     def __init__(self, context: Context) -> None:
-        def bound(verb: Callable[Concatenate[Context, P], R]) -> Callable[P, R]:
+        def bind(verb: Callable[Concatenate[Context, P], R]) -> Callable[P, R]:
             return partial(verb, context)
 
         self.access: AccessControl = AccessService(context)
-        self.create_bucket = bound(buckets.create_bucket)
-        self.set_bucket_at_rest = bound(buckets.set_bucket_at_rest)
-        self.delete_bucket = bound(buckets.delete_bucket)
-        self.bucket, self.require_writable = bound(buckets.bucket), bound(buckets.require_writable)
-        self.buckets = bound(bucket_listing.buckets)
-        self.set_versioning = bound(documents.set_versioning)
-        self.document = bound(documents.document)
-        self.known_document = bound(documents.known_document)
-        self.read_document_time = bound(documents.read_document_time)
+        self.create_bucket = bind(buckets.create_bucket)
+        self.set_bucket_at_rest = bind(buckets.set_bucket_at_rest)
+        self.delete_bucket = bind(buckets.delete_bucket)
+        self.bucket, self.require_writable = bind(buckets.bucket), bind(buckets.require_writable)
+        self.buckets = bind(bucket_listing.buckets)
+        self.set_versioning = bind(documents.set_versioning)
+        self.document = bind(documents.document)
+        self.known_document = bind(documents.known_document)
+        self.read_document_time = bind(documents.read_document_time)
         self.is_minio_compatible = context.rules.is_minio_compatible
-        self.set_document = bound(documents.set_document)
-        self.destinations = bound(replication.destinations)
-        self.set_destinations = bound(replication.set_destinations)
-        self.serving_url = bound(replication.serving_url)
-        self.expiry = bound(expiration.expiry)
+        self.set_document = bind(documents.set_document)
+        self.destinations = bind(replication.destinations)
+        self.set_destinations = bind(replication.set_destinations)
+        self.serving_url = bind(replication.serving_url)
+        self.expiry = bind(expiration.expiry)
         self.put = measured("put", put.put, context)
         self.open = measured("open", read.open_object, context)
         self.head = measured("head", read.head, context)
@@ -131,16 +131,16 @@ class ObjectService:
 def measured(
     operation: str, verb: Callable[Concatenate[Context, P], Awaitable[R]], context: Context
 ) -> Callable[P, Coroutine[Any, Any, R]]:
-    """Returns the verb bound to its context. Each call is timed, and is a span of its request."""
-    step = f"objects.{operation}"
+    """Binds the operation `verb` to the context, with metrics and a tracing span for each call."""
+    span_name = f"objects.{operation}"
 
     async def call(*arguments: P.args, **named: P.kwargs) -> R:
         began = context.clock.monotonic()
         try:
-            with tracing.span(step):
+            with tracing.span(span_name):
                 return await verb(context, *arguments, **named)
         except DwError as error:
-            if not isinstance(error, _OF_CALLERS):
+            if not isinstance(error, _CLIENT_ERRORS):
                 _ERRORS.add(operation=operation, code=error.code)
             raise
         finally:

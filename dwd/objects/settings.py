@@ -1,4 +1,4 @@
-"""The settings of the cluster that say what buckets are like."""
+"""Defines the cluster settings for bucket defaults and behavior."""
 
 from dwd.base.settings.declaration import Level, Setting
 from dwd.base.settings.kinds import SWITCH, OneOf, Size, Whole

@@ -13,7 +13,10 @@ from dwd.objects.core.lifecycle_rules import LIFECYCLE, decode_rules
 
 
 def incompatible_setting(charter: FederationConfig, pact: Pact, documents: Mapping[str, bytes]) -> str:
-    """Returns what among these documents of a bucket does not go with its strong config, if anything."""
+    """Names a setting in `documents` that conflicts with strong consistency, or returns an empty string.
+
+    `pact` is the bucket's cross-region consensus configuration.
+    """
     if documents.get(VERSIONING):
         return "versioning"
     if any(rule.enabled and rule.expires for rule in decode_rules(documents.get(LIFECYCLE, b"")).rules):

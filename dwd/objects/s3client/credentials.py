@@ -1,4 +1,4 @@
-"""Where the keys come from that requests are signed with."""
+"""Provides the credentials that sign requests."""
 
 from __future__ import annotations
 
@@ -18,19 +18,19 @@ LOOK_SECONDS = 300.0
 
 
 class Credentials(Protocol):
-    """Keys that may change while a client runs: asked before every request."""
+    """A credentials provider. It is called before every request, because keys may rotate."""
 
     async def keys(self) -> Keys:
-        """Raises Unauthenticated where there are none."""
+        """Returns the current keys. Raises Unauthenticated if there are none."""
         ...
 
     async def renew(self, refused: Keys) -> bool:
-        """Look for others, since the server no longer takes `refused`; whether there are any."""
+        """Reloads the keys after the server has rejected `refused`. Returns whether they changed."""
         ...
 
 
 class FixedCredentials:
-    """The same keys for ever."""
+    """Static credentials that never change."""
 
     def __init__(self, keys: Keys) -> None:
         self._keys = keys
@@ -48,46 +48,46 @@ class HostCredentials:
     """
 
     def __init__(self, clock: Clock, profile: str = "") -> None:
-        """`profile` empty: the environment."""
+        """An empty `profile` selects the environment variables."""
         self._clock = clock
         self._profile = profile
-        self._known: Keys | None = None
+        self._cached: Keys | None = None
         self._looked_at = 0.0
 
     async def keys(self) -> Keys:
         now = self._clock.monotonic()
-        if self._known is None or now - self._looked_at > LOOK_SECONDS:
-            self._known, self._looked_at = await asyncio.to_thread(self._look), now
-        return self._known
+        if self._cached is None or now - self._looked_at > LOOK_SECONDS:
+            self._cached, self._looked_at = await asyncio.to_thread(self._look), now
+        return self._cached
 
     async def renew(self, refused: Keys) -> bool:
-        self._known = None
+        self._cached = None
         return await self.keys() != refused
 
     def _look(self) -> Keys:
-        found = host_keys(self._profile)
-        return Keys(access_key=found.access_key, secret_key=found.secret_key, session_token=found.session_token)
+        keys = host_keys(self._profile)
+        return Keys(access_key=keys.access_key, secret_key=keys.secret_key, session_token=keys.session_token)
 
 
 def host_keys(profile: str) -> AwsKeys:
-    """Reads a profile of this machine, or without one its environment.
+    """Reads the keys from an AWS profile, or from the environment if `profile` is empty.
 
     Raises InvalidArgument, NotFound, Unauthenticated.
     """
-    found = (
-        keys_in_profile(_text(CREDENTIALS_FILE), _text(CONFIG_FILE), profile)
+    keys = (
+        keys_in_profile(_read_aws_file(CREDENTIALS_FILE), _read_aws_file(CONFIG_FILE), profile)
         if profile
         else keys_in_environment(os.environ)
     )
-    if found is None:
+    if keys is None:
         raise Unauthenticated(
             "remote.no_keys", "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY are not set in the daemon's environment"
         )
-    return found
+    return keys
 
 
-def _text(place: tuple[str, str]) -> str:
-    """A file of AWS tools; empty where there is none."""
+def _read_aws_file(place: tuple[str, str]) -> str:
+    """Reads an AWS configuration file. Returns an empty string if it is missing."""
     variable, below_home = place
     path = Path(os.environ.get(variable) or Path.home() / below_home).expanduser()
     try:

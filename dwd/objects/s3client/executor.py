@@ -34,7 +34,7 @@ from dwd.runtime.silence import note_progress
 ANSWER_BYTES_MAX = 16 * MIB
 """A page of 1,000 keys of 1,024 bytes takes 3 MiB when every byte is encoded."""
 SLOW_PHASES = 30
-"""A slow request has this many times the usual time for its document."""
+"""The timeout multiplier for reading the response to a slow request."""
 DETOURS_MAX = 2
 """How often one request may be repeated for another region or newer credentials."""
 
@@ -70,29 +70,29 @@ class RequestExecutor:
 
     def of_version(self, version: str) -> RequestExecutor:
         """Returns an executor whose requests for objects name that version."""
-        other = copy(self)
-        other.version = version
-        return other
+        executor = copy(self)
+        executor.version = version
+        return executor
 
     async def ask(self, request: Request) -> Answer:
         """Returns the response, or raises the error that it contains."""
 
-        async def once() -> Answer:
-            return await self._read(await self._asked(request), SLOW_PHASES if request.slow else 1)
+        async def attempt() -> Answer:
+            return await self._read(await self._send_signed(request), SLOW_PHASES if request.slow else 1)
 
-        return await self.insist(once)
+        return await self.insist(attempt)
 
     async def command(self, request: Request) -> Answer:
-        """Makes a request whose success has no document. Raises Corrupt if one comes, such as a login page."""
-        return _without_document(await self.ask(request))
+        """Sends a request that expects an empty response. Raises Corrupt if there is a body, such as a login page."""
+        return _require_empty_body(await self.ask(request))
 
     async def open(self, request: Request) -> aiohttp.ClientResponse:
         """Returns a response with an unread body. The caller must close it."""
-        return await self.insist(lambda: self._asked(request))
+        return await self.insist(lambda: self._send_signed(request))
 
     async def send(self, request: Request, body: AsyncIterator[Buffer]) -> Answer:
         """Works like `command`, but sends a streaming body and does not retry."""
-        return _without_document(await self._read(await self._asked(request, body)))
+        return _require_empty_body(await self._read(await self._send_signed(request, body)))
 
     async def pause(self, failures: int) -> None:
         """Waits before the next attempt, after that many failures."""
@@ -110,9 +110,9 @@ class RequestExecutor:
                     raise
             await self.pause(failures)
 
-    async def _asked(self, request: Request, body: AsyncIterator[Buffer] | None = None) -> aiohttp.ClientResponse:
+    async def _send_signed(self, request: Request, body: AsyncIterator[Buffer] | None = None) -> aiohttp.ClientResponse:
         """Returns a successful response. Raises the error of any other."""
-        detours = 0
+        corrections = 0
         if self.version and request.key:
             request = replace(request, query=(*request.query, ("versionId", self.version)))
         while True:
@@ -126,9 +126,9 @@ class RequestExecutor:
                 self._server.throttle.answered()
                 return response
             refused = await self._refusal(response)
-            if detours == DETOURS_MAX or not await self._learnt(refused, keys):
+            if corrections == DETOURS_MAX or not await self._adapt_to_refusal(refused, keys):
                 raise refused.error
-            detours += 1
+            corrections += 1
             if body is not None:
                 raise Unavailable(
                     "remote.moved",
@@ -136,7 +136,7 @@ class RequestExecutor:
                     hint="try again",
                 )
 
-    async def _learnt(self, refused: Refusal, keys: Keys) -> bool:
+    async def _adapt_to_refusal(self, refused: Refusal, keys: Keys) -> bool:
         """Returns whether to retry at once, because the region or the credentials have changed."""
         if refused.region and refused.region != self._place.region:
             self._place = self._place.of_region(refused.region)
@@ -152,8 +152,8 @@ class RequestExecutor:
                 raise
             body = b""
         refused = refusal(response.status, headers, body)
-        wanted = parse_number(headers.get("retry-after", "")) or 0
-        self._server.throttle.failed(refused.error, self._server.clock.monotonic(), wanted_seconds=wanted)
+        retry_after = parse_number(headers.get("retry-after", "")) or 0
+        self._server.throttle.failed(refused.error, self._server.clock.monotonic(), wanted_seconds=retry_after)
         return refused
 
     async def _read(self, response: aiohttp.ClientResponse, phases: int = 1) -> Answer:
@@ -161,15 +161,15 @@ class RequestExecutor:
         document = await _body(response, ANSWER_BYTES_MAX, phases * self._server.phase_seconds)
         if len(document) > ANSWER_BYTES_MAX:
             raise malformed(f"it is larger than {ANSWER_BYTES_MAX} bytes")
-        within = refusal_within(document)
-        if within is not None:
-            self._server.throttle.failed(within, self._server.clock.monotonic())
-            raise within
+        error = refusal_within(document)
+        if error is not None:
+            self._server.throttle.failed(error, self._server.clock.monotonic())
+            raise error
         return Answer(headers=lower(response.headers), document=document)
 
 
 async def _body(response: aiohttp.ClientResponse, bytes_max: int, seconds: float) -> bytes:
-    """Reads a body to its end, or until it is longer than `bytes_max`. Each PROGRESS_BYTES have `seconds`."""
+    """Reads a body until it ends or exceeds `bytes_max`. The timeout restarts after every PROGRESS_BYTES."""
     body = bytearray()
     try:
         async with asyncio.timeout(seconds) as timeout:
@@ -190,7 +190,7 @@ async def _read_piece(response: aiohttp.ClientResponse) -> bytes:
         return await response.content.readany()
 
 
-def _without_document(answer: Answer) -> Answer:
+def _require_empty_body(answer: Answer) -> Answer:
     if answer.document.strip():
         raise malformed("got a page instead of a confirmation")
     return answer

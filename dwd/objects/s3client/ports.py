@@ -1,4 +1,4 @@
-"""A bucket as its clients see it, whoever serves it.
+"""Defines the client interface to a bucket on any S3 server.
 
 Implementations: `dwd.objects.s3client.bucket.HttpBucket` over HTTP, `dwd.objects.transfer.own_bucket.OwnBucket` on this
 cluster's object API, which over an in-memory API also serves as the fake.
@@ -21,7 +21,7 @@ NO_CONDITION = Precondition()
 
 @frozen
 class RemoteObject:
-    """`etag` has no quotes. What stands below `modified_unix_ms` is left at its defaults in listings."""
+    """An object's metadata. `etag` has no quotes. Listings fill in only the first four fields."""
 
     key: str
     size: int
@@ -30,7 +30,7 @@ class RemoteObject:
     headers: ObjectHeaders = NO_HEADERS
     checksum: Checksum | None = None
     etag_is_digest: bool = True
-    """The MD5 of the bytes. Not so of objects made of parts, or encrypted with a key of their own."""
+    """Whether the ETag is the data's MD5. It is not for multipart, SSE-C and SSE-KMS objects."""
     is_encrypted: bool = field(default=False, compare=False)
 
 
@@ -54,15 +54,15 @@ class MayDropTags(Protocol):
     """A bucket whose server may ignore the tags of a multipart upload, as Ceph 16 does."""
 
     async def ensure_tags(self, key: str, tags: Mapping[str, str], *, etag: str) -> None:
-        """Sets the tags if this state of the object has none, unless the server knows no tags."""
+        """Sets the tags if the object still has this ETag and no tags, and the server supports tagging."""
         ...
 
 
 class RemoteReader(Body, Protocol):
-    """An opened object, which may be the body of a put.
+    """An opened object, which can serve as the body of a put.
 
-    `chunks` goes on where it was when a connection breaks, as long as the object stays the same. It raises Corrupt at
-    the end when the bytes are not what the server's digest says.
+    `chunks` resumes after a broken connection if the object is unchanged. It raises Corrupt at the end if the data does
+    not match the server's digest.
     """
 
     @property
@@ -70,41 +70,43 @@ class RemoteReader(Body, Protocol):
 
     @property
     def verifies(self) -> bool:
-        """Whether the server gave a digest to hold the bytes to."""
+        """Whether the server supplied a digest to verify the data against."""
         ...
 
     async def close(self) -> None:
-        """Of one whose `chunks` nobody wants."""
+        """Releases a reader whose `chunks` will not be consumed."""
         ...
 
 
 class RemoteBucket(Protocol):
-    """What is asked of a bucket. Calls that change nothing, or can be repeated, are: with pauses, for a bounded time.
+    """A bucket client. Read-only and idempotent calls are retried with backoff for a bounded time.
 
-    Every method raises, besides what it names: Unavailable and Busy (worth another try later), PermissionDenied,
-    Unauthenticated, NotFound for a bucket that is not there, Corrupt for an answer that cannot be read.
+    Any method may raise Unavailable or Busy (both retryable), PermissionDenied or Unauthenticated. A missing bucket
+    raises NotFound, and an invalid response raises Corrupt.
     """
 
     @property
     def name(self) -> str: ...
 
     def pages(self, *, prefix: str = "", after: str = "") -> AsyncGenerator[tuple[RemoteObject, ...], None]:
-        """All objects after the key `after`, a page at a time, in the server's order, which is that of UTF-8 bytes on
-        all but a few. To be closed by whoever stops early.
+        """Yields pages of the objects after the key `after`, in the server's order (usually UTF-8 byte order).
+
+        A caller that stops early must close the generator.
         """
         ...
 
     async def find(self, key: str) -> RemoteObject | None:
-        """None: there is no such object."""
+        """Returns the object's metadata, or None if it does not exist."""
         ...
 
     async def first_part_bytes(self, key: str, *, etag: str) -> int:
-        """How large the first part of a multipart object is; 0 where the server does not say."""
+        """Returns the size of a multipart object's first part, or 0 if the server does not report it."""
         ...
 
     async def open(self, key: str, *, etag: str = "", wanted: ByteRange | None = None) -> RemoteReader:
-        """`etag`: only this state of the object. `wanted`: only this part, whose `info` may lack tags. Raises NotFound,
-        Conflict remote.changed, Conflict remote.archived.
+        """Opens the object, which must match `etag` if given. With the range `wanted`, its `info` may lack tags.
+
+        Raises NotFound, and Conflict remote.changed or remote.archived.
         """
         ...
 
@@ -121,23 +123,23 @@ class RemoteBucket(Protocol):
         ...
 
     async def begin_upload(self, key: str, *, headers: ObjectHeaders = NO_HEADERS) -> str:
-        """The id of a new multipart upload."""
+        """Starts a multipart upload and returns its id."""
         ...
 
     async def put_part(self, key: str, upload: str, number: int, body: Body) -> CompletedPart:
-        """Sent once, as `put`. Raises NotFound remote.no_such_upload."""
+        """Uploads a part without retrying, like `put`. Raises NotFound remote.no_such_upload."""
         ...
 
     async def parts(self, key: str, upload: str) -> tuple[CompletedPart, ...]:
-        """All that arrived, by number. Raises NotFound remote.no_such_upload."""
+        """Lists the uploaded parts in order. Raises NotFound remote.no_such_upload."""
         ...
 
     async def complete_upload(
         self, key: str, upload: str, parts: Sequence[CompletedPart], *, precondition: Precondition = NO_CONDITION
     ) -> str:
-        """The new object's etag. Raises NotFound remote.no_such_upload, Conflict remote.changed."""
+        """Completes the upload and returns the ETag. Raises NotFound remote.no_such_upload, Conflict remote.changed."""
         ...
 
     async def abort_upload(self, key: str, upload: str) -> None:
-        """Also of one that is no more."""
+        """Aborts the upload. Succeeds if it no longer exists."""
         ...

@@ -1,6 +1,6 @@
 """Finds out what a server supports, with one small object that is deleted afterwards.
 
-Only a trial tells: Garage accepts conditions and ignores them, and Ceph 16 refuses an ETag in quotes.
+A real test is needed: Garage accepts conditions and ignores them, and Ceph 16 refuses an ETag in quotes.
 The result holds for one bucket, because Ceph 16 ignores conditions in those with versioning.
 """
 
@@ -59,7 +59,7 @@ class _Outcome(Enum):
 
 
 async def probe(executor: RequestExecutor, folder: str) -> Features:
-    """Writes below `folder`. Raises every error that says nothing about a feature."""
+    """Detects the features with a test object under `folder`. Errors unrelated to a feature are raised."""
     return await _Probe(executor, f"{folder}{PROBE_NAME}{secrets.token_hex(8)}").run()
 
 
@@ -72,35 +72,37 @@ class _Probe:
     async def run(self) -> Features:
         key = self._key
         # The first write is conditional because a bucket's policy may require that.
-        if await self._attempt(_put(key, {"if-none-match": "*"})) in {_Outcome.UNSUPPORTED, _Outcome.DENIED}:
-            await self._write(_put(key, {}))
+        if await self._attempt(_build_put(key, {"if-none-match": "*"})) in {_Outcome.UNSUPPORTED, _Outcome.DENIED}:
+            await self._write(_build_put(key, {}))
         try:
-            found = await self._conditions()
-            for feature, about, resource in ((Feature.TAGS, key, "tagging"), (Feature.OBJECT_LOCK, "", "object-lock")):
+            features = await self._probe_conditions()
+            for feature, target, resource in ((Feature.TAGS, key, "tagging"), (Feature.OBJECT_LOCK, "", "object-lock")):
                 with suppress(DwError):  # these are only shown, so a failure must not stop the write that waits
-                    if await self._attempt(Request(method="GET", key=about, query=((resource, ""),))) is _Outcome.DONE:
-                        found.add(feature)
-            return frozenset(found)
+                    if await self._attempt(Request(method="GET", key=target, query=((resource, ""),))) is _Outcome.DONE:
+                        features.add(feature)
+            return frozenset(features)
         finally:
             task = asyncio.current_task()
             if task is None or not task.cancelling():  # a caller whose deadline has passed does not wait for this
                 await self._delete()
 
-    async def _conditions(self) -> set[Feature]:
-        key, found = self._key, set()
-        create = await self._attempt(_put(key, {"if-none-match": "*"}))
+    async def _probe_conditions(self) -> set[Feature]:
+        key, features = self._key, set()
+        create = await self._attempt(_build_put(key, {"if-none-match": "*"}))
         if create is _Outcome.CONDITION_FAILED:
-            found.add(Feature.IF_NONE_MATCH)
+            features.add(Feature.IF_NONE_MATCH)
         elif create is _Outcome.DENIED:
-            _ = await self._etag()  # raises if the key has lost all its rights, which says nothing about the server
-        if await self._attempt(_put(key, {"if-match": quoted(_OTHER_ETAG)})) is _Outcome.CONDITION_FAILED:
-            etag = await self._etag()
+            _ = (
+                await self._read_etag()
+            )  # raises if the key has lost all its rights, which says nothing about the server
+        if await self._attempt(_build_put(key, {"if-match": quoted(_OTHER_ETAG)})) is _Outcome.CONDITION_FAILED:
+            etag = await self._read_etag()
             for feature, text in ((Feature.IF_MATCH, quoted(etag)), (Feature.IF_MATCH_UNQUOTED, etag)):
-                if await self._attempt(_put(key, {"if-match": text})) is _Outcome.DONE:
-                    return found | {feature}
-        return found
+                if await self._attempt(_build_put(key, {"if-match": text})) is _Outcome.DONE:
+                    return features | {feature}
+        return features
 
-    async def _etag(self) -> str:
+    async def _read_etag(self) -> str:
         return object_of(self._key, (await self._executor.ask(Request(method="HEAD", key=self._key))).headers).etag
 
     async def _attempt(self, request: Request) -> _Outcome:
@@ -122,7 +124,7 @@ class _Probe:
             self._versions.append(version)
 
     async def _delete(self) -> None:
-        """Deletes each version, or else the key. A retention or a key without the right may prevent both."""
+        """Deletes each version, or else the key. Retention or a missing permission may prevent both."""
         with suppress(DwError):
             for version in self._versions:
                 await self._executor.command(Request(method="DELETE", key=self._key, query=(("versionId", version),)))
@@ -132,6 +134,6 @@ class _Probe:
             await self._executor.command(Request(method="DELETE", key=self._key))
 
 
-def _put(key: str, conditions: Mapping[str, str]) -> Request:
+def _build_put(key: str, conditions: Mapping[str, str]) -> Request:
     headers = {"content-md5": content_md5(_CONTENT), "content-type": "text/plain", **conditions}
     return Request(method="PUT", key=key, headers=headers, document=_CONTENT)

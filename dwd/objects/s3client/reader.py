@@ -1,4 +1,4 @@
-"""An opened object: its bytes as they come, held to the server's digest, gone on with where a connection breaks."""
+"""Streams a download, verifies it against the server's digest, and resumes it after a broken connection."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from dwd.runtime.files import Buffer
 from dwd.runtime.silence import note_progress
 
 Reopen = Callable[[ByteRange], Awaitable[aiohttp.ClientResponse]]
-"""Opens the same state of the object again, for what is left of it."""
+"""Requests the remaining range of the object, with the same ETag."""
 
 
 class HttpReader:
@@ -42,7 +42,7 @@ class HttpReader:
         self._response = response
         self._reopen = reopen
         self._pause = pause
-        self._hasher, self._digest = _expected(info, wanted)
+        self._hasher, self._digest = _choose_verifier(info, wanted)
 
     @property
     def verifies(self) -> bool:
@@ -56,36 +56,36 @@ class HttpReader:
         return self.info.checksum if self._wanted == ByteRange(start=0, end=self.info.size) else None
 
     async def close(self) -> None:
-        """Of one whose `chunks` nobody wants."""
+        """Releases the connection if `chunks` will not be consumed."""
         self._response.close()
 
     async def chunks(self) -> AsyncGenerator[Buffer, None]:
-        at = progressed = self._wanted.start
+        offset = checkpoint = self._wanted.start
         failures = 0
         try:
-            while at < self._wanted.end:
+            while offset < self._wanted.end:
                 try:
-                    while piece := await self._piece():
-                        at += len(piece)
-                        if at > self._wanted.end:
+                    while piece := await self._read_chunk():
+                        offset += len(piece)
+                        if offset > self._wanted.end:
                             raise Corrupt("remote.too_long", f"received more data than the size of {self.info.key!r}")
-                        if at - progressed >= PROGRESS_BYTES:
-                            progressed, failures, self._seconds_left = at, 0, self._phase_seconds
+                        if offset - checkpoint >= PROGRESS_BYTES:
+                            checkpoint, failures, self._seconds_left = offset, 0, self._phase_seconds
                             note_progress()
                         if self._hasher is not None:
                             self._hasher.update(piece)
                         yield piece
-                    broken: DwError = Corrupt("remote.cut_off", f"the download of {self.info.key!r} ended early")
+                    failure: DwError = Corrupt("remote.cut_off", f"the download of {self.info.key!r} ended early")
                 except (aiohttp.ClientError, TimeoutError, OSError) as error:
-                    broken = translated(error)
-                if at < self._wanted.end:
-                    failures = await self._go_on(at, failures, broken)
+                    failure = translated(error)
+                if offset < self._wanted.end:
+                    failures = await self._resume(offset, failures, failure)
             self._verify()
         finally:
             self._response.close()
 
-    async def _piece(self) -> bytes:
-        """Returns the next bytes, or none at the end. Only the wait for the server uses up the time."""
+    async def _read_chunk(self) -> bytes:
+        """Returns the next bytes, or none at the end. Only waiting for the server counts toward the timeout."""
         now = asyncio.get_running_loop().time
         deadline = now() + self._seconds_left
         async with asyncio.timeout_at(deadline):
@@ -93,14 +93,17 @@ class HttpReader:
         self._seconds_left = deadline - now()
         return piece
 
-    async def _go_on(self, at: int, failures: int, broken: DwError) -> int:
-        """Ask for the rest; how often that has failed in a row. Raises what broke it where there is no hope left."""
+    async def _resume(self, offset: int, failures: int, error: DwError) -> int:
+        """Reopens the download at `offset`, and returns the count of consecutive failures.
+
+        Raises `error` if it is not retryable or the attempts are used up.
+        """
         failures += 1
-        if failures == TRIES_MAX or not should_retry(broken):
-            raise broken
+        if failures == TRIES_MAX or not should_retry(error):
+            raise error
         self._response.close()
         await self._pause(failures)
-        self._response = await self._reopen(ByteRange(start=at, end=self._wanted.end))
+        self._response = await self._reopen(ByteRange(start=offset, end=self._wanted.end))
         self._seconds_left = self._phase_seconds
         return failures
 
@@ -113,8 +116,8 @@ class HttpReader:
             )
 
 
-def _expected(info: RemoteObject, wanted: ByteRange) -> tuple[Hasher | None, str]:
-    """What the bytes are to come to, in base64; None: the server gave nothing to hold them to."""
+def _choose_verifier(info: RemoteObject, wanted: ByteRange) -> tuple[Hasher | None, str]:
+    """Returns a hasher and the expected base64 digest. The hasher is None if no digest covers the range."""
     if wanted != ByteRange(start=0, end=info.size):
         return None, ""
     if info.checksum is not None:

@@ -1,4 +1,4 @@
-"""Times out a request that makes no progress before the head of its answer arrives.
+"""Times out a request that stalls before its response headers arrive.
 
 Hazard: on a slow link, the buffers of TLS and TCP hold minutes of an upload. So a write that blocks, or a late answer
 after the last write, proves nothing. Only the bytes that the server has acknowledged show whether it is silent.
@@ -21,7 +21,7 @@ from dwd.net.http.http import acknowledged_bytes
 from dwd.runtime.silence import note_progress
 
 PROGRESS_BYTES = 4 * KIB
-"""Fewer bytes in one phase count as silence. Hundreds of connections that share 1 Mbit/s each move more."""
+"""Fewer bytes in one timeout period count as a stall. Hundreds of connections sharing 1 Mbit/s each exceed it."""
 CHECKS_PER_PHASE = 30
 
 
@@ -36,7 +36,7 @@ class RequestTimer:
 
     @asynccontextmanager
     async def run(self) -> AsyncIterator[None]:
-        """Raises TimeoutError."""
+        """Times the enclosed request, and raises TimeoutError if it stalls."""
         token = _CURRENT.set(self)
         try:
             async with self._timeout:
@@ -47,7 +47,7 @@ class RequestTimer:
             _CURRENT.reset(token)
 
     def restart(self, phases: int | None) -> None:
-        """Allows so many phases from now on. None stops the clock."""
+        """Sets the deadline to `phases` timeout periods from now. None suspends the timeout."""
         if not self._has_ended and not self._timeout.expired():  # the body may still be sent after an early answer
             self._timeout.reschedule(self._loop.time() + phases * self._phase_seconds if phases else None)
 
@@ -78,6 +78,6 @@ class TimedConnector(aiohttp.TCPConnector):
 
     async def connect(self, *arguments: Any, **named: Any) -> Connection:
         connection = await super().connect(*arguments, **named)
-        if connection.transport is not None and (opened := connection.transport.get_extra_info("socket")) is not None:
-            _CURRENT.get().watch(opened)
+        if connection.transport is not None and (sock := connection.transport.get_extra_info("socket")) is not None:
+            _CURRENT.get().watch(sock)
         return connection

@@ -1,4 +1,4 @@
-"""One S3 server over HTTP: connections that are kept, exceptions that become errors.
+"""Pools HTTP connections to one S3 server, and translates connection failures into dwd errors.
 
 Hazard: aiohttp would unpack a body with Content-Encoding: gzip, follow redirects unsigned, and normalise paths: all
 three are turned off.
@@ -32,28 +32,28 @@ from dwd.runtime.silence import note_progress
 CONNECTIONS_MAX = 64
 CONNECT_SECONDS = 10.0
 SILENCE_SECONDS_MAX = 60.0
-"""The time for each phase of a call: the head of the answer, or PROGRESS_BYTES of a body."""
+"""The timeout for each phase of a call: the response headers, or PROGRESS_BYTES of a body."""
 QUEUE_PHASES = 60
-"""A call waits so many phases for a free connection, since long transfers may hold them all."""
+"""A call waits this many phases for a free connection, since long transfers may hold them all."""
 PIECE_BYTES = 64 * KIB
 HEADER_BYTES_MAX = 64 * KIB
 READ_BUFFER_BYTES = 256 * KIB
 REACH = EgressPolicy(networks=PRIVATE)
-"""Admins name the servers, and most of those stand in private networks."""
+"""Private networks are allowed, because admins register the servers and most are on site."""
 
 
 class Server:
-    """Shared by the clients of all buckets there. Made on the event loop, to be closed."""
+    """The connection pool and throttle for all buckets on a server. Create it on the event loop, and close it."""
 
     def __init__(self, *, clock: Clock, rng: Rng, authority: ssl.SSLContext | None = None) -> None:
-        """`authority`: whose certificates are believed, where those of the system are not enough."""
+        """`authority` supplies the trusted CAs in place of the system's."""
         self.clock = clock
         self.rng = rng
         self.phase_seconds = SILENCE_SECONDS_MAX
         self.throttle = AdaptiveThrottle(rng)
         queue = aiohttp.TraceConfig()
-        queue.on_connection_queued_start.append(_queued)
-        queue.on_connection_queued_end.append(_dequeued)
+        queue.on_connection_queued_start.append(_on_queued)
+        queue.on_connection_queued_end.append(_on_dequeued)
         self._session = aiohttp.ClientSession(
             trace_configs=[queue],
             connector=TimedConnector(
@@ -81,7 +81,7 @@ class Server:
         await self._session.close()
 
     async def await_throttle(self) -> None:
-        """Wait as long as the server wants to be left alone."""
+        """Waits until the backoff after a "slow down" response has passed."""
         seconds = self.throttle.wait_seconds(self.clock.monotonic())
         if seconds:
             await asyncio.sleep(seconds)
@@ -89,7 +89,10 @@ class Server:
     async def exchange(
         self, request: SignedRequest, body: AsyncIterator[Buffer] | None = None
     ) -> aiohttp.ClientResponse:
-        """The head of the answer, whatever its status; to be closed, or read to its end. Raises as `translated`."""
+        """Sends the request, and returns the response with any status once its headers arrive.
+
+        The caller must close it or read it to the end. See `translated` for errors.
+        """
         timer = RequestTimer(self.phase_seconds)
         try:
             async with timer.run():
@@ -97,7 +100,7 @@ class Server:
                     request.method,
                     URL(request.url, encoded=True),
                     headers=request.headers,
-                    data=_timed(body, timer.restart) if body is not None else request.document or None,
+                    data=_stream_with_timeout(body, timer.restart) if body is not None else request.document or None,
                     allow_redirects=False,
                     trace_request_ctx={"restart": timer.restart},
                 )
@@ -105,22 +108,24 @@ class Server:
             raise translated(error) from error
 
 
-async def _queued(_session: aiohttp.ClientSession, context: SimpleNamespace, _event: object) -> None:
+async def _on_queued(_session: aiohttp.ClientSession, context: SimpleNamespace, _event: object) -> None:
     context.trace_request_ctx["restart"](QUEUE_PHASES)
 
 
-async def _dequeued(_session: aiohttp.ClientSession, context: SimpleNamespace, _event: object) -> None:
+async def _on_dequeued(_session: aiohttp.ClientSession, context: SimpleNamespace, _event: object) -> None:
     context.trace_request_ctx["restart"](1)
 
 
-async def _timed(body: AsyncIterator[Buffer], restart: Callable[[int | None], None]) -> AsyncIterator[Buffer]:
-    """Gives the server a new deadline for each piece. The time in which the body makes its bytes does not count."""
+async def _stream_with_timeout(
+    body: AsyncIterator[Buffer], restart: Callable[[int | None], None]
+) -> AsyncIterator[Buffer]:
+    """Yields the body, restarting the timeout for each piece. Time spent producing the body does not count."""
     try:
         restart(None)
         async for chunk in body:
-            for at in range(0, len(chunk), PIECE_BYTES):
+            for offset in range(0, len(chunk), PIECE_BYTES):
                 restart(1)
-                yield memoryview(chunk)[at : at + PIECE_BYTES]
+                yield memoryview(chunk)[offset : offset + PIECE_BYTES]
                 note_progress()
             restart(None)
     finally:
@@ -128,15 +133,18 @@ async def _timed(body: AsyncIterator[Buffer], restart: Callable[[int | None], No
 
 
 def _open_socket(address: aiohttp.AddrInfoType) -> socket.socket:
-    """A closed transport keeps its socket until all bytes are sent, so the kernel must end one that nobody reads."""
-    opened = REACH.open_socket(address)
+    """Opens a socket with TCP_USER_TIMEOUT.
+
+    A closed transport keeps its socket until all bytes are sent, so the kernel must end one that nobody reads.
+    """
+    sock = REACH.open_socket(address)
     if hasattr(socket, "TCP_USER_TIMEOUT"):
-        opened.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, int(2_000 * SILENCE_SECONDS_MAX))
-    return opened
+        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, int(2_000 * SILENCE_SECONDS_MAX))
+    return sock
 
 
 def translated(error: Exception) -> DwError:
-    """What a failure of the connection means: Unavailable, but for refused certificates and addresses."""
+    """Translates a connection failure. The result is Unavailable, unless a certificate or address was rejected."""
     if isinstance(error, aiohttp.ClientConnectorCertificateError | aiohttp.ClientConnectorSSLError):
         return DwError(
             "remote.certificate",
@@ -159,7 +167,7 @@ def translated(error: Exception) -> DwError:
 
 
 def lower(headers: Mapping[str, str]) -> dict[str, str]:
-    """Headers of an answer by lower-case name."""
+    """Returns the headers with lower-case names."""
     return {name.lower(): value for name, value in headers.items()}
 
 

@@ -16,7 +16,7 @@ from dwd.runtime.files import Buffer
 
 
 class SentBody:
-    """One pass over a body. Raises InvalidArgument where it does not say how long it is."""
+    """Sends a body once. Raises InvalidArgument if its length is unknown."""
 
     def __init__(self, body: Body) -> None:
         if body.length is None:
@@ -30,7 +30,7 @@ class SentBody:
         self._pieces: list[Buffer] | None = None
 
     async def digest(self) -> bytes:
-        """Returns the MD5, which must be called for before `chunks`. Raises as `chunks` does."""
+        """Returns the body's MD5. Call it before `chunks`, whose errors it also raises."""
         if isinstance(self._body, KnowsMd5):
             self._md5 = await self._body.md5()
             return self._md5

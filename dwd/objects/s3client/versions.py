@@ -23,18 +23,18 @@ class HttpVersions:
 
     async def pages(self, *, prefix: str, after: str, limit: int) -> AsyncGenerator[Sequence[ListedVersion], None]:
         position: tuple[tuple[str, str], ...] = (("key-marker", after),) if after else ()
-        asked = (("versions", ""), ("encoding-type", "url"), ("prefix", prefix), ("max-keys", str(limit)))
+        query = (("versions", ""), ("encoding-type", "url"), ("prefix", prefix), ("max-keys", str(limit)))
         guard = LoopGuard(position)
         while True:
-            answer = await self.bucket.executor.ask(Request(method="GET", query=(*asked, *position)))
+            answer = await self.bucket.executor.ask(Request(method="GET", query=(*query, *position)))
             versions, position = await in_turns(read_history(answer.document))
-            yield [one for one in versions if one.key != after]
+            yield [version for version in versions if version.key != after]
             if not position:
                 return
             guard.advance(position)
 
     def at(self, version: ListedVersion) -> RemoteBucket:
-        """Returns a view of the bucket in which that version is the object of its key."""
+        """Returns a view of the bucket whose object requests address this version."""
         return self.bucket.of_version(version.version)
 
     async def require_visible_locks(self, version: ListedVersion) -> None:

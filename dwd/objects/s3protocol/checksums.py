@@ -1,4 +1,4 @@
-"""The digests that travel with the bytes of S3: how to name and compare them.
+"""Names, encodes and decodes S3 checksums.
 
 Source: AWS "Checking object integrity in Amazon S3". CRCs are big-endian before base64.
 """
@@ -23,7 +23,7 @@ def encode_digest(digest: bytes) -> str:
 
 
 def decode_digest(text: str, size: int) -> bytes | None:
-    """The digest of `size` bytes, or None when `text` is not the base64 of one."""
+    """Decodes a base64 digest. Returns None if it is invalid or not `size` bytes long."""
     try:
         digest = base64.b64decode(text, validate=True)
     except (binascii.Error, ValueError):

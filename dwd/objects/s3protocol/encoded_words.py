@@ -1,7 +1,8 @@
-"""Header values that are not ASCII, as encoded words: `=?utf-8?b?TWluacO2?=`.
+"""Converts non-ASCII header values to and from encoded words, such as `=?utf-8?b?TWluacO2?=`.
 
-Invariants: what comes out is ASCII; each word is at most 75 characters and holds whole characters only; whoever
-decodes the words and drops the space between them has the text again.
+Invariants: the output is ASCII. Each word has at most 75 characters and never splits a character. Decoding and
+concatenating the words restores the text.
+
 Source: RFC 2047 section 2; AWS "User-defined object metadata" (values are encoded "before returning").
 """
 
@@ -13,23 +14,23 @@ from email.base64mime import header_encode
 from email.quoprimime import header_decode
 
 _WORD_BYTES = 45
-"""60 characters of base64 and 12 of frame around them: RFC 2047 allows 75."""
+"""This gives 60 base64 characters plus 12 for delimiters, within RFC 2047's limit of 75."""
 _WORD = re.compile(r"=\?(utf-8|us-ascii)\?([bq])\?([!->@-~]*)\?=", re.IGNORECASE)
 
 
 def header_text(text: str) -> str:
-    """`text` as it may stand in a header; ASCII stays as it is."""
+    """Encodes text for use in a header. ASCII text is unchanged."""
     if text.isascii():
         return text
     data = text.encode()
     words = []
-    at = 0
-    while at < len(data):
-        end = min(at + _WORD_BYTES, len(data))
+    start = 0
+    while start < len(data):
+        end = min(start + _WORD_BYTES, len(data))
         while end < len(data) and data[end] & 0xC0 == 0x80:
             end -= 1
-        words.append(header_encode(data[at:end], "utf-8"))
-        at = end
+        words.append(header_encode(data[start:end], "utf-8"))
+        start = end
     return " ".join(words)
 
 
@@ -39,18 +40,18 @@ def plain_text(value: str) -> str:
         return value
     parts = []
     for word in value.split():
-        found = _WORD.fullmatch(word)
-        if found is None:
+        match = _WORD.fullmatch(word)
+        if match is None:
             return value
-        parts.append(found)
+        parts.append(match)
     try:
-        return b"".join(_bytes_of(part[2], part[3]) for part in parts).decode()
+        return b"".join(_decode_word(part[2], part[3]) for part in parts).decode()
     except (binascii.Error, ValueError):
         return value
 
 
-def _bytes_of(encoding: str, text: str) -> bytes:
-    """Raises binascii.Error, ValueError."""
+def _decode_word(encoding: str, text: str) -> bytes:
+    """Decodes one word's payload. Raises binascii.Error or ValueError."""
     if encoding in "bB":
         return binascii.a2b_base64(text, strict_mode=True)
     return header_decode(text).encode("latin-1")

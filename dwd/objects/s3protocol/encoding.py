@@ -1,4 +1,4 @@
-"""Percent-encoding as S3 wants it in paths, queries and signatures."""
+"""Implements S3's percent-encoding for paths, queries and signatures."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ _BARE = re.compile(r"[A-Za-z0-9_.~/-]*").fullmatch
 
 
 def decode(text: str) -> str:
-    """Percent-decode as UTF-8. Raises InvalidArgument s3.invalid_uri for anything that is not."""
+    """Percent-decodes the text. Raises InvalidArgument s3.invalid_uri unless the result is UTF-8."""
     try:
         decoded = unquote(text, errors="strict")
         decoded.encode()
@@ -22,7 +22,7 @@ def decode(text: str) -> str:
 
 
 def encode(text: str, *, keep: str = "") -> str:
-    """Percent-encode as SigV4 wants it: everything but unreserved characters and `keep`."""
+    """Percent-encodes everything except unreserved characters and `keep`, as SigV4 requires."""
     if _BARE(text) and ("/" in keep or "/" not in text):
         return text
     return quote(text, safe=_UNRESERVED + keep, errors="surrogateescape")

@@ -1,4 +1,4 @@
-"""The arithmetic of AWS Signature Version 4, which whoever signs and whoever verifies do alike.
+"""Computes AWS Signature Version 4, for both signing and verification.
 
 Invariants: nothing here ever puts a secret, a signing key or a signature into an error.
 Source: AWS "Signature Version 4 signing process"; for S3 the path is encoded once and never normalised.
@@ -20,24 +20,24 @@ _BLOCK_BYTES = hashlib.sha256().block_size
 
 
 class SigningKeys:
-    """Derived keys, kept: four HMACs saved per request. Bounded; the oldest goes first."""
+    """Caches derived signing keys, which saves four HMACs per request. When full, it evicts the oldest."""
 
     def __init__(self, *, entries_max: int = 10_000) -> None:
         self._entries_max = entries_max
         self._keys: dict[tuple[str, str, str, str], bytes] = {}
 
     def key(self, secret: str, date: str, region: str, service: str = "s3") -> bytes:
-        found = self._keys.get((secret, date, region, service))
-        if found is None:
-            found = signing_key(secret, date, region, service)
+        key = self._keys.get((secret, date, region, service))
+        if key is None:
+            key = signing_key(secret, date, region, service)
             if len(self._keys) >= self._entries_max:
                 del self._keys[next(iter(self._keys))]
-            self._keys[secret, date, region, service] = found
-        return found
+            self._keys[secret, date, region, service] = key
+        return key
 
 
 def signing_key(secret: str, date: str, region: str, service: str = "s3") -> bytes:
-    """HMAC chain over date, region, service and terminator."""
+    """Derives the signing key with an HMAC chain over date, region, service and terminator."""
     key = hmac.digest(b"AWS4" + secret.encode(), date.encode(), "sha256")
     key = hmac.digest(key, region.encode(), "sha256")
     key = hmac.digest(key, service.encode(), "sha256")
@@ -45,33 +45,34 @@ def signing_key(secret: str, date: str, region: str, service: str = "s3") -> byt
 
 
 def scope_of(date: str, region: str, service: str = "s3") -> str:
-    """The credential scope: `date` is YYYYMMDD."""
+    """Returns the credential scope. `date` is YYYYMMDD."""
     return f"{date}/{region}/{service}/aws4_request"
 
 
 def canonical_query(pairs: Iterable[tuple[str, str]]) -> str:
-    """Encoded pairs sorted by encoded name, then value."""
+    """Returns the query string, sorted by encoded name and then by value."""
     return "&".join(f"{name}={value}" for name, value in sorted((encode(name), encode(value)) for name, value in pairs))
 
 
 def string_to_sign(canonical_request: str, *, stamp: str, scope: str) -> str:
-    """`stamp` is YYYYMMDDTHHMMSSZ."""
+    """Returns SigV4's string to sign. `stamp` is YYYYMMDDTHHMMSSZ."""
     digest = hashlib.sha256(canonical_request.encode("utf-8", "surrogateescape")).hexdigest()
     return f"{ALGORITHM}\n{stamp}\n{scope}\n{digest}"
 
 
 def signature(key: bytes, text: str) -> str:
-    """Of a string to sign, in hex."""
-    begun_inner, begun_outer = _begun(key)
-    inner, outer = begun_inner.copy(), begun_outer.copy()
+    """Returns the HMAC-SHA256 of the string to sign, in hex."""
+    keyed_inner, keyed_outer = _prepare_hmac(key)
+    inner, outer = keyed_inner.copy(), keyed_outer.copy()
     inner.update(text.encode("utf-8", "surrogateescape"))
     outer.update(inner.digest())
     return outer.hexdigest()
 
 
 @lru_cache(maxsize=1_024)
-def _begun(key: bytes) -> tuple[hashlib._Hash, hashlib._Hash]:
-    """Returns both hashes of an HMAC after their padded keys. OpenSSL takes longer to begin one than to compute it.
+def _prepare_hmac(key: bytes) -> tuple[hashlib._Hash, hashlib._Hash]:
+    """Returns an HMAC's keyed inner and outer hash states. Caching pays, because OpenSSL's setup costs more than the
+    hashing.
 
     Source: RFC 2104 sections 2 and 4.
     """
@@ -80,7 +81,7 @@ def _begun(key: bytes) -> tuple[hashlib._Hash, hashlib._Hash]:
 
 
 def version_2_refusal() -> InvalidArgument:
-    """The first two sentences are those of AWS. Some clients know them, and sign again with version 4."""
+    """Returns the error for SigV2. Its first two sentences match AWS, because some clients then retry with SigV4."""
     return InvalidArgument(
         "s3.invalid_request",
         f"The authorization mechanism you have provided is not supported. Please use {ALGORITHM}. "

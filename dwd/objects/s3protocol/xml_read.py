@@ -1,12 +1,14 @@
-"""Reading S3 documents of strangers: no DTD, no entities, no network; depth, size and markup bounded.
+"""Parses untrusted S3 XML without DTDs, entities or network access, and with limits on depth and size.
 
-A document is read in slices, as work in pieces, and everything is counted before or while it is parsed: a document that
-is too large never becomes a tree.
+Parsing yields to the event loop between slices. Limits are checked as it goes, so an oversized document never becomes a
+tree.
 
-Invariants: a document with a DOCTYPE is refused before anything in it is expanded; namespaces are optional and
-ignored, as AWS does; the parser gets the same UTF-8 that was checked, so no DOCTYPE hides in another encoding.
-Hazard: libxml2 parses a start tag whole, with however many attributes it has. "<" can stand in no tag, so the bytes
-between two of them bound it.
+Invariants: a DOCTYPE is refused before anything is expanded. Namespaces are optional and ignored, as on AWS. The parser
+gets the same UTF-8 that was checked, so no DOCTYPE hides in another encoding.
+
+Hazard: libxml2 parses a whole start tag at once, with all its attributes. A tag cannot contain "<", so limiting the
+distance between two of them bounds its size.
+
 Source: XML 1.0, appendix F (detecting encodings); XML Schema part 2 (white space, booleans, integers).
 """
 
@@ -27,9 +29,9 @@ from dwd.base.work import Work
 DEPTH_MAX = 8
 ELEMENTS_MAX = 100_000
 RUN_BYTES_MAX = 16 * KIB
-"""Between two "<": a tag with its attributes and the text behind it. A key of 1,024 characters needs 10 KiB at most."""
+"""The maximum distance between two "<": a tag and its text. A key of 1,024 characters needs at most 10 KiB."""
 SLICE_BYTES = 4 * KIB
-"""What is parsed in one piece: a thousand elements at most."""
+"""The bytes parsed between yields, which hold at most about a thousand elements."""
 _PROLOG = re.compile(rb"(?>\s+|<!--.*?-->|<\?.*?\?>)*+<[^!?]", re.DOTALL)
 """Matches up to the root unless a DOCTYPE comes first. Anywhere else a DOCTYPE is not well-formed."""
 _WIDE_STARTS = (
@@ -65,12 +67,12 @@ _TOKENS = {
     *("TargetBucket", "Tier", "Topic", "VersionId"),
 }
 TYPED = frozenset(_BOOLEANS | _INTEGERS | _TOKENS)
-"""White space around these values means nothing. In keys, prefixes, tags and the ids of rules it counts."""
+"""Elements whose surrounding whitespace is ignored. It is significant in keys, prefixes, tags and rule ids."""
 
 
 @dataclass(slots=True)
 class Element:
-    """`name` has no namespace; `text` is what stands before the first child."""
+    """An XML element. `name` has no namespace, and `text` is the text before the first child."""
 
     name: str
     text: str = ""
@@ -78,8 +80,8 @@ class Element:
 
 
 def parse_document(data: bytes, root: str = "") -> Work[Element]:
-    """The root element, called `root` where one is wanted. Raises InvalidArgument s3.malformed_xml."""
-    tree: Any = _Tree(root)  # lxml's own type for it asks for methods that are optional
+    """Returns the root element, which must be named `root` if given. Raises InvalidArgument s3.malformed_xml."""
+    tree: Any = _TreeBuilder(root)  # lxml's own type for it asks for methods that are optional
     parser = etree.XMLParser(
         target=tree,
         encoding="utf-8",
@@ -94,40 +96,40 @@ def parse_document(data: bytes, root: str = "") -> Work[Element]:
         data = as_utf8(data).lstrip()
         if not _PROLOG.match(data, 0, RUN_BYTES_MAX):
             raise malformed("the document does not start with a root element, or has a DOCTYPE")
-        for at in range(0, len(data), SLICE_BYTES):
-            part = data[at : at + SLICE_BYTES]
-            head, *behind = part.split(b"<")
+        for offset in range(0, len(data), SLICE_BYTES):
+            part = data[offset : offset + SLICE_BYTES]
+            head, *runs = part.split(b"<")
             run += len(head)
-            if behind:
-                run = max(run, len(max(behind, key=len)))
+            if runs:
+                run = max(run, len(max(runs, key=len)))
             if run > RUN_BYTES_MAX:
                 raise malformed("a tag or text value is too long")
-            if behind:
-                run = len(behind[-1])
+            if runs:
+                run = len(runs[-1])
             parser.feed(part)
-            if at + SLICE_BYTES < len(data):
+            if offset + SLICE_BYTES < len(data):
                 yield
-        found: Element = parser.close()
+        element: Element = parser.close()
     except (etree.XMLSyntaxError, ValueError, LookupError):
         raise malformed("not well-formed") from None
-    return found
+    return element
 
 
 def text_of(element: Element, child: str) -> str | None:
-    """The text of the first child of that name."""
-    for one in element.children:
-        if one.name == child:
-            return one.text
+    """Returns the text of the first child with that name, or None."""
+    for candidate in element.children:
+        if candidate.name == child:
+            return candidate.text
     return None
 
 
 def texts_of(element: Element) -> dict[str, str]:
-    """The texts of all children by name; of several children of one name the first counts."""
-    return {one.name: one.text for one in reversed(element.children)}
+    """Returns the children's texts by name. For a repeated name, the first child wins."""
+    return {child.name: child.text for child in reversed(element.children)}
 
 
 def children(element: Element, name: str) -> list[Element]:
-    return [one for one in element.children if one.name == name]
+    return [child for child in element.children if child.name == name]
 
 
 def malformed(why: str) -> InvalidArgument:
@@ -144,8 +146,8 @@ def malformed(why: str) -> InvalidArgument:
     )
 
 
-class _Tree:
-    """What lxml's parser calls while it reads: builds elements and counts them."""
+class _TreeBuilder:
+    """An lxml parser target that builds elements and enforces the limits."""
 
     def __init__(self, root: str) -> None:
         self._found: Element | None = None
@@ -182,7 +184,7 @@ class _Tree:
             self._found = element
 
     def close(self) -> Element:
-        """The root. Raises InvalidArgument where there is none."""
+        """Returns the root element. Raises InvalidArgument if there is none."""
         if self._found is None:
             raise malformed("not well-formed")
         return self._found

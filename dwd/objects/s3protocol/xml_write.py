@@ -1,4 +1,4 @@
-"""Writing S3 documents.
+"""Writes S3 XML documents.
 
 A listing has thousands of small elements, so they are joined strings rather than a tree; only `escape` ever
 puts text into a document.
@@ -14,12 +14,12 @@ from collections.abc import Iterable
 from dwd.base.work import Work
 
 CHARACTERS_A_PIECE = 48 * 1_024
-"""That is 250 usual rows, or eight whose long names must be escaped throughout: a millisecond or two either way."""
+"""The output between yields: about 250 typical rows or eight fully escaped ones, which take 1 to 2 ms."""
 DECLARATION = '<?xml version="1.0" encoding="UTF-8"?>\n'
 NAMESPACE = "http://s3.amazonaws.com/doc/2006-03-01/"
 
 _SPECIAL = re.compile(r"[&<>\"\x00-\x1f\x7f\ufffe\uffff]")
-_WRITTEN = {
+_ESCAPES = {
     **{code: f"&#x{code:x};" for code in (*range(0x20), 0x7F, 0xFFFE, 0xFFFF)},
     **str.maketrans({"&": "&amp;", "<": "&lt;", ">": "&gt;", '"': "&quot;"}),
 }
@@ -28,29 +28,29 @@ _WRITTEN = {
 def escape(text: str) -> str:
     if _SPECIAL.search(text) is None:
         return text
-    return text.translate(_WRITTEN)
+    return text.translate(_ESCAPES)
 
 
 def element(name: str, value: str | int | bool) -> str:
-    """One element of text; booleans as XML Schema writes them."""
+    """Returns an element with escaped text. Booleans become "true" or "false"."""
     if isinstance(value, bool):
         value = "true" if value else "false"
     return f"<{name}>{escape(str(value))}</{name}>"
 
 
 def document(root: str, *content: str, namespace: bool = True) -> bytes:
-    """A whole document. `content` is XML already."""
+    """Returns a complete document. `content` must already be XML."""
     head = f'<{root} xmlns="{NAMESPACE}">' if namespace else f"<{root}>"
     return f"{DECLARATION}{head}{''.join(content)}</{root}>".encode()
 
 
 def rows(made: Iterable[str]) -> Work[list[str]]:
-    """All of `made`, a few at a time."""
-    found, size = [], 0
+    """Collects the rows into a list, yielding to the event loop periodically."""
+    collected, size = [], 0
     for row in made:
-        found.append(row)
+        collected.append(row)
         size += len(row)
         if size >= CHARACTERS_A_PIECE:
             size = 0
             yield
-    return found
+    return collected

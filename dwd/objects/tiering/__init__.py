@@ -1,1 +1,1 @@
-"""Storage classes whose blocks lie on a remote S3 server. Blocks enter at `remote_tiers.RemoteTiers`."""
+"""Storage classes whose blocks are stored on a remote S3 server. Blocks enter at `remote_tiers.RemoteTiers`."""

@@ -45,20 +45,20 @@ _log = structlog.get_logger("dwd.transfer")
 
 @frozen
 class _Suspects:
-    """Blocks that no shard had, and the shards' time then."""
+    """Orphan candidates, and the shards' time when they were found unreferenced."""
 
     names: tuple[str, ...]
     shard_ms: int
 
 
 class TierSweep:
-    """Worker "blocks.depots"."""
+    """A worker that finds and deletes orphaned blocks in remote tiers."""
 
     name = "blocks.depots"
     idle_seconds = 60.0
 
     def __init__(self, *, meta: MetaClient, depots: RemoteTiers, clock: Clock, passes: Passes | None = None) -> None:
-        self._meta, self._depots, self._clock = meta, depots, clock
+        self._meta, self._tiers, self._clock = meta, depots, clock
         self._passes = passes or Passes(clock)
         self._retry_at: dict[str, float] = {}
 
@@ -71,13 +71,13 @@ class TierSweep:
         for row in self._meta.view.topology().settings:
             if is_remote_tier(row.name) and self._retry_at.get(row.name, now) <= now:
                 self._retry_at[row.name] = now + AGAIN_SECONDS
-                has_worked = await self._step(row.name)
+                has_worked = await self._sweep_tier(row.name)
                 del self._retry_at[row.name]
                 if has_worked:
                     return Progress.BUSY
         return Progress.IDLE
 
-    async def _step(self, scheme: str) -> bool:
+    async def _sweep_tier(self, scheme: str) -> bool:
         name = f"tier-{hashlib.sha256(scheme.encode()).hexdigest()[:16]}"
         if due := await self._passes.read_due_note(name, _Suspects, ORPHAN_GRACE_SECONDS):
             note_id, suspects = due
@@ -90,14 +90,16 @@ class TierSweep:
         return True
 
     async def _sweep_page(self, scheme: str, pass_name: str, after: str) -> None:
-        names = await self._depots.names(scheme, after)
+        names = await self._tiers.names(scheme, after)
         if not names or names[-1] <= after:
             if names:
                 _log.warning("remote listing does not continue: only the first page is swept", depot=scheme)
             await self._passes.finish(pass_name)
             return
-        for at in range(0, len(names), QUERY_PAGE_MAX):  # a server may list more in a page than it deletes at once
-            if unowned := await self._find_unowned(list(filter(_NAME.fullmatch, names[at : at + QUERY_PAGE_MAX]))):
+        for start in range(0, len(names), QUERY_PAGE_MAX):  # a server may list more in a page than it deletes at once
+            if unowned := await self._find_unowned(
+                list(filter(_NAME.fullmatch, names[start : start + QUERY_PAGE_MAX]))
+            ):
                 await self._passes.add_note(pass_name, _Suspects(names=unowned, shard_ms=max(await self._read_times())))
         await self._passes.advance(pass_name, names[-1].encode(), len(names))
 
@@ -105,9 +107,9 @@ class TierSweep:
         if min(await self._read_times()) - suspects.shard_ms < ORPHAN_GRACE_SECONDS * 1000 * PROVEN_SHARE:
             return
         if orphans := await self._find_unowned(suspects.names):
-            left = await self._depots.remove(scheme, orphans)
-            _REMOVED.add(len(orphans) - len(left))
-            _log.info("orphaned blocks found in a remote tier", depot=scheme, count=len(orphans) - len(left))
+            undeleted = await self._tiers.remove(scheme, orphans)
+            _REMOVED.add(len(orphans) - len(undeleted))
+            _log.info("orphaned blocks found in a remote tier", depot=scheme, count=len(orphans) - len(undeleted))
 
     async def _read_times(self) -> list[int]:
         return await read_shard_times(self._meta, self._meta.shards(), deadline=self._clock.monotonic() + CALL_SECONDS)

@@ -16,7 +16,7 @@ TRIES_MAX = 6
 PAUSE_SECONDS_MIN = 0.2
 PAUSE_SECONDS_MAX = 20.0
 WANTED_SECONDS_MAX = 60.0
-"""The longest pause that a server may ask for itself."""
+"""The longest Retry-After delay that is honored."""
 
 
 def should_retry(error: DwError) -> bool:
@@ -47,7 +47,7 @@ class AdaptiveThrottle:
             return
         if error.fields.get("s3_code") == "SlowDownRead":
             return  # MinIO returns this for one damaged object, which must not delay the others
-        if now >= self._until:  # requests that were on their way together are one sign, not many
+        if now >= self._until:  # failures of concurrent requests double the pause only once
             self._pause = backoff.doubled(self._pause, PAUSE_SECONDS_MIN, PAUSE_SECONDS_MAX)
         self._until = max(self._until, now + max(self._pause, min(wanted_seconds, WANTED_SECONDS_MAX)))
 
