@@ -77,10 +77,8 @@ async def create_upload(
     """
     NEW_KEY.check(key)
     access = await visit(context, caller, bucket, deadline=deadline)
-    row, headers = (
-        access.row,
-        await admit(context, access, key, headers, acl, encryption, said=NOT_CREATING, deadline=deadline),
-    )
+    row = access.row
+    headers = await admit(context, access, key, headers, acl, encryption, said=NOT_CREATING, deadline=deadline)
     require_served(context, caller, row)
     validator = await validator_for(context, row, deadline=deadline)
     if validator is not None:
@@ -131,27 +129,19 @@ async def put_part(
     encryption: Encryption | None = None,
     deadline: float,
 ) -> PartInfo:
-    """Stores one part of an upload.
-
-    Raises NotFound objects.no_such_upload before storing any data, and InvalidArgument objects.invalid_part or
-    objects.part_encryption. Also raises the errors of `Unsealer` (for SSE-C) and `Quotas.admit_part`.
-    """
-    row, upload_row = await upload_for_part(context, caller, bucket, key, upload_id, number, deadline=deadline)
-    await context.keys.load(object_encryption(upload_row.sealing).named_key)
-    unsealer = Unsealer(
-        context.keys, row, key, upload_row.sealing, b"" if encryption is None else encryption.customer_key
-    )
-    part_encryption = _check_part_encryption(upload_row, encryption)
+    """Stores one part. A missing upload fails before any data is stored. See `Uploads.put_part` for the errors."""
+    row, pending = await upload_for_part(context, caller, bucket, key, upload_id, number, deadline=deadline)
+    await context.keys.load(object_encryption(pending.sealing).named_key)
+    unsealer = Unsealer(context.keys, row, key, pending.sealing, b"" if encryption is None else encryption.customer_key)
+    part_encryption = _check_part_encryption(pending, encryption)
     await context.quotas.admit_part(row, body.length or 0, deadline=deadline)
-    salt = new_stream_salt() if upload_row.sealing else b""
-    headers = decode_headers(upload_row.headers)
-    packer, target = (
-        partial(unsealer.packer, packing_level(row, headers), salt),
-        Target(row, key, headers.storage_class),
-    )
+    salt = new_stream_salt() if pending.sealing else b""
+    headers = decode_headers(pending.headers)
+    packer = partial(unsealer.packer, packing_level(row, headers), salt)
+    target = Target(row, key, headers.storage_class)
     upload = Upload(context, target, packer, inline=False, short_blocks=True, deadline=deadline)
-    body = with_checksum(context, body, parse_wanted(upload_row.checksum)[0])
-    stored = await upload.run(screened_part(context, upload_row, body))
+    body = with_checksum(context, body, parse_wanted(pending.checksum)[0])
+    stored = await upload.run(screened_part(context, pending, body))
     checksum, deadline = storable(context, body.checksum()), upload.deadline
     staged = stored.staged or context.meta.random_id()
 
@@ -176,7 +166,7 @@ async def put_part(
         _, neighbors, _ = await _read_parts(
             context, bucket, key, upload_id, after=max(0, number - 2), limit=3, deadline=deadline
         )
-        await screen_neighbours(context, row, upload_row, neighbors, encryption.customer_key, deadline=deadline)
+        await screen_neighbours(context, row, pending, neighbors, encryption.customer_key, deadline=deadline)
     return PartInfo(
         number=number,
         size=stored.size,
@@ -223,24 +213,20 @@ async def complete_upload(
     imported: commands.Imported | None = None,
     deadline: float,
 ) -> ObjectInfo:
-    """Assembles the listed parts into an object.
-
-    Raises InvalidArgument objects.invalid_part, objects.invalid_part_order or objects.part_too_small, or if `claim` is
-    wrong. Raises NotFound objects.no_such_upload and Conflict objects.precondition_failed.
-    """
+    """Assembles the listed parts into an object. See `Uploads.complete_upload` for the errors."""
     row = await authorize_part(context, caller, bucket, key, upload_id, completes=True, deadline=deadline)
     majority = await begin_write(context, caller, row, key, blind=precondition == NO_CONDITION, deadline=deadline)
     try:
-        upload_row, stored = await _read_all_parts(context, bucket, key, upload_id, deadline=deadline)
+        pending, stored = await _read_all_parts(context, bucket, key, upload_id, deadline=deadline)
     except NotFound:
         return await _replay_completion(context, row, key, upload_id, parts, precondition, majority, deadline=deadline)
-    upload = upload_info(upload_row)
+    upload = upload_info(pending)
     if claim.customer_key or upload.checksum_kind is not None:  # as in S3, checksums need the key again
-        check_customer_key(context.keys, row, key, upload_row.sealing, claim.customer_key)
+        check_customer_key(context.keys, row, key, pending.sealing, claim.customer_key)
     parts, claim = without_unstorable(context, parts, claim)
     assembled = await in_turns(complete(upload, parts, stored, claim))
-    chosen, headers = [stored[part.number] for part in assembled.chosen], decode_headers(upload_row.headers)
-    await _check_content(context, row, upload_row, chosen, claim.customer_key, deadline=deadline)
+    chosen, headers = [stored[part.number] for part in assembled.chosen], decode_headers(pending.headers)
+    await _check_content(context, row, pending, chosen, claim.customer_key, deadline=deadline)
     receipt = await propose(
         context,
         row,

@@ -29,7 +29,8 @@ def _describe_actions(rule: Rule) -> Iterator[str]:
     for move in rule.moves:
         yield f"move to {move.storage_class} {_describe_time(move.when)}"
     if rule.noncurrent_days is not None:
-        yield f"delete noncurrent versions after {_format_days(rule.noncurrent_days)}{_describe_retained(rule.noncurrent_kept)}"
+        exception = _describe_retained(rule.noncurrent_kept)
+        yield f"delete noncurrent versions after {_format_days(rule.noncurrent_days)}{exception}"
     for move in rule.noncurrent_moves:
         exception = _describe_retained(move.kept)
         yield f"move noncurrent versions to {move.storage_class} after {_format_days(move.when.days or 0)}{exception}"
