@@ -39,7 +39,7 @@ from dwd.runtime.files import Buffer
 from dwd.runtime.silence import limit_silence
 
 CALL_SECONDS_MAX = 20.0
-"""Clients learn that the remote is down before they time out, and work behind a write or deletion goes on."""
+"""Short enough that clients get an error before they time out, and that queued work can proceed."""
 SILENCE_SECONDS_MAX = 60.0
 """Once bytes move, only this much silence ends a call."""
 LIST_SECONDS_MAX = 60.0
@@ -48,7 +48,7 @@ REST_SECONDS_MAX = 600.0
 """The longest back-off from writes and deletions after a tier has failed. It doubles up to this."""
 CHECKED = "check"
 """The name of the object that tests whether a tier is usable."""
-_GONE = frozenset({"remote.no_such_key", "remote.no_such_range", "remote.damaged"})
+_LOSS_CODES = frozenset({"remote.no_such_key", "remote.no_such_range", "remote.damaged"})
 """The errors of a server that has lost all or part of a block."""
 _log = structlog.get_logger("dwd.transfer")
 
@@ -62,84 +62,84 @@ class RemoteTiers:
         self._remotes, self._meta, self._keys, self._cluster, self._clock = remotes, meta, keys, cluster, clock
         self._deleted_keys = DeletedKeys(meta, clock, keys.keyring)
         self._recent_keys = RecentKeys(clock)
-        self._known: dict[str, RemoteTier] = {}
-        """By scheme, which never changes its meaning."""
+        self._tiers: dict[str, RemoteTier] = {}
+        """Parsed tiers by scheme. A scheme never changes its meaning, so entries never expire."""
         self.resting: dict[str, tuple[float, float]] = {}
         """Each scheme's back-off: when it ends (monotonic seconds), and its length."""
 
     async def write(self, data: Buffer, stored: StoredBlock, *, owner: Owner, deadline: float) -> None:
         """Encrypts a block and stores it in its tier."""
-        depot = self.find(stored.profile)
-        if self._rests(stored.profile):
-            raise Unavailable(AWAY, f"remote {depot.remote} failed recently and is temporarily skipped")
-        # the local control state may still have the key of an earlier bucket of that name. Whoever stores a block
-        # again read its row before: if the bucket is a later one by now, the row is gone, and never names this block.
+        tier = self.find(stored.profile)
+        if self._is_backing_off(stored.profile):
+            raise Unavailable(AWAY, f"remote {tier.remote} failed recently and is temporarily skipped")
+        # the local control state may still have the key of an earlier bucket of that name. The caller has already
+        # read the block's row: if the bucket was recreated since, that row is gone and never references this block.
         bucket = (await self._meta.read(GetBucket(name=owner.bucket), deadline=deadline)).bucket
-        sealed = await asyncio.to_thread(self._seal(stored, owner, bucket).seal, [data])
-        async with self._changing(depot, min(deadline, self._clock.monotonic() + CALL_SECONDS_MAX)):
-            await self._put(await self._bucket(depot), self.key(depot, stored.block.hex()), sealed)
+        sealed = await asyncio.to_thread(self._build_cipher(stored, owner, bucket).seal, [data])
+        async with self._guard_write(tier, min(deadline, self._clock.monotonic() + CALL_SECONDS_MAX)):
+            await self._put(await self._bucket(tier), self.key(tier, stored.block.hex()), sealed)
 
     async def read(self, stored: StoredBlock, *, owner: Owner, offset: int, length: int, deadline: float) -> memoryview:
         """Reads and decrypts a range of a block."""
         # backups and running downloads also read the blocks of deleted buckets
         deleted = chain(self._deleted_keys.rows(owner.bucket), self._recent_keys.rows(owner.bucket))
-        depot = self.find(stored.profile)
+        tier = self.find(stored.profile)
         if bucket := self._meta.view.bucket(owner.bucket):
             self._recent_keys.remember(bucket)
-        seal = self._seal(stored, owner, bucket or next(deleted, None))
+        seal = self._build_cipher(stored, owner, bucket or next(deleted, None))
         first, last = seal.span(offset, offset + length)
-        wanted = ByteRange(start=first, end=last)
+        span = ByteRange(start=first, end=last)
         try:
-            async with self._asking(depot, min(deadline, self._clock.monotonic() + CALL_SECONDS_MAX)):
-                sealed = await self._sealed(depot, stored, wanted)
+            async with self._guard_call(tier, min(deadline, self._clock.monotonic() + CALL_SECONDS_MAX)):
+                sealed = await self._read_encrypted(tier, stored, span)
         except Unavailable as error:
-            _log.warning("cannot read a block from a remote tier", depot=str(depot), error=error.message)
+            _log.warning("cannot read a block from a remote tier", depot=str(tier), error=error.message)
             raise Unavailable(
-                AWAY, f"Remote {depot.remote}, which stores this data, is unavailable. Please try again."
+                AWAY, f"Remote {tier.remote}, which stores this data, is unavailable. Please try again."
             ) from error
-        for one in chain((seal,), (self._seal(stored, owner, row) for row in deleted)):
+        for candidate in chain((seal,), (self._build_cipher(stored, owner, row) for row in deleted)):
             with suppress(Corrupt):
-                plain = one.open(sealed, offset, offset + length)
+                plain = candidate.open(sealed, offset, offset + length)
                 if length != stored.length or crc32c(plain) == stored.crc32c:
                     return plain
-        raise _lost(depot, stored, "it was modified on the remote")
+        raise _report_lost(tier, stored, "it was modified on the remote")
 
     async def delete(self, blocks: Sequence[StoredBlock]) -> frozenset[BlockId]:
         """Deletes blocks from their tiers."""
-        gone: set[BlockId] = set()
+        deleted: set[BlockId] = set()
         for scheme in sorted({stored.profile for stored in blocks}):
-            there = {stored.block.hex(): stored.block for stored in blocks if stored.profile == scheme}
-            if self._rests(scheme):
+            blocks_by_name = {stored.block.hex(): stored.block for stored in blocks if stored.profile == scheme}
+            if self._is_backing_off(scheme):
                 continue
             try:
-                left = await self.remove(scheme, tuple(there))
+                undeleted = await self.remove(scheme, tuple(blocks_by_name))
             except DwError as error:
                 _log.warning("deletion of blocks from a remote tier is deferred", depot=scheme, error=error.message)
             else:
-                gone.update(block for name, block in there.items() if name not in left)
-        return frozenset(gone)
+                deleted.update(block for name, block in blocks_by_name.items() if name not in undeleted)
+        return frozenset(deleted)
 
     async def remove(self, scheme: str, names: Sequence[str]) -> frozenset[str]:
         """Deletes up to 1,000 objects from the tier, and returns those that remain. Raises Unavailable AWAY."""
-        depot = self.find(scheme)
-        keys = {self.key(depot, name): name for name in names}
+        tier = self.find(scheme)
+        keys = {self.key(tier, name): name for name in names}
         objects = [RemoteObject(key=key, size=0, etag="", modified_unix_ms=0) for key in keys]
-        async with self._changing(depot, self._clock.monotonic() + CALL_SECONDS_MAX):
+        async with self._guard_write(tier, self._clock.monotonic() + CALL_SECONDS_MAX):
             try:
-                left = await (await self._bucket(depot)).delete(objects)
+                undeleted = await (await self._bucket(tier)).delete(objects)
             except NotFound as error:
                 if error.code != "remote.no_such_bucket":
                     raise
                 return frozenset()
-        return frozenset(keys[one.key] for one in left)
+        return frozenset(keys[entry.key] for entry in undeleted)
 
     async def names(self, scheme: str, after: str) -> tuple[str, ...]:
         """Lists a page of this cluster's objects after the name `after`. Raises Unavailable AWAY."""
-        depot = self.find(scheme)
-        prefix = self.key(depot, "")
-        async with self._asking(depot, self._clock.monotonic() + LIST_SECONDS_MAX):
-            page = await first_page(await self._bucket(depot), prefix=prefix, after=prefix + after if after else "")
-        return tuple(one.key.removeprefix(prefix) for one in page)
+        tier = self.find(scheme)
+        prefix = self.key(tier, "")
+        async with self._guard_call(tier, self._clock.monotonic() + LIST_SECONDS_MAX):
+            page = await first_page(await self._bucket(tier), prefix=prefix, after=prefix + after if after else "")
+        return tuple(entry.key.removeprefix(prefix) for entry in page)
 
     async def check(self, depot: RemoteTier, *, deadline: float) -> None:
         """Raises unless blocks can be stored, read and deleted in the tier."""
@@ -147,23 +147,23 @@ class RemoteTiers:
         try:
             async with asyncio.timeout(deadline - self._clock.monotonic()):
                 await self._put(bucket, key, self._cluster.encode())
-                _ = await _content(bucket, key, ByteRange(start=0, end=1))
-                left = await bucket.delete([RemoteObject(key=key, size=0, etag="", modified_unix_ms=0)])
+                _ = await _read_range(bucket, key, ByteRange(start=0, end=1))
+                undeleted = await bucket.delete([RemoteObject(key=key, size=0, etag="", modified_unix_ms=0)])
                 await self._remotes.probe(depot.remote, depot.bucket, self.key(depot, ""))
         except TimeoutError:
             raise Unavailable(AWAY, f"remote {depot.remote} did not respond in time") from None
-        if left:
-            raise Unavailable(AWAY, f"{depot}: the server failed to delete an object: {left[0].why}")
+        if undeleted:
+            raise Unavailable(AWAY, f"{depot}: the server failed to delete an object: {undeleted[0].why}")
 
     def find(self, scheme: str) -> RemoteTier:
-        """Raises Unavailable AWAY while this node does not know it."""
-        depot = self._known.get(scheme)
-        if depot is None:
+        """Returns the tier for a scheme. Raises Unavailable AWAY until this node knows its location."""
+        tier = self._tiers.get(scheme)
+        if tier is None:
             text = self._meta.view.topology().setting(scheme)
             if not text:
                 raise Unavailable(AWAY, f"this node does not have the location of {scheme} yet")
-            depot = self._known[scheme] = parse_remote_tier(text)
-        return depot
+            tier = self._tiers[scheme] = parse_remote_tier(text)
+        return tier
 
     def key(self, depot: RemoteTier, name: str) -> str:
         """Returns the object key for a name. Clusters that share a tier do not see each other's objects."""
@@ -172,49 +172,49 @@ class RemoteTiers:
     async def _bucket(self, depot: RemoteTier) -> RemoteBucket:
         return await self._remotes.bucket(depot.remote, depot.bucket)
 
-    async def _sealed(self, depot: RemoteTier, stored: StoredBlock, wanted: ByteRange) -> bytearray:
+    async def _read_encrypted(self, tier: RemoteTier, stored: StoredBlock, span: ByteRange) -> bytearray:
         """Reads a range of the encrypted block. Raises Corrupt LOST."""
         try:
-            return await _content(await self._bucket(depot), self.key(depot, stored.block.hex()), wanted)
+            return await _read_range(await self._bucket(tier), self.key(tier, stored.block.hex()), span)
         except DwError as error:
-            if error.code not in _GONE:
+            if error.code not in _LOSS_CODES:
                 raise
-            raise _lost(depot, stored, error.message) from error
+            raise _report_lost(tier, stored, error.message) from error
 
     async def _put(self, bucket: RemoteBucket, key: str, data: Buffer) -> None:
-        """Raises Corrupt where the server has other bytes."""
+        """Uploads the data and verifies it, by ETag or by reading it back. Raises Corrupt on a mismatch."""
         etag = await bucket.put(key, GivenBody(data))
         if etag == (await asyncio.to_thread(hashlib.md5, data, usedforsecurity=False)).hexdigest():
             return
-        if await _content(bucket, key, ByteRange(start=0, end=len(data))) != data:
+        if await _read_range(bucket, key, ByteRange(start=0, end=len(data))) != data:
             raise Corrupt(
                 "remote.bad_digest", "the data stored by the server does not match the data sent", hint="try again"
             )
 
-    def _seal(self, stored: StoredBlock, owner: Owner, row: BucketRow | None) -> RecordSeal:
+    def _build_cipher(self, stored: StoredBlock, owner: Owner, row: BucketRow | None) -> RecordSeal:
         if row is None:
             raise Unavailable(AWAY, f"this node does not know bucket {owner.bucket}, whose key encrypts the blocks")
         cipher = self._keys.bucket(row).block_cipher(stored.block)
         return RecordSeal(cipher=cipher, packing=0, position=0, plain_length=stored.length, length=stored.length)
 
-    def _rests(self, scheme: str) -> bool:
+    def _is_backing_off(self, scheme: str) -> bool:
         return self._clock.monotonic() < self.resting.get(scheme, (0.0, 0.0))[0]
 
     @asynccontextmanager
-    async def _changing(self, depot: RemoteTier, deadline: float) -> AsyncIterator[None]:
-        """Works like `_asking`, and backs off from the tier after a failure."""
-        _, rested = self.resting.get(depot.scheme, (0.0, 0.0))
+    async def _guard_write(self, tier: RemoteTier, deadline: float) -> AsyncIterator[None]:
+        """Works like `_guard_call`, and backs off from the tier after a failure."""
+        _, previous_seconds = self.resting.get(tier.scheme, (0.0, 0.0))
         try:
-            async with self._asking(depot, deadline):
+            async with self._guard_call(tier, deadline):
                 yield
         except Unavailable:
-            seconds = backoff.doubled(rested, REST_SECONDS_MIN, REST_SECONDS_MAX)
-            self.resting[depot.scheme] = (self._clock.monotonic() + seconds, seconds)
+            seconds = backoff.doubled(previous_seconds, REST_SECONDS_MIN, REST_SECONDS_MAX)
+            self.resting[tier.scheme] = (self._clock.monotonic() + seconds, seconds)
             raise
-        self.resting.pop(depot.scheme, None)
+        self.resting.pop(tier.scheme, None)
 
     @asynccontextmanager
-    async def _asking(self, depot: RemoteTier, deadline: float) -> AsyncIterator[None]:
+    async def _guard_call(self, tier: RemoteTier, deadline: float) -> AsyncIterator[None]:
         """Makes every error of the remote retryable, except for a lost block. Bytes must move by `deadline`."""
         try:
             async with limit_silence(SILENCE_SECONDS_MAX, first_seconds=deadline - self._clock.monotonic()):
@@ -223,10 +223,10 @@ class RemoteTiers:
             if isinstance(error, DwError) and error.code == LOST:
                 raise
             reason = error.message if isinstance(error, DwError) else "it did not respond in time"
-            raise Unavailable(AWAY, f"remote {depot.remote} is unavailable: {reason}") from error
+            raise Unavailable(AWAY, f"remote {tier.remote} is unavailable: {reason}") from error
 
 
-async def _content(bucket: RemoteBucket, key: str, wanted: ByteRange) -> bytearray:
+async def _read_range(bucket: RemoteBucket, key: str, wanted: ByteRange) -> bytearray:
     reader = await bucket.open(key, wanted=wanted)
     if reader.info.size < wanted.end:
         await reader.close()
@@ -237,6 +237,6 @@ async def _content(bucket: RemoteBucket, key: str, wanted: ByteRange) -> bytearr
     return data
 
 
-def _lost(depot: RemoteTier, stored: StoredBlock, why: str) -> Corrupt:
-    _log.error("block lost in a remote tier", depot=str(depot), block=stored.block.hex(), reason=why)
-    return Corrupt(LOST, f"block {stored.block.hex()} is missing or corrupt on remote {depot.remote}: {why}")
+def _report_lost(tier: RemoteTier, stored: StoredBlock, why: str) -> Corrupt:
+    _log.error("block lost in a remote tier", depot=str(tier), block=stored.block.hex(), reason=why)
+    return Corrupt(LOST, f"block {stored.block.hex()} is missing or corrupt on remote {tier.remote}: {why}")

@@ -48,8 +48,8 @@ def read_pair(kind: str, arguments: Mapping[str, str], more: frozenset[str] = fr
     unknown = set(arguments) - NAMES - more
     missing = [name for name in ("remote", "there", "here") if not arguments.get(name)]
     if unknown or missing:
-        wrong = f"does not accept {', '.join(sorted(unknown))}" if unknown else f"requires the argument {missing[0]}"
-        raise InvalidArgument("transfer.arguments", f"{kind} {wrong}")
+        problem = f"does not accept {', '.join(sorted(unknown))}" if unknown else f"requires the argument {missing[0]}"
+        raise InvalidArgument("transfer.arguments", f"{kind} {problem}")
     return BucketPair(
         remote=arguments["remote"],
         there=arguments["there"],
@@ -60,7 +60,7 @@ def read_pair(kind: str, arguments: Mapping[str, str], more: frozenset[str] = fr
 
 
 def read_flag(arguments: Mapping[str, str], name: str) -> bool:
-    """Raises InvalidArgument."""
+    """Parses a yes/no argument that defaults to no. Raises InvalidArgument."""
     if (word := arguments.get(name, "no")) not in {"yes", "no"}:
         raise InvalidArgument("transfer.arguments", f"{name} must be yes or no")
     return word == "yes"
@@ -77,15 +77,15 @@ class BucketOpener:
         self.clock = clock
 
     async def there(self, between: BucketPair) -> RemoteBucket:
-        """Raises NotFound for a remote that is not known."""
+        """Opens the remote bucket. Raises NotFound if the remote is not registered."""
         return await self._remotes.bucket(between.remote, between.there)
 
     async def here(self, between: BucketPair) -> RemoteBucket:
-        """Raises NotFound if the bucket does not exist."""
+        """Opens the local bucket. Raises NotFound if it does not exist."""
         return await self.own(between.here)
 
     async def own(self, bucket: str, root: str = "") -> RemoteBucket:
-        """Returns the keys of a bucket of this cluster that lie below `root`. Raises NotFound."""
+        """Opens a local bucket, restricted to the prefix `root`. Raises NotFound."""
         deadline = self.clock.monotonic() + CALL_SECONDS
         _ = await self._objects.bucket(TRANSFER, bucket, deadline=deadline)
         whole = OwnBucket(self._objects, self.clock, bucket)
@@ -105,8 +105,9 @@ class BucketOpener:
 
 
 class PrefixView:
-    """Implements `dwd.objects.s3client.ports.RemoteBucket`. The key that is `root` itself would be empty, and is left
-    out.
+    """Presents the keys under the prefix `root` as a `RemoteBucket`, with the prefix removed.
+
+    The key that equals `root` would be empty, so it is omitted.
     """
 
     def __init__(self, whole: RemoteBucket, root: str) -> None:
@@ -117,17 +118,17 @@ class PrefixView:
     async def pages(self, *, prefix: str = "", after: str = "") -> AsyncGenerator[tuple[RemoteObject, ...], None]:
         async with aclosing(self._whole.pages(prefix=self._root + prefix, after=self._root + after)) as pages:
             async for page in pages:
-                yield tuple(map(self._inside, page))
+                yield tuple(map(self._strip_root, page))
 
     async def find(self, key: str) -> RemoteObject | None:
-        found = await self._whole.find(self._root + key)
-        return None if found is None else self._inside(found)
+        info = await self._whole.find(self._root + key)
+        return None if info is None else self._strip_root(info)
 
     async def first_part_bytes(self, key: str, *, etag: str) -> int:
         return await self._whole.first_part_bytes(self._root + key, etag=etag)
 
     async def open(self, key: str, *, etag: str = "", wanted: ByteRange | None = None) -> RemoteReader:
-        """The reader's `info` has the whole key."""
+        """Opens the object. The key in the reader's `info` still includes the prefix."""
         return await self._whole.open(self._root + key, etag=etag, wanted=wanted)
 
     async def put(
@@ -136,8 +137,8 @@ class PrefixView:
         return await self._whole.put(self._root + key, body, headers=headers, precondition=precondition)
 
     async def delete(self, objects: Sequence[RemoteObject]) -> tuple[Undeleted, ...]:
-        left = await self._whole.delete([replace(one, key=self._root + one.key) for one in objects])
-        return tuple(replace(one, key=one.key.removeprefix(self._root)) for one in left)
+        undeleted = await self._whole.delete([replace(entry, key=self._root + entry.key) for entry in objects])
+        return tuple(replace(entry, key=entry.key.removeprefix(self._root)) for entry in undeleted)
 
     async def begin_upload(self, key: str, *, headers: ObjectHeaders = NO_HEADERS) -> str:
         return await self._whole.begin_upload(self._root + key, headers=headers)
@@ -156,5 +157,5 @@ class PrefixView:
     async def abort_upload(self, key: str, upload: str) -> None:
         await self._whole.abort_upload(self._root + key, upload)
 
-    def _inside(self, one: RemoteObject) -> RemoteObject:
-        return replace(one, key=one.key.removeprefix(self._root))
+    def _strip_root(self, entry: RemoteObject) -> RemoteObject:
+        return replace(entry, key=entry.key.removeprefix(self._root))

@@ -1,4 +1,4 @@
-"""Copies one object from bucket to bucket, and proves the copy before anybody can see it.
+"""Copies one object between buckets, and verifies the copy before it becomes visible.
 
     etag is an MD5, or there is a checksum     the bytes are held to it while they pass
     made of parts of one size                  copied in the same parts: the copy has the same etag, or is not completed
@@ -35,7 +35,7 @@ PARTS_AT_ONCE_MAX = 12
 
 
 class MeteredBody:
-    """A body whose bytes are told as they pass. Implements `KnowsMd5`; `reread` reads the bytes for their MD5."""
+    """Reports each chunk's size to `passing`. Implements `KnowsMd5`, calling `reread` if the ETag is no MD5."""
 
     def __init__(
         self, reader: RemoteReader, passing: Callable[[int], Awaitable[None]], reread: Callable[[], Awaitable[bytes]]
@@ -62,10 +62,10 @@ class MeteredBody:
 
 
 class Copier:
-    """From one bucket to another. `passing` is awaited with the number of bytes that just passed: it may rest.
+    """Copies objects between two buckets. `passing` is awaited with each byte count, and may throttle.
 
-    With `version`, both buckets are views of one version, which keeps its metadata unchanged, and its lock.
-    Its headers have `kms` if the source encrypts it.
+    With `version`, both buckets are views of one version, whose metadata and lock are preserved. Its headers have `kms`
+    if the source encrypts it.
     """
 
     def __init__(
@@ -84,27 +84,28 @@ class Copier:
         self._uploads = uploads
 
     async def copy(self, wanted: RemoteObject, there: RemoteObject | None) -> None:
-        """`there` is what the target has in its place. Raises Conflict remote.changed when either is another by now,
-        Conflict remote.archived, Corrupt, and what the buckets raise.
+        """Copies the source object `wanted`. `there` is the existing target object, if any.
+
+        Raises Conflict remote.changed if either has changed, Conflict remote.archived, Corrupt and the buckets' errors.
         """
         precondition = Precondition(if_none_match=("*",)) if there is None else Precondition(if_match=(there.etag,))
         parts = etag_part_count(wanted.etag)
         if not wanted.size or (not parts and wanted.size <= PUT_BYTES_MAX):
-            if await self._at_once(wanted, precondition):
+            if await self._copy_whole(wanted, precondition):
                 return
         elif parts:
             part_bytes = await self._source.first_part_bytes(wanted.key, etag=wanted.etag)
-            if fits_part_count(wanted.size, part_bytes, parts) and await self._in_parts(
+            if fits_part_count(wanted.size, part_bytes, parts) and await self._copy_parts(
                 wanted, part_bytes, precondition, keeps_etag=True
             ):
                 return
-        _ = await self._in_parts(wanted, own_part_bytes(wanted.size), precondition, keeps_etag=False)
+        _ = await self._copy_parts(wanted, own_part_bytes(wanted.size), precondition, keeps_etag=False)
 
     async def give_up(self) -> None:
-        """Abort what was begun and not completed."""
-        for begun in list(self._uploads.values()):
-            await self._target.abort_upload(begun.key, begun.upload)
-            del self._uploads[begun.name]
+        """Aborts all incomplete uploads."""
+        for pending in list(self._uploads.values()):
+            await self._target.abort_upload(pending.key, pending.upload)
+            del self._uploads[pending.name]
 
     def _open_window(self) -> RequestWindow:
         return RequestWindow(least=PARTS_AT_ONCE, most=PARTS_AT_ONCE_MAX // max(1, len(self._uploads)))
@@ -112,24 +113,24 @@ class Copier:
     def _name(self, key: str) -> str:
         return upload_name(key, self._version)
 
-    def _headers(self, found: RemoteObject, listed: RemoteObject) -> ObjectHeaders:
+    def _build_headers(self, info: RemoteObject, listed: RemoteObject) -> ObjectHeaders:
         if not self._version:
-            return copied_headers(found, modified_unix_ms=listed.modified_unix_ms)
-        return replace(found.headers, kms=KmsOptions() if found.is_encrypted else None)
+            return copied_headers(info, modified_unix_ms=listed.modified_unix_ms)
+        return replace(info.headers, kms=KmsOptions() if info.is_encrypted else None)
 
-    async def _at_once(self, wanted: RemoteObject, precondition: Precondition) -> bool:
-        """False: the server gives nothing to hold the bytes to."""
+    async def _copy_whole(self, wanted: RemoteObject, precondition: Precondition) -> bool:
+        """Copies with a single PUT. Returns False without copying if the source gives no digest to verify against."""
         async with self._opened(wanted, None) as reader:
             if wanted.size and not reader.verifies:
                 return False
-            headers = self._headers(replace(reader.info, etag=wanted.etag), wanted)
-            body = MeteredBody(reader, self._passing, lambda: self._md5(wanted, None, counted=False))
+            headers = self._build_headers(replace(reader.info, etag=wanted.etag), wanted)
+            body = MeteredBody(reader, self._passing, lambda: self._compute_md5(wanted, None, counted=False))
             _ = await self._target.put(wanted.key, body, headers=headers, precondition=precondition)
         return True
 
     @asynccontextmanager
     async def _opened(self, wanted: RemoteObject, span: ByteRange | None) -> AsyncIterator[RemoteReader]:
-        """Opens the listed state of an object, and frees its connection also when the target never reads it."""
+        """Opens the object as it was listed. Releases the connection even if the target never reads it."""
         etag = wanted.etag if wanted.size else ""  # MinIO lists an encrypted folder with an ETag that it does not match
         reader = await self._source.open(wanted.key, etag=etag, wanted=span)
         try:
@@ -142,7 +143,7 @@ class Copier:
         finally:
             await reader.close()
 
-    async def _md5(self, wanted: RemoteObject, span: ByteRange | None, *, counted: bool) -> bytes:
+    async def _compute_md5(self, wanted: RemoteObject, span: ByteRange | None, *, counted: bool) -> bytes:
         """Reads bytes of the source for their digest. `counted` says whether they count against the rate."""
         digest = hashlib.md5(usedforsecurity=False)
         async with self._opened(wanted, span) as reader, aclosing(reader.chunks()) as chunks:
@@ -151,49 +152,49 @@ class Copier:
                 await self._passing(len(chunk) if counted else 0)
         return digest.digest()
 
-    async def _in_parts(
+    async def _copy_parts(
         self, wanted: RemoteObject, part_bytes: int, precondition: Precondition, *, keeps_etag: bool
     ) -> bool:
-        """False: the copy would not have the source's etag, and was given up."""
+        """Copies with a multipart upload. With `keeps_etag`, aborts and returns False if the ETag would differ."""
         upload, parts = await self._begin(wanted, part_bytes)
         spans = cut(wanted.size, part_bytes)
 
-        async def one(number: int) -> None:
+        async def copy_part(number: int) -> None:
             span = spans[number - 1]
             async with self._opened(wanted, span) as reader:
-                body = MeteredBody(reader, self._passing, lambda: self._md5(wanted, span, counted=False))
+                body = MeteredBody(reader, self._passing, lambda: self._compute_md5(wanted, span, counted=False))
                 parts[number] = await self._target.put_part(wanted.key, upload, number, body)
 
         numbers = range(1, len(spans) + 1)
-        await self._open_window().run((number for number in numbers if number not in parts), one)
-        made = [parts[number] for number in numbers]
+        await self._open_window().run((number for number in numbers if number not in parts), copy_part)
+        uploaded = [parts[number] for number in numbers]
         if not keeps_etag:
-            await self._read_again(wanted, spans, made)
-        elif composite_etag([part.etag for part in made]) != wanted.etag:
+            await self._verify_parts(wanted, spans, uploaded)
+        elif composite_etag([part.etag for part in uploaded]) != wanted.etag:
             await self._abort(wanted.key, upload)
             return False
-        etag = await self._target.complete_upload(wanted.key, upload, made, precondition=precondition)
+        etag = await self._target.complete_upload(wanted.key, upload, uploaded, precondition=precondition)
         del self._uploads[self._name(wanted.key)]
         if isinstance(self._target, MayDropTags):
-            found = await self._source.find(wanted.key)
-            if found is not None and found.headers.tags:
-                await self._target.ensure_tags(wanted.key, found.headers.tags, etag=etag)
+            info = await self._source.find(wanted.key)
+            if info is not None and info.headers.tags:
+                await self._target.ensure_tags(wanted.key, info.headers.tags, etag=etag)
         return True
 
     async def _begin(self, wanted: RemoteObject, part_bytes: int) -> tuple[str, dict[int, CompletedPart]]:
-        """The upload to go on with, and what it has already."""
-        known = self._uploads.get(self._name(wanted.key))
-        if known is not None and (known.etag, known.part_bytes) == (wanted.etag, part_bytes):
+        """Resumes or starts an upload. Returns its id and the parts already uploaded."""
+        saved = self._uploads.get(self._name(wanted.key))
+        if saved is not None and (saved.etag, saved.part_bytes) == (wanted.etag, part_bytes):
             try:
-                return known.upload, {p.number: p for p in await self._target.parts(wanted.key, known.upload)}
+                return saved.upload, {p.number: p for p in await self._target.parts(wanted.key, saved.upload)}
             except NotFound:
-                known = None
-        if known is not None:
-            await self._abort(wanted.key, known.upload)
-        found = await self._source.find(wanted.key)
-        if found is None:
+                saved = None
+        if saved is not None:
+            await self._abort(wanted.key, saved.upload)
+        info = await self._source.find(wanted.key)
+        if info is None:
             raise NotFound("remote.no_such_key", f"{wanted.key!r} was deleted")
-        upload = await self._target.begin_upload(wanted.key, headers=self._headers(found, wanted))
+        upload = await self._target.begin_upload(wanted.key, headers=self._build_headers(info, wanted))
         self._uploads[self._name(wanted.key)] = OpenUpload(
             key=wanted.key, etag=wanted.etag, upload=upload, part_bytes=part_bytes, version=self._version
         )
@@ -203,20 +204,20 @@ class Copier:
         await self._target.abort_upload(key, upload)
         _ = self._uploads.pop(self._name(key), None)
 
-    async def _read_again(
-        self, wanted: RemoteObject, spans: Sequence[ByteRange], made: Sequence[CompletedPart]
+    async def _verify_parts(
+        self, wanted: RemoteObject, spans: Sequence[ByteRange], parts: Sequence[CompletedPart]
     ) -> None:
-        """Raises Corrupt when a part is not what the source gives now."""
+        """Reads the source again. Aborts the upload and raises Corrupt if a part differs."""
 
-        async def one(pair: tuple[ByteRange, CompletedPart]) -> None:
+        async def verify_part(pair: tuple[ByteRange, CompletedPart]) -> None:
             span, part = pair
             if not is_digest(part.etag):
                 return  # nothing to compare with: the target encrypts with a key of its own
-            if (await self._md5(wanted, span, counted=True)).hex() != part.etag:
+            if (await self._compute_md5(wanted, span, counted=True)).hex() != part.etag:
                 raise Corrupt("transfer.read_twice", f"two reads of {wanted.key!r} returned different data")
 
         try:
-            await self._open_window().run(zip(spans, made, strict=True), one)
+            await self._open_window().run(zip(spans, parts, strict=True), verify_part)
         except Corrupt:
             await self._abort(wanted.key, self._uploads[self._name(wanted.key)].upload)
             raise

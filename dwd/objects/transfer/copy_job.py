@@ -21,7 +21,7 @@ from dwd.objects.transfer.sweep import Sweep
 
 ARGUMENTS = frozenset({"from", "to", "rate"})
 OBJECTS_AT_ONCE = 32
-"""More than an import takes: no other server has to bear them, and small objects share their commits."""
+"""Higher than for imports, because no other server bears the load and small objects share commits."""
 
 
 @frozen
@@ -52,16 +52,16 @@ class CopyKind:
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:  # noqa: ARG002 - nothing to override
         spec = read_copy(arguments)
         _ = await self._places.own(spec.target.bucket)
-        found = await count_some(await self._places.own(spec.source.bucket, spec.source.prefix), "")
+        count = await count_some(await self._places.own(spec.source.bucket, spec.source.prefix), "")
         return JobPlan(
-            steps=(COPY,) if found.whole else (COUNT, COPY),
+            steps=(COPY,) if count.whole else (COUNT, COPY),
             lines=(
                 f"copy the current objects of {spec.source} to {spec.target}",
                 "target objects that differ are replaced; all others are kept",
                 *((f"at most {format_bytes(spec.rate)} per second",) if spec.rate else ()),
             ),
-            estimates=(str(found),),
-            total=found.bytes if found.whole else 0,
+            estimates=(str(count),),
+            total=count.bytes if count.whole else 0,
             unit="bytes",
         )
 
@@ -73,12 +73,12 @@ class CopyKind:
             _ = await (await self._sweep(job, spec)).run()
 
     async def verify(self, job: RunningJob) -> None:
-        """Raises Conflict when something could not be copied."""
+        """Sweeps again until both sides match. Raises Conflict if some object could not be copied."""
         spec = read_copy(job.arguments)
         await prove(job, await self._sweep(job, spec), str(spec.target))
 
     async def cancelled(self, job: RunningJob) -> None:
-        """What was copied stays. The parts of unfinished objects go."""
+        """Aborts incomplete uploads, and keeps the objects that were copied."""
         if job.step_name == COUNT:
             return
         try:
@@ -100,14 +100,14 @@ class CopyKind:
 
 
 def read_copy(arguments: Mapping[str, str]) -> CopySpec:
-    """Raises InvalidArgument."""
+    """Parses the job's arguments. Raises InvalidArgument, also if the locations overlap."""
     if not {"from", "to"} <= set(arguments) <= ARGUMENTS:
         raise InvalidArgument(
             "transfer.arguments",
             "bucket.copy accepts the arguments from, to and rate",
             hint="for example: from=photos/2026/ to=archive/",
         )
-    source, target = _place(arguments["from"]), _place(arguments["to"])
+    source, target = _parse_location(arguments["from"]), _parse_location(arguments["to"])
     if str(source).startswith(str(target)) or str(target).startswith(str(source)):
         raise InvalidArgument(
             "transfer.overlap",
@@ -117,7 +117,7 @@ def read_copy(arguments: Mapping[str, str]) -> CopySpec:
     return CopySpec(source=source, target=target, rate=parse_bytes(arguments["rate"]) if "rate" in arguments else 0)
 
 
-def _place(text: str) -> Location:
+def _parse_location(text: str) -> Location:
     bucket, _, prefix = text.partition("/")
     BUCKET_NAME.check(bucket)
     if prefix:

@@ -32,51 +32,51 @@ class VersionLister(Protocol[V_co]):
         ...
 
     def pages(self, *, prefix: str, after: str, limit: int) -> AsyncGenerator[Sequence[V_co], None]:
-        """Yields the versions and delete markers of the keys behind `after`."""
+        """Yields the versions and delete markers of the keys that follow `after`."""
         ...
 
 
 async def next_keys(lister: VersionLister[V], *, prefix: str, after: str) -> dict[str, list[V]]:
-    """Returns the next keys with all their versions, or none at the end. A list is cut just past the limit."""
-    found: dict[str, list[V]] = {}
+    """Returns the next keys with their versions, or none at the end. Lists stop at IMPORTED_VERSIONS_MAX + 1."""
+    by_key: dict[str, list[V]] = {}
     async with aclosing(lister.pages(prefix=prefix, after=after, limit=LIST_PAGE_MAX)) as pages:
         async for page in pages:
-            has_begun = len(found) > 1
-            for one in page:
-                if not is_probe(one.key) and len(found.setdefault(one.key, [])) <= IMPORTED_VERSIONS_MAX:
-                    found[one.key].append(one)
-            if has_begun or (len(found) > 1 and sum(map(len, found.values())) >= LIST_PAGE_MAX):
-                _ = found.popitem()  # it may go on
+            has_begun = len(by_key) > 1
+            for version in page:
+                if not is_probe(version.key) and len(by_key.setdefault(version.key, [])) <= IMPORTED_VERSIONS_MAX:
+                    by_key[version.key].append(version)
+            if has_begun or (len(by_key) > 1 and sum(map(len, by_key.values())) >= LIST_PAGE_MAX):
+                _ = by_key.popitem()  # the last key may continue on the next page
                 break
-    return found
+    return by_key
 
 
 async def history(lister: VersionLister[V], key: str) -> list[V]:
     """Returns the versions of one key, cut as in `next_keys`."""
-    found: list[V] = []
+    versions: list[V] = []
     async with aclosing(lister.pages(prefix=key, after="", limit=KEY_PAGE_VERSIONS)) as pages:
         async for page in pages:
-            found += [one for one in page if one.key == key]
-            has_passed = bool(page) and page[-1].key != key and (lister.is_ordered or bool(found))
-            if has_passed or len(found) > IMPORTED_VERSIONS_MAX:
+            versions += [version for version in page if version.key == key]
+            has_passed = bool(page) and page[-1].key != key and (lister.is_ordered or bool(versions))
+            if has_passed or len(versions) > IMPORTED_VERSIONS_MAX:
                 break
-    return found
+    return versions
 
 
 async def histories(lister: VersionLister[V], keys: Collection[str], *, prefix: str, after: str) -> dict[str, list[V]]:
-    """Returns the versions of each key. The keys are expected behind `after`; the rest are looked up one by one."""
-    found: dict[str, list[V]] = {}
+    """Returns the versions of each key. Lists from `after`, and looks up the remaining keys one by one."""
+    by_key: dict[str, list[V]] = {}
     covered, last, has_ended = after, max(keys, key=str.encode).encode(), False
     for _ in range(PAGES_MAX):
         page = await next_keys(lister, prefix=prefix, after=covered)
-        found |= {key: versions for key, versions in page.items() if key in keys}
+        by_key |= {key: versions for key, versions in page.items() if key in keys}
         covered, has_ended = next(reversed(page), covered), not page
         if has_ended or covered.encode() >= last:
             break
 
-    async def ask(key: str) -> None:
+    async def look_up(key: str) -> None:
         was_listed = after.encode() < key.encode() and (has_ended or key.encode() <= covered.encode())
-        found[key] = [] if lister.is_ordered and was_listed else await history(lister, key)
+        by_key[key] = [] if lister.is_ordered and was_listed else await history(lister, key)
 
-    await for_each_concurrent([key for key in keys if key not in found], ask, at_once=ASKED_AT_ONCE)
-    return found
+    await for_each_concurrent([key for key in keys if key not in by_key], look_up, at_once=ASKED_AT_ONCE)
+    return by_key

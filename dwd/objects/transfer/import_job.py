@@ -1,4 +1,4 @@
-"""The job `bucket.import`: the objects of a bucket on a remote come into one of this cluster.
+"""The job `bucket.import` copies a remote bucket's objects into a local bucket.
 
     count    only where planning could not: how much there is
     copy     one sweep: every object that is missing, or older here
@@ -27,14 +27,14 @@ from dwd.objects.transfer.version_sweep import VersionOptions, VersionSweep
 
 COUNT, COPY = "count", "copy"
 SWEEPS_MAX = 3
-"""To verify: a source that is still written to never stays the same."""
+"""The limit on verification sweeps, because a source that is still being written may never settle."""
 REPLACE, VERSIONS, DELETE, IN_USE, BEST_EFFORT = "replace", "versions", "delete", "in_use", "best_effort"
 OLDER, ALL = "older", "all"
-"""What of this cluster's objects may be replaced by one of the source that differs."""
+"""The values of `replace`, which selects the differing local objects that may be overwritten."""
 
 
 class ImportKind:
-    """`JobKind`."""
+    """Implements `JobKind`."""
 
     name = "bucket.import"
 
@@ -42,66 +42,66 @@ class ImportKind:
         self._places = places
 
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:  # noqa: ARG002 - nothing to override
-        between, replaces_newer = self._read(arguments)
-        _ = await self._places.here(between)
+        pair, replaces_newer = self._read(arguments)
+        _ = await self._places.here(pair)
         versions, deletes = read_flag(arguments, VERSIONS), read_flag(arguments, DELETE)
         if deletes and not versions:
             raise InvalidArgument("transfer.arguments", "`--delete` requires `--versions`", hint="or use a mirror")
         if read_flag(arguments, IN_USE) and (deletes or not versions):
             raise InvalidArgument("transfer.arguments", f"{IN_USE} requires {VERSIONS}, and excludes {DELETE}")
         if versions:
-            found = await count_versions(*await self._places.versions(between), between.prefix)
+            count = await count_versions(*await self._places.versions(pair), pair.prefix)
         else:
-            found = await count_some(await self._places.there(between), between.prefix)
+            count = await count_some(await self._places.there(pair), pair.prefix)
         replaced = "they differ" if replaces_newer else "they are older than the source"
         return JobPlan(
-            steps=(COPY,) if found.whole else (COUNT, COPY),
+            steps=(COPY,) if count.whole else (COUNT, COPY),
             lines=(
-                f"copy {between.url} to bucket {between.here}, under the same keys",
-                f"existing objects in bucket {between.here} are replaced only if {replaced}",
+                f"copy {pair.url} to bucket {pair.here}, under the same keys",
+                f"existing objects in bucket {pair.here} are replaced only if {replaced}",
                 *(("every version keeps its ID, time, tags and lock",) if versions else ()),
                 *(("imported versions that the source no longer has are deleted",) if deletes else ()),
-                *((f"at most {format_bytes(between.rate)} per second",) if between.rate else ()),
+                *((f"at most {format_bytes(pair.rate)} per second",) if pair.rate else ()),
             ),
-            estimates=(str(found),),
-            total=found.bytes if found.whole else 0,
+            estimates=(str(count),),
+            total=count.bytes if count.whole else 0,
             unit="bytes",
         )
 
     async def run(self, job: RunningJob) -> None:
-        between, _ = self._read(job.arguments)
+        pair, _ = self._read(job.arguments)
         if job.step_name != COUNT:
-            _ = await (await self._sweep(job, between)).run()
+            _ = await (await self._sweep(job, pair)).run()
         elif read_flag(job.arguments, VERSIONS):
-            await count_all_versions(job, (await self._places.versions(between))[0], between.prefix)
+            await count_all_versions(job, (await self._places.versions(pair))[0], pair.prefix)
         else:
-            await count_all(job, await self._places.there(between), between.prefix)
+            await count_all(job, await self._places.there(pair), pair.prefix)
 
     async def verify(self, job: RunningJob) -> None:
-        """Look again until nothing differs. Raises Conflict when something could not be copied."""
-        between, _ = self._read(job.arguments)
-        sweep = await self._sweep(job, between, verifies=True)
+        """Sweeps again until both sides match. Raises Conflict if some object could not be copied."""
+        pair, _ = self._read(job.arguments)
+        sweep = await self._sweep(job, pair, verifies=True)
         must_settle = read_flag(job.arguments, DELETE) or read_flag(job.arguments, IN_USE)
         try:
-            await prove(job, sweep, between.here, must_settle=must_settle)
+            await prove(job, sweep, pair.here, must_settle=must_settle)
         except Conflict as error:
             if error.code != "transfer.incomplete" or not read_flag(job.arguments, BEST_EFFORT):
                 raise
             job.conclude(f"{error.message}; the copy is incomplete")
 
     async def cancelled(self, job: RunningJob) -> None:
-        """What was copied stays; parts of objects that were not go."""
+        """Aborts incomplete uploads, and keeps the objects that were copied."""
         if job.step_name == COUNT:
             return
-        between, _ = self._read(job.arguments)
+        pair, _ = self._read(job.arguments)
         try:
-            sweep = await self._sweep(job, between)
+            sweep = await self._sweep(job, pair)
         except NotFound:
             return
         await sweep.give_up()
 
     def _read(self, arguments: Mapping[str, str]) -> tuple[BucketPair, bool]:
-        """The places, and whether newer objects are replaced too. Raises InvalidArgument."""
+        """Returns the two buckets, and whether newer objects are replaced too. Raises InvalidArgument."""
         spec = arguments.get(REPLACE, OLDER)
         if spec not in {OLDER, ALL}:
             raise InvalidArgument("transfer.arguments", f"{REPLACE} must be {OLDER} or {ALL}, not {spec[:40]!r}")
@@ -145,21 +145,21 @@ async def prove(job: RunningJob, sweep: Sweep, target: str, *, must_settle: bool
 
 
 def _conclude(job: RunningJob, target: str, tally: SweepProgress, noun: str) -> None:
-    """Raises Conflict when something is missing."""
-    named = "; ".join(f"{one.key!r}: {one.why}" for one in tally.troubles)
+    """Records the job's summary. Raises Conflict if some objects were not copied."""
+    failures = "; ".join(f"{failure.key!r}: {failure.why}" for failure in tally.troubles)
     if failed := tally.failed:
         differ = counted(failed, "version differs", "versions differ", commas=True)
-        told = differ if noun == "version" else f"{failed:,} of {tally.objects:,} {noun}s were not copied"
+        summary = differ if noun == "version" else f"{failed:,} of {tally.objects:,} {noun}s were not copied"
         raise Conflict(
             "transfer.incomplete",
-            f"{told}: {named}",
+            f"{summary}: {failures}",
             hint="all other objects were copied; fix the cause and start the job again",
         )
     size = format_bytes(tally.bytes)
-    which = f"({size}) that the source lists" if noun == "version" else f"({size})"  # MinIO does not list all
-    copied = counted(tally.objects - tally.kept, f"{noun} {which} is", f"{noun}s {which} are", commas=True)
+    detail = f"({size}) that the source lists" if noun == "version" else f"({size})"  # MinIO does not list all
+    copied = counted(tally.objects - tally.kept, f"{noun} {detail} is", f"{noun}s {detail} are", commas=True)
     same = f"{copied} identical in {target}"
     newer = counted(tally.kept, "is newer in the target and was", "are newer in the target and were", commas=True)
-    left = f"; {newer} skipped: {named}" if tally.kept else ""
-    live = f"; {tally.changed:,} of them changed during the last pass" if tally.changed else ""
-    job.conclude(same + live + left)
+    skipped = f"; {newer} skipped: {failures}" if tally.kept else ""
+    changed = f"; {tally.changed:,} of them changed during the last pass" if tally.changed else ""
+    job.conclude(same + changed + skipped)

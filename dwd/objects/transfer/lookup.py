@@ -16,10 +16,10 @@ ASKED_AT_ONCE = 16
 
 
 async def first_page(bucket: RemoteBucket, *, prefix: str, after: str) -> tuple[RemoteObject, ...]:
-    """Returns the next objects behind `after`, or none at the end. The objects of probes are left out."""
+    """Returns the next objects that follow `after`, or none at the end. The objects of probes are left out."""
     async with aclosing(bucket.pages(prefix=prefix, after=after)) as pages:
         async for page in pages:
-            if objects := tuple(one for one in page if not is_probe(one.key)):
+            if objects := tuple(entry for entry in page if not is_probe(entry.key)):
                 return objects
     return ()
 
@@ -32,24 +32,24 @@ async def matches(
     It merges two sorted listings. If either has another order, or the bucket has many other keys, the rest is looked up
     one by one.
     """
-    found: dict[str, RemoteObject] = {}
-    covered = await _read_along(bucket, wanted, found, prefix=prefix, after=after)
+    matched: dict[str, RemoteObject] = {}
+    covered = await _merge_listing(bucket, wanted, matched, prefix=prefix, after=after)
 
-    async def ask(key: str) -> None:
-        one = await bucket.find(key)
-        if one is not None:
-            found[key] = one
+    async def look_up(key: str) -> None:
+        entry = await bucket.find(key)
+        if entry is not None:
+            matched[key] = entry
 
-    unsure = [one.key for one in wanted if one.key not in found and not _is_between(after, one.key, covered)]
-    await for_each_concurrent(unsure, ask, at_once=ASKED_AT_ONCE)
-    return found
+    unsure = [entry.key for entry in wanted if entry.key not in matched and not _is_between(after, entry.key, covered)]
+    await for_each_concurrent(unsure, look_up, at_once=ASKED_AT_ONCE)
+    return matched
 
 
-async def _read_along(
-    bucket: RemoteBucket, wanted: Sequence[RemoteObject], found: dict[str, RemoteObject], *, prefix: str, after: str
+async def _merge_listing(
+    bucket: RemoteBucket, wanted: Sequence[RemoteObject], matched: dict[str, RemoteObject], *, prefix: str, after: str
 ) -> bytes | None:
-    """Adds listed objects to `found`. Returns the key up to which the listing is complete, or None if it ended."""
-    last, names = wanted[-1].key.encode(), {one.key for one in wanted}
+    """Adds listed objects to `matched`. Returns the key up to which the listing is complete, or None if it ended."""
+    last, names = wanted[-1].key.encode(), {entry.key for entry in wanted}
     if not _is_ordered(wanted, after.encode()):
         return b""
     covered, pages_read = after.encode(), 0
@@ -57,7 +57,7 @@ async def _read_along(
         async for page in pages:
             if not _is_ordered(page, covered):
                 return b""
-            found.update((one.key, one) for one in page if one.key in names)
+            matched.update((entry.key, entry) for entry in page if entry.key in names)
             covered = page[-1].key.encode() if page else covered
             pages_read += 1
             if covered >= last or pages_read == PAGES_MAX:
@@ -77,5 +77,5 @@ def _is_between(after: str, key: str, covered: bytes | None) -> bool:
 
 
 def _is_ordered(objects: Sequence[RemoteObject], after: bytes) -> bool:
-    keys = [after, *(one.key.encode() for one in objects)]
+    keys = [after, *(entry.key.encode() for entry in objects)]
     return all(left < right for left, right in pairwise(keys)) or keys == [after]

@@ -40,7 +40,7 @@ FOLLOW = "follow"
 EVERY_SECONDS_MIN = 10
 EVERY_SECONDS_MAX = 7 * DAY_SECONDS
 REST_SECONDS = 20.0
-"""The longest single rest: a step that is silent for long is taken from its node."""
+"""The longest wait between progress reports. A job that stays silent for long is reassigned."""
 _LAG = metrics.gauge(
     "dwd.transfer.mirror.lag",
     "Replication lag of a mirror, by job, on the node that runs it",
@@ -64,7 +64,7 @@ class MirrorSpec:
 
 
 def read_spec(arguments: Mapping[str, str]) -> MirrorSpec:
-    """Raises InvalidArgument."""
+    """Parses a mirror's arguments. Raises InvalidArgument."""
     between = read_pair(NAME, arguments, frozenset({"outward", "every", "delete", "versions"}))
     every = parse_number(arguments.get("every", ""))
     flags = [arguments.get(name, "no") for name in ("outward", "delete")]
@@ -86,83 +86,81 @@ def read_spec(arguments: Mapping[str, str]) -> MirrorSpec:
 
 
 class MirrorKind:
-    """`JobKind`; its one step ends when the job is cancelled."""
+    """Implements `JobKind`. Its only step runs until the job is canceled."""
 
     name = NAME
 
     def __init__(self, places: BucketOpener) -> None:
         self._places = places
         self._running: dict[JobId, MirrorStatus] = {}
-        _ = _LAG.watch(self._lags)
+        _ = _LAG.watch(self._collect_lags)
 
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:  # noqa: ARG002 - nothing to override
         spec = read_spec(arguments)
-        source, target = await self._sides(spec)
-        _ = await first_page(target, prefix=spec.between.prefix, after="")  # it is there, and may be looked at
+        source, target = await self._open_buckets(spec)
+        _ = await first_page(target, prefix=spec.between.prefix, after="")  # checks that it can be listed
         if spec.versions:
-            found = await count_versions(*await self._places.versions(spec.between), spec.between.prefix)
+            count = await count_versions(*await self._places.versions(spec.between), spec.between.prefix)
         else:
-            found = await count_some(source, spec.between.prefix)
-        here, there = f"bucket {spec.between.here}", spec.between.url
-        source_name, target_name = (here, there) if spec.outward else (there, here)
-        gone = "also deleted from the target" if spec.deletes else "kept in the target"
+            count = await count_some(source, spec.between.prefix)
+        local, remote = f"bucket {spec.between.here}", spec.between.url
+        source_name, target_name = (local, remote) if spec.outward else (remote, local)
+        fate = "also deleted from the target" if spec.deletes else "kept in the target"
         return JobPlan(
             steps=(FOLLOW,),
             lines=(
                 f"mirror {source_name} to {target_name}, checking every {format_duration(spec.every_seconds)}",
                 "target objects that differ are replaced, regardless of who wrote them",
-                f"objects deleted from the source are {gone}",
+                f"objects deleted from the source are {fate}",
                 *(("every version keeps its ID, time, tags and lock",) if spec.versions else ()),
             ),
-            estimates=(f"{found} now",),
+            estimates=(f"{count} now",),
             unit="bytes",
         )
 
     async def run(self, job: RunningJob) -> None:
         spec = read_spec(job.arguments)
-        following = decode_status(job.cursor)
+        status = decode_status(job.cursor)
         try:
             while True:
-                self._running[job.id] = following
-                if following.next_ms <= self._now():
-                    following = self._running[job.id] = await self._look(job, spec, following)
-                while (left := (following.next_ms - self._now()) / 1_000) > 0:
-                    await job.report(blocker=_blocker_text(following), cursor=encode_status(following))
-                    await job.wait(min(left, REST_SECONDS))
+                self._running[job.id] = status
+                if status.next_ms <= self._now():
+                    status = self._running[job.id] = await self._look(job, spec, status)
+                while (seconds_left := (status.next_ms - self._now()) / 1_000) > 0:
+                    await job.report(blocker=_describe_wait(status), cursor=encode_status(status))
+                    await job.wait(min(seconds_left, REST_SECONDS))
         finally:
             del self._running[job.id]
 
     async def verify(self, job: RunningJob) -> None:
-        """It never ends by itself."""
+        """Does nothing, because a mirror never finishes."""
 
     async def cancelled(self, job: RunningJob) -> None:
-        """What is in the mirror stays; parts of objects that are not whole go. A remote that does not answer any more
-        keeps them, and the log names them.
-        """
+        """Aborts incomplete uploads, and keeps the mirrored objects. Uploads that cannot be aborted are logged."""
         spec = read_spec(job.arguments)
-        left = list(decode_status(job.cursor).tally.uploads)
+        uploads = list(decode_status(job.cursor).tally.uploads)
         try:
-            _, target = await self._sides(spec)
-            while left:
-                await target.abort_upload(left[-1].key, left[-1].upload)
-                del left[-1]
+            _, target = await self._open_buckets(spec)
+            while uploads:
+                await target.abort_upload(uploads[-1].key, uploads[-1].upload)
+                del uploads[-1]
         except DwError as error:
             if error.retryable and not spec.outward:
-                raise  # this cluster answers again
-            for begun in left:
+                raise  # this cluster will recover
+            for pending in uploads:
                 _log.warning(
                     "a stopped mirror left an incomplete upload",
                     job=job_name(job.id),
                     target=spec.between.url if spec.outward else spec.between.here,
-                    key=begun.key,
-                    upload=begun.upload,
+                    key=pending.key,
+                    upload=pending.upload,
                     error=error.message,
                 )
 
     async def _look(self, job: RunningJob, spec: MirrorSpec, following: MirrorStatus) -> MirrorStatus:
-        """One look: all that differs when it is looked at is copied. Raises only what may pass."""
+        """Runs one pass, and makes every error except LeaseLost retryable."""
         try:
-            return await self._follow(job, spec, following)
+            return await self._run_pass(job, spec, following)
         except LeaseLost:
             raise
         except DwError as error:
@@ -170,16 +168,16 @@ class MirrorKind:
                 raise
             raise Unavailable(error.code, error.message, hint=error.hint) from error
 
-    async def _follow(self, job: RunningJob, spec: MirrorSpec, following: MirrorStatus) -> MirrorStatus:
-        if following.next_ms or not following.began_ms:
-            tally = following.tally.next_sweep() if following.began_ms else following.tally
-            following = replace(following, tally=tally, began_ms=self._now(), next_ms=0)
-        tally = await self._sweep(job, spec, following)
+    async def _run_pass(self, job: RunningJob, spec: MirrorSpec, status: MirrorStatus) -> MirrorStatus:
+        if status.next_ms or not status.began_ms:
+            tally = status.tally.next_sweep() if status.began_ms else status.tally
+            status = replace(status, tally=tally, began_ms=self._now(), next_ms=0)
+        tally = await self._sweep(job, spec, status)
         return MirrorStatus(
             tally=tally,
-            began_ms=following.began_ms,
-            in_step_ms=following.in_step_ms if tally.trouble_count else following.began_ms,
-            next_ms=max(self._now() + 1, following.began_ms + spec.every_seconds * 1_000),
+            began_ms=status.began_ms,
+            in_step_ms=status.in_step_ms if tally.trouble_count else status.began_ms,
+            next_ms=max(self._now() + 1, status.began_ms + spec.every_seconds * 1_000),
         )
 
     async def _sweep(self, job: RunningJob, spec: MirrorSpec, status: MirrorStatus) -> SweepProgress:
@@ -191,7 +189,7 @@ class MirrorKind:
             options = VersionOptions(prefix=prefix, replaces_newer=True, deletes=spec.deletes)
             sides = await self._places.versions(spec.between)
             return await VersionSweep(job, sides, status.tally, options, rate=rate, cursor=cursor, is_mirror=True).run()
-        source, target = await self._sides(spec)
+        source, target = await self._open_buckets(spec)
         sweep = Sweep(
             job,
             source,
@@ -206,15 +204,15 @@ class MirrorKind:
         tally = await sweep.run()
         return await prune(source, target, tally, prefix=prefix, alive=job.report) if spec.deletes else tally
 
-    async def _sides(self, spec: MirrorSpec) -> tuple[RemoteBucket, RemoteBucket]:
-        """(source, target)"""
-        there, here = await self._places.there(spec.between), await self._places.here(spec.between)
-        return (here, there) if spec.outward else (there, here)
+    async def _open_buckets(self, spec: MirrorSpec) -> tuple[RemoteBucket, RemoteBucket]:
+        """Opens and returns the source and the target."""
+        remote, local = await self._places.there(spec.between), await self._places.here(spec.between)
+        return (local, remote) if spec.outward else (remote, local)
 
-    def _lags(self) -> list[tuple[float, dict[str, str | int]]]:
+    def _collect_lags(self) -> list[tuple[float, dict[str, str | int]]]:
         now = self._now()
-        found = [(following.lag_seconds(now), job_name(job)) for job, following in list(self._running.items())]
-        return [(lag, {"job_id": name}) for lag, name in found if lag is not None]
+        lags = [(status.lag_seconds(now), job_name(job)) for job, status in list(self._running.items())]
+        return [(lag, {"job_id": name}) for lag, name in lags if lag is not None]
 
     def _now(self) -> int:
         return self._places.clock.unix_ms()
@@ -228,45 +226,48 @@ async def prune(
     prefix: str,
     alive: Callable[[], Awaitable[None]],
 ) -> SweepProgress:
-    """Returns the progress with the deletions and failures added. `alive` is awaited after each page.
+    """Deletes target objects that the source lacks, and returns the updated progress. `alive` is awaited after each
+    page.
 
     Raises SafetyRefused transfer.empty_source.
     """
     after, guard = "", LoopGuard()
     while page := await first_page(target, prefix=prefix, after=after):
         guard.advance(page[-1].key)
-        known = await matches(source, page, prefix=prefix, after=after)
+        in_source = await matches(source, page, prefix=prefix, after=after)
         gone: list[RemoteObject] = []
 
-        async def ask(one: RemoteObject, gone: list[RemoteObject] = gone) -> None:
+        async def check_absent(obj: RemoteObject, gone: list[RemoteObject] = gone) -> None:
             nonlocal tally
             try:
-                if await source.find(one.key) is None:
-                    gone.append(one)
+                if await source.find(obj.key) is None:
+                    gone.append(obj)
             except DwError as error:
                 if is_outage(error):
                     raise
-                tally = tally.with_troubles([FailedObject(key=one.key, why=f"cannot look it up: {error.message}")])
+                tally = tally.with_troubles([FailedObject(key=obj.key, why=f"cannot look it up: {error.message}")])
 
-        await for_each_concurrent((one for one in page if one.key not in known), ask, at_once=ASKED_AT_ONCE)
+        await for_each_concurrent(
+            (obj for obj in page if obj.key not in in_source), check_absent, at_once=ASKED_AT_ONCE
+        )
         if gone:
             if not await first_page(source, prefix=prefix, after=""):
                 raise empty_source()
-            left = await target.delete(gone)
-            tally = tally.with_troubles(FailedObject(key=one.key, why=f"cannot delete it: {one.why}") for one in left)
-            tally = replace(tally, deleted=tally.deleted + len(gone) - len(left))
+            failed = await target.delete(gone)
+            tally = tally.with_troubles(FailedObject(key=obj.key, why=f"cannot delete it: {obj.why}") for obj in failed)
+            tally = replace(tally, deleted=tally.deleted + len(gone) - len(failed))
         after = page[-1].key
         await alive()
     return tally
 
 
-def _blocker_text(following: MirrorStatus) -> str:
-    """What a mirror waits for, in words."""
-    parts = [f"the next pass at {iso_date(following.next_ms)}"]
-    if following.in_step_ms:
-        parts.append(f"in sync as of {iso_date(following.in_step_ms)}")
-    if following.tally.trouble_count:
-        first = following.tally.troubles[0]
-        objects = counted(following.tally.trouble_count, "object", commas=True)
+def _describe_wait(status: MirrorStatus) -> str:
+    """Describes what the mirror is waiting for, and its first failure."""
+    parts = [f"the next pass at {iso_date(status.next_ms)}"]
+    if status.in_step_ms:
+        parts.append(f"in sync as of {iso_date(status.in_step_ms)}")
+    if status.tally.trouble_count:
+        first = status.tally.troubles[0]
+        objects = counted(status.tally.trouble_count, "object", commas=True)
         parts.append(f"{objects} cannot be copied, such as {first.key!r}: {first.why}")
     return "; ".join(parts)

@@ -13,7 +13,7 @@ from dwd.objects.transfer.mirror_job import NAME, MirrorSpec, read_spec
 
 @frozen
 class Mirror:
-    """A live one."""
+    """An active mirror job with its arguments and status."""
 
     job: JobRow
     spec: MirrorSpec
@@ -21,7 +21,7 @@ class Mirror:
 
 
 def mirrors(view: ControlView) -> Iterator[Mirror]:
-    """Oldest first."""
+    """Yields the active mirrors, oldest first."""
     for row in view.live_jobs():
         if row.kind == NAME:
             spec = read_spec({argument.name: argument.value for argument in row.arguments})

@@ -1,4 +1,4 @@
-"""A bucket of this cluster behind the port of remote ones: a copy goes either way by the same code."""
+"""Adapts a local bucket to the `RemoteBucket` interface, so that the same code copies in both directions."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from dwd.runtime.files import Buffer
 
 CALL_SECONDS = 30.0
 BYTES_PER_SECOND_MIN = 4 * KIB
-"""For this cluster's own work on a body. The time spent waiting for its bytes does not count."""
+"""The minimum local write rate that deadlines assume. Time spent waiting for the body does not count."""
 TRANSFER = Caller(user="", access_key="", admin=True)
 """Jobs act on every bucket, for the operator who started them."""
 _CODES = {
@@ -30,7 +30,7 @@ _CODES = {
 
 
 class OwnReader:
-    """Implements `dwd.objects.s3client.ports.RemoteReader`: what the block store reads is verified already."""
+    """Implements `dwd.objects.s3client.ports.RemoteReader`. The block store already verifies the data."""
 
     verifies = True
 
@@ -46,7 +46,7 @@ class OwnReader:
         return self._reader.chunks()
 
     async def close(self) -> None:
-        """Nothing is held before the first chunk."""
+        """Does nothing, because no resources are held before the first chunk."""
 
     def checksum(self) -> Checksum | None:
         return self.info.checksum if self.length == self.info.size else None
@@ -63,10 +63,10 @@ class OwnBucket:
     async def pages(self, *, prefix: str = "", after: str = "") -> AsyncGenerator[tuple[RemoteObject, ...], None]:
         more = True
         while more:
-            wanted = ListRequest(bucket=self.name, prefix=prefix, after=after)
-            with _translated():
-                page = await self._objects.list(TRANSFER, wanted, deadline=self._soon())
-            yield tuple(remote_object(one) for one in page.objects)
+            request = ListRequest(bucket=self.name, prefix=prefix, after=after)
+            with _translate_errors():
+                page = await self._objects.list(TRANSFER, request, deadline=self._soon())
+            yield tuple(remote_object(info) for info in page.objects)
             after, more = page.next_after, page.truncated
 
     async def find(self, key: str) -> RemoteObject | None:
@@ -78,74 +78,74 @@ class OwnBucket:
             return None
 
     async def first_part_bytes(self, key: str, *, etag: str) -> int:
-        with _translated():
+        with _translate_errors():
             opened = await self._objects.open(TRANSFER, self.name, key, part_number=1, deadline=self._soon())
-        _require(opened.info, etag)
+        _require_etag(opened.info, etag)
         return opened.range.end - opened.range.start if opened.info.part_count else 0
 
     async def open(self, key: str, *, etag: str = "", wanted: ByteRange | None = None) -> OwnReader:
-        asked = None if wanted is None else RangeRequest(first=wanted.start, last=wanted.end - 1)
-        with _translated():
-            opened = await self._objects.open(TRANSFER, self.name, key, wanted=asked, deadline=self._soon())
-        _require(opened.info, etag)
+        byte_range = None if wanted is None else RangeRequest(first=wanted.start, last=wanted.end - 1)
+        with _translate_errors():
+            opened = await self._objects.open(TRANSFER, self.name, key, wanted=byte_range, deadline=self._soon())
+        _require_etag(opened.info, etag)
         return OwnReader(opened)
 
     async def put(
         self, key: str, body: Body, *, headers: ObjectHeaders = NO_HEADERS, precondition: Precondition = NO_CONDITION
     ) -> str:
         deadline = self._soon(body.length or 0)
-        with _translated():
-            made = await self._objects.put(
+        with _translate_errors():
+            info = await self._objects.put(
                 TRANSFER, self.name, key, body, headers=headers, precondition=precondition, deadline=deadline
             )
-        return made.etag
+        return info.etag
 
     async def delete(self, objects: Sequence[RemoteObject]) -> tuple[Undeleted, ...]:
-        left = []
-        for one in objects:
-            condition = Precondition(if_match=(one.etag,)) if one.etag else NO_CONDITION
+        undeleted = []
+        for entry in objects:
+            condition = Precondition(if_match=(entry.etag,)) if entry.etag else NO_CONDITION
             try:
                 _ = await self._objects.delete(
-                    TRANSFER, self.name, one.key, precondition=condition, deadline=self._soon()
+                    TRANSFER, self.name, entry.key, precondition=condition, deadline=self._soon()
                 )
             except Conflict as error:
-                left.append(Undeleted(key=one.key, why=error.message))
-        return tuple(left)
+                undeleted.append(Undeleted(key=entry.key, why=error.message))
+        return tuple(undeleted)
 
     async def begin_upload(self, key: str, *, headers: ObjectHeaders = NO_HEADERS) -> str:
-        with _translated():
-            begun = await self._objects.create_upload(
+        with _translate_errors():
+            upload = await self._objects.create_upload(
                 TRANSFER, self.name, key, headers=headers, checksum_kind=None, deadline=self._soon()
             )
-        return begun.upload_id
+        return upload.upload_id
 
     async def put_part(self, key: str, upload: str, number: int, body: Body) -> CompletedPart:
         deadline = self._soon(body.length or 0)
-        with _translated():
+        with _translate_errors():
             part = await self._objects.put_part(TRANSFER, self.name, key, upload, number, body, deadline=deadline)
         return CompletedPart(number=number, etag=part.etag)
 
     async def parts(self, key: str, upload: str) -> tuple[CompletedPart, ...]:
-        found: list[CompletedPart] = []
+        parts: list[CompletedPart] = []
         more = True
         while more:
-            after = found[-1].number if found else 0
-            with _translated():
+            after = parts[-1].number if parts else 0
+            with _translate_errors():
                 page = await self._objects.list_parts(
                     TRANSFER, self.name, key, upload, after=after, deadline=self._soon()
                 )
-            found += [CompletedPart(number=part.number, etag=part.etag) for part in page.parts]
+            parts += [CompletedPart(number=part.number, etag=part.etag) for part in page.parts]
             more = page.truncated
-        return tuple(found)
+        return tuple(parts)
 
     async def complete_upload(
         self, key: str, upload: str, parts: Sequence[CompletedPart], *, precondition: Precondition = NO_CONDITION
     ) -> str:
-        with _translated():
-            made = await self._objects.complete_upload(
+        with _translate_errors():
+            info = await self._objects.complete_upload(
                 TRANSFER, self.name, key, upload, tuple(parts), precondition=precondition, deadline=self._soon()
             )
-        return made.etag
+        return info.etag
 
     async def abort_upload(self, key: str, upload: str) -> None:
         try:
@@ -159,25 +159,25 @@ class OwnBucket:
 
 
 def remote_object(info: ObjectInfo) -> RemoteObject:
-    whole = info.checksum if info.checksum is not None and not info.checksum.composite else None
+    full_checksum = info.checksum if info.checksum is not None and not info.checksum.composite else None
     return RemoteObject(
         key=info.key,
         size=info.size,
         etag=info.etag,
         modified_unix_ms=info.modified_unix_ms,
         headers=info.headers,
-        checksum=whole,
+        checksum=full_checksum,
     )
 
 
-def _require(info: ObjectInfo, etag: str) -> None:
+def _require_etag(info: ObjectInfo, etag: str) -> None:
     if etag and info.etag != etag:
         raise Conflict("remote.changed", f"{info.bucket}/{info.key} has changed")
 
 
 @contextmanager
-def _translated() -> Iterator[None]:
-    """Errors that callers react to have one code, wherever the bucket is."""
+def _translate_errors() -> Iterator[None]:
+    """Maps local error codes to remote ones, so that callers treat both kinds of bucket alike."""
     try:
         yield
     except DwError as error:

@@ -19,7 +19,7 @@ from dwd.objects.s3client.ports import RemoteObject
 from dwd.objects.values import SOURCE_ETAG, ObjectHeaders
 
 MODIFIED = "mtime"
-"""When the source was written, in Unix seconds: the name that rclone and s3fs know."""
+"""The metadata key for the source's modification time in Unix seconds, as used by rclone and s3fs."""
 USER_METADATA_BYTES_MAX = 2_048
 _WEAK = "W/"
 
@@ -45,12 +45,12 @@ def compare_listed(source: RemoteObject, copy: RemoteObject | None) -> SyncActio
 
 def compare_head(source: RemoteObject, copy: RemoteObject | None) -> SyncAction:
     """Compares the source's listing entry with the HEAD response of the copy."""
-    found = compare_listed(source, copy)
-    if found is not SyncAction.ASK or copy is None:
-        return found
-    made_from = copy.headers.user.get(SOURCE_ETAG, "")
-    comparable = is_digest(made_from) and _has_digest(copy)
-    return SyncAction.SAME if made_from.removeprefix(_WEAK) == source.etag and not comparable else SyncAction.DIFFERS
+    action = compare_listed(source, copy)
+    if action is not SyncAction.ASK or copy is None:
+        return action
+    source_etag = copy.headers.user.get(SOURCE_ETAG, "")
+    comparable = is_digest(source_etag) and _has_digest(copy)
+    return SyncAction.SAME if source_etag.removeprefix(_WEAK) == source.etag and not comparable else SyncAction.DIFFERS
 
 
 def is_newer(there: RemoteObject, source: RemoteObject) -> bool:
@@ -59,17 +59,17 @@ def is_newer(there: RemoteObject, source: RemoteObject) -> bool:
     A copy arrives late and by another clock, so it counts as being as old as its source. Tools that keep metadata may
     have changed it since. If the etags are inconclusive, MODIFIED decides, which some of them set (s3fs).
     """
-    made_from = there.headers.user.get(SOURCE_ETAG)
-    if made_from == there.etag:
+    source_etag = there.headers.user.get(SOURCE_ETAG)
+    if source_etag == there.etag:
         return False
-    if made_from is None or (_has_digest(there) and not made_from.startswith(_WEAK)):
+    if source_etag is None or (_has_digest(there) and not source_etag.startswith(_WEAK)):
         return there.modified_unix_ms >= source.modified_unix_ms
     return _parse_mtime_ms(there.headers.user.get(MODIFIED, "")) > source.modified_unix_ms
 
 
-def _has_digest(one: RemoteObject) -> bool:
+def _has_digest(info: RemoteObject) -> bool:
     """Returns whether the HEAD response shows that the etag is the MD5 of the bytes."""
-    return one.etag_is_digest and is_digest(one.etag)
+    return info.etag_is_digest and is_digest(info.etag)
 
 
 def _parse_mtime_ms(seconds: str) -> int:
@@ -82,14 +82,14 @@ def copied_headers(source: RemoteObject, *, modified_unix_ms: int) -> ObjectHead
     """Returns the source's headers, plus its etag and modification time. Additions that do not fit are left out, the
     time first.
     """
-    said = source.headers
-    user = dict(said.user)
-    misleads = is_digest(source.etag) and not source.etag_is_digest
-    ours = {SOURCE_ETAG: _WEAK + source.etag if misleads else source.etag}
+    headers = source.headers
+    user = dict(headers.user)
+    only_resembles_md5 = is_digest(source.etag) and not source.etag_is_digest
+    additions = {SOURCE_ETAG: _WEAK + source.etag if only_resembles_md5 else source.etag}
     if MODIFIED not in user:
-        ours[MODIFIED] = f"{modified_unix_ms / 1_000:.3f}"
-    for name, value in ours.items():
+        additions[MODIFIED] = f"{modified_unix_ms / 1_000:.3f}"
+    for name, value in additions.items():
         added = {**user, name: value}
         if sum(len(n.encode()) + len(v.encode()) for n, v in added.items()) <= USER_METADATA_BYTES_MAX:
             user = added
-    return replace(said, user=user, storage_class="", access="", lock=None, restored_until_ms=0, origin=None)
+    return replace(headers, user=user, storage_class="", access="", lock=None, restored_until_ms=0, origin=None)

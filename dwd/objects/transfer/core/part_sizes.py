@@ -22,8 +22,8 @@ def fits_part_count(size: int, part_bytes: int, parts: int) -> bool:
     """Returns whether `part_bytes` gives exactly `parts` valid S3 parts. The copy then has the same etag."""
     if not part_bytes or not 0 < parts <= PARTS_MAX:
         return False
-    takes = part_bytes <= PART_BYTES_MAX and (parts == 1 or part_bytes >= PART_BYTES_MIN)
-    return takes and -(-size // part_bytes) == parts
+    is_valid_size = part_bytes <= PART_BYTES_MAX and (parts == 1 or part_bytes >= PART_BYTES_MIN)
+    return is_valid_size and -(-size // part_bytes) == parts
 
 
 def own_part_bytes(size: int) -> int:
@@ -33,4 +33,4 @@ def own_part_bytes(size: int) -> int:
 
 
 def cut(size: int, part_bytes: int) -> list[ByteRange]:
-    return [ByteRange(start=at, end=min(size, at + part_bytes)) for at in range(0, size, part_bytes)]
+    return [ByteRange(start=start, end=min(size, start + part_bytes)) for start in range(0, size, part_bytes)]

@@ -36,13 +36,13 @@ class OpenUpload:
 
 
 def upload_name(key: str, version: str) -> str:
-    """Returns what tells the open uploads of one job apart."""
+    """Returns the name that identifies an open upload within a job."""
     return f"{version} {key}" if version else key
 
 
 @frozen
 class FailedObject:
-    """An object that could not be synchronised, and the reason."""
+    """An object that could not be synchronized, and the reason."""
 
     key: str
     why: str
@@ -50,7 +50,10 @@ class FailedObject:
 
 @frozen
 class SweepProgress:
-    """Everything below `after` was looked at in this sweep. `copied`, `copied_bytes` and `deleted` count all sweeps."""
+    """A sweep's position and counters. It has processed the keys up to `after`.
+
+    `copied`, `copied_bytes` and `deleted` are totals over all sweeps.
+    """
 
     after: str = ""
     sweeps: int = 0
@@ -76,7 +79,7 @@ class SweepProgress:
 
     @property
     def applied(self) -> int:
-        """The number of changes in the source that this sweep has followed."""
+        """The number of changes in the source that this sweep has applied."""
         return self.changed - (self.failed - self.refused)
 
     def next_sweep(self) -> SweepProgress:
@@ -95,44 +98,44 @@ class SweepProgress:
         )
 
     def with_troubles(self, found: Iterable[FailedObject]) -> SweepProgress:
-        """Returns a copy with these added. A key is named once, and failures before objects that were kept."""
-        more = tuple(replace(one, why=one.why[:WHY_CHARACTERS_MAX]) for one in found)
-        first: dict[str, FailedObject] = {}
-        for one in sorted((*self.troubles, *more), key=lambda one: one.why == KEPT_NEWER):
-            _ = first.setdefault(one.key, one)
-        named = _fitting(tuple(first.values())[:TROUBLES_MAX], TROUBLES_BYTES_MAX)
-        return replace(self, troubles=named, trouble_count=self.trouble_count + len(more))
+        """Returns a copy with these failures added. Each key is listed once, with errors before skipped objects."""
+        added = tuple(replace(failure, why=failure.why[:WHY_CHARACTERS_MAX]) for failure in found)
+        by_key: dict[str, FailedObject] = {}
+        for failure in sorted((*self.troubles, *added), key=lambda failure: failure.why == KEPT_NEWER):
+            _ = by_key.setdefault(failure.key, failure)
+        named = _truncate_rows(tuple(by_key.values())[:TROUBLES_MAX], TROUBLES_BYTES_MAX)
+        return replace(self, troubles=named, trouble_count=self.trouble_count + len(added))
 
     def with_uploads(self, begun: Iterable[OpenUpload]) -> SweepProgress:
         """Returns a copy with these open uploads. The next runner restarts any that is not recorded."""
-        return replace(self, uploads=_fitting(tuple(begun), UPLOADS_BYTES_MAX))
+        return replace(self, uploads=_truncate_rows(tuple(begun), UPLOADS_BYTES_MAX))
 
 
-def _fitting(rows: tuple[Any, ...], limit: int) -> tuple[Any, ...]:
+def _truncate_rows(rows: tuple[Any, ...], limit: int) -> tuple[Any, ...]:
     """Returns as many of `rows` as fit into `limit` bytes."""
-    found, used = [], 0
+    fitting, used = [], 0
     for row in rows:
-        used += len(_text(asdict(row)))
+        used += len(_encode_json(asdict(row)))
         if used > limit:
             break
-        found.append(row)
-    return tuple(found)
+        fitting.append(row)
+    return tuple(fitting)
 
 
 def encode(tally: SweepProgress) -> bytes:
-    """Leaves out the fields that release 1.1 could not read, unless they are in use."""
+    """Encodes the progress. Unused fields that release 1.1 cannot read are omitted."""
     unused = (("version", ""), ("refused", 0))
-    return _text(asdict(tally, dict_factory=lambda pairs: dict(one for one in pairs if one not in unused)))
+    return _encode_json(asdict(tally, dict_factory=lambda pairs: dict(pair for pair in pairs if pair not in unused)))
 
 
 def decode(encoded: bytes) -> SweepProgress:
     """Reverses `encode`. Empty input gives the initial progress."""
     if not encoded:
         return SweepProgress()
-    found = json.loads(encoded)
-    troubles = tuple(FailedObject(**one) for one in found.pop("troubles"))
-    uploads = tuple(OpenUpload(**one) for one in found.pop("uploads"))
-    return SweepProgress(**found, troubles=troubles, uploads=uploads)
+    fields = json.loads(encoded)
+    troubles = tuple(FailedObject(**entry) for entry in fields.pop("troubles"))
+    uploads = tuple(OpenUpload(**entry) for entry in fields.pop("uploads"))
+    return SweepProgress(**fields, troubles=troubles, uploads=uploads)
 
 
 @frozen
@@ -167,5 +170,5 @@ def decode_status(encoded: bytes) -> MirrorStatus:
     return MirrorStatus(tally=decode(tally), began_ms=began_ms, in_step_ms=in_step_ms, next_ms=next_ms)
 
 
-def _text(document: object) -> bytes:
+def _encode_json(document: object) -> bytes:
     return json.dumps(document, separators=(",", ":"), ensure_ascii=False).encode("utf-8", "surrogatepass")

@@ -21,7 +21,7 @@ from dwd.objects.s3client.core.answers import ListedVersion
 
 @frozen
 class VersionCopy:
-    """A version of the source with its place in the target. `there` is the row that has its ID now."""
+    """A planned copy of one source version. `there` is the target row that currently has its ID."""
 
     source: ListedVersion
     origin: Origin
@@ -35,30 +35,30 @@ def plan_key(source: Sequence[ListedVersion], target: Sequence[ObjectRow]) -> li
     by_id.update((NULL, row) for row in target if row.version < LATEST)
     taken, previous = {row.modified for row in target}, 0
     planned = []
-    latest_first = sorted(source, key=lambda one: (one.latest, one.modified_unix_ms or 0), reverse=True)
-    for one in reversed(latest_first):
-        there, etag = by_id.get(one.version), one.etag if one.version == NULL else ""
-        is_copied = there is not None and _is_copy(there, one)
-        if there is not None and is_copied:
-            stamp: int = there.modified
-        elif not (stamp := _own_stamp(one.version)):
-            stamp = max(stamp_of(one.modified_unix_ms or 1), previous + 1)
+    latest_first = sorted(source, key=lambda listed: (listed.latest, listed.modified_unix_ms or 0), reverse=True)
+    for listed in reversed(latest_first):
+        existing, etag = by_id.get(listed.version), listed.etag if listed.version == NULL else ""
+        is_copied = existing is not None and _is_copy(existing, listed)
+        if existing is not None and is_copied:
+            stamp: int = existing.modified
+        elif not (stamp := _parse_dwd_stamp(listed.version)):
+            stamp = max(stamp_of(listed.modified_unix_ms or 1), previous + 1)
             while stamp in taken:
                 stamp += 1
-        previous, origin = stamp, Origin(version=one.version, stamp=Stamp(stamp), etag=etag)
-        planned.append(VersionCopy(source=one, origin=origin, there=there, is_copied=is_copied))
+        previous, origin = stamp, Origin(version=listed.version, stamp=Stamp(stamp), etag=etag)
+        planned.append(VersionCopy(source=listed, origin=origin, there=existing, is_copied=is_copied))
     return planned[::-1]
 
 
 def deleted_at_source(source: Sequence[ListedVersion], target: Sequence[ObjectRow]) -> list[ObjectRow]:
     """Returns the imported versions that the source no longer has, the oldest first."""
-    kept = {one.version for one in source}
+    source_ids = {listed.version for listed in source}
     imported = ((row, origin_of(row.headers, row.modified)) for row in reversed(target))
-    return [row for row, origin in imported if origin is not None and origin.version not in kept]
+    return [row for row, origin in imported if origin is not None and origin.version not in source_ids]
 
 
 def _is_copy(row: ObjectRow, source: ListedVersion) -> bool:
-    """An ID names the same bytes for ever, unless it is that of the null version."""
+    """Returns whether the row is a copy of the version. Only the null version's ID can refer to changing data."""
     origin = origin_of(row.headers, row.modified)
     if origin is None or (row.marker, row.size) != (source.marker, source.size):
         return False
@@ -66,7 +66,7 @@ def _is_copy(row: ObjectRow, source: ListedVersion) -> bool:
     return source.version != NULL or (origin.etag == source.etag and is_as_old)
 
 
-def _own_stamp(version: str) -> int:
+def _parse_dwd_stamp(version: str) -> int:
     """Returns the stamp if the ID is that of another dwd cluster, and otherwise 0."""
     with suppress(InvalidArgument):
         return 0 if version == NULL else parse_version(version)
