@@ -1,4 +1,4 @@
-"""Storing a body: cut into blocks, hashed and written with the next block arriving meanwhile.
+"""Stores a request body: splits it into blocks, and hashes and writes each while the next one arrives.
 
 Time spent waiting for the body is added to the deadline. A partial block never waits for memory: where there is none,
 it is written as a shorter block. So slow uploads cannot block each other, and need no temporary files.
@@ -49,13 +49,13 @@ A = TypeVar("A")
 
 WRITES_AHEAD = 2
 STAGE_EVERY_BLOCKS = 32
-"""Block rows that a command carries at a time; more than that are staged while the upload goes on."""
+"""The most block rows in one command. Earlier blocks are staged in the shard during the upload."""
 STAGE_SECONDS = 15.0
 """Blocks are also staged at this age. A shard rejects old blocks, and those whose layout has been retired."""
 PARTIAL_BLOCK_SECONDS = 3_600.0
 """A partial block is written at this age, because a staged list that does not grow is taken to be abandoned."""
 HASH_INLINE_BYTES_MAX = 64 * 1024
-"""Up to here a digest costs less than handing it to another thread."""
+"""Up to this size, hashing costs less than handing the data to another thread."""
 _PLAIN = metrics.counter(
     "dwd.objects.packed.plain", "Object bytes before compression or encryption", "By", needed_by=Audience.PLANNERS
 )
@@ -69,8 +69,8 @@ _STORED = metrics.counter(
 
 @dataclass(slots=True, kw_only=True)
 class Stored:
-    """What became of a body. `inline` holds the bytes of one that fits its command; else `blocks` are the last rows,
-    after those in the list `staged` (0: there is no list).
+    """The result of storing a body. `inline` holds a small body's data. Otherwise, `blocks` holds the rows that follow
+    those in the staged list, whose id is `staged` (0 if there is none).
     """
 
     size: int = 0
@@ -86,7 +86,7 @@ class Stored:
 
 @frozen(kw_only=False)
 class Target:
-    """What a body is stored for: a key of a bucket, in a storage class (empty: the standard one)."""
+    """The bucket, key and storage class of an upload. An empty class means STANDARD."""
 
     row: BucketRow
     key: str
@@ -94,7 +94,7 @@ class Target:
 
 
 class Upload:
-    """One body on its way into blocks."""
+    """Writes one request body to blocks."""
 
     def __init__(
         self,
@@ -107,8 +107,8 @@ class Upload:
         short_blocks: bool = False,
         deadline: float,
     ) -> None:
-        """`packer` is asked once, before the first block. `inline`: a small body needs no blocks. With a `batcher`
-        it may share one, and has to be named through `commit`. `short_blocks`: partial blocks may be written early.
+        """`packer` is called once, before the first block. `inline` lets small bodies skip blocks. A `batcher` lets
+        them share one, and requires `commit`. `short_blocks` allows writing partial blocks early.
         """
         self._context = context
         self._row, self._key, self._storage_class = target.row, target.key, target.storage_class
@@ -121,7 +121,7 @@ class Upload:
             context.meta.disk_shortages.limit_inline_bytes(context.inline_bytes_max) if inline else -1
         )
         self.deadline = deadline
-        """Moves on by the time spent waiting for the body."""
+        """Is extended by the time spent waiting for the body."""
         self._short_blocks = short_blocks
         self._partial_leases: list[Lease] = []
         self._written_at = self._unstaged_since = self._waiting_since = context.clock.monotonic()
@@ -130,14 +130,14 @@ class Upload:
         self._verified_md5: bytes | None = None
         self._writing: deque[asyncio.Task[StoredBlock]] = deque()
         self._batcher = batcher
-        self._seated: tuple[BatchEntry, Packed] | None = None
+        self._bundled: tuple[BatchEntry, Packed] | None = None
         self.stored = Stored()
 
     async def run(self, body: Body) -> Stored:
-        """Store all of `body`. On any failure what was written is given up before the error goes on."""
+        """Stores the whole body. On failure, discards the written blocks and reraises."""
         self._context.meta.disk_shortages.admit_upload(self._row.name, self._key)
         if body.length is not None and body.length <= self._inline_bytes_max:
-            return await self._keep_inline(body)
+            return await self._read_inline(body)
         self._is_small = body.length is not None and body.length <= SMALL_UPLOAD_BYTES
         self._verified_md5 = get_verified_md5(body)
         chunker, errors = Chunker(), list[BaseException]()
@@ -158,7 +158,7 @@ class Upload:
             raise errors.pop()  # chained to its group, or in a variable, it would keep the request in a reference cycle
         return self.stored
 
-    async def _keep_inline(self, body: Body) -> Stored:
+    async def _read_inline(self, body: Body) -> Stored:
         """Reads a body that is known to need no blocks, and so no tasks."""
         data = b"".join([chunk async for chunk in body.chunks()])
         self.deadline += self._context.clock.monotonic() - self._written_at
@@ -175,7 +175,7 @@ class Upload:
                     await self._write(block, tasks)
                     del block
                 del chunk  # no budget counts it while the next one is waited for
-                if self._short_blocks and chunker.held and not self._keep_partial(chunker.held):
+                if self._short_blocks and chunker.held and not self._hold_partial(chunker.held):
                     await self._write(chunker.rest(), tasks)
                 if self._writing and self._context.clock.monotonic() - self._unstaged_since >= STAGE_SECONDS:
                     await self._stage_all()
@@ -187,7 +187,7 @@ class Upload:
         elif len(rest):
             await self._write(rest, tasks)
         while self._writing:
-            await self._finish_one()
+            await self._await_oldest_write()
         self.stored.etag = (self._verified_md5 or self._md5.digest()).hex()
 
     async def _receive(self, chunks: AsyncIterator[Buffer], tasks: asyncio.TaskGroup) -> Buffer | None:
@@ -215,7 +215,7 @@ class Upload:
         except RuntimeError:  # a write has just failed, so the group takes no more tasks
             staging.close()
 
-    def _keep_partial(self, size: int) -> bool:
+    def _hold_partial(self, size: int) -> bool:
         """Reserves memory for the partial block. Returns False if the block must be written now."""
         if self._context.clock.monotonic() - self._written_at >= PARTIAL_BLOCK_SECONDS:
             return False
@@ -231,7 +231,7 @@ class Upload:
 
     async def _write(self, block: Buffer, tasks: asyncio.TaskGroup) -> None:
         while len(self._writing) >= WRITES_AHEAD:
-            await self._finish_one()
+            await self._await_oldest_write()
         if not self._position:
             self._packer = self._packer_for()
         writing, spare = self._context.budgets.writing, None
@@ -244,7 +244,7 @@ class Upload:
             self._unstaged_since = self._written_at
         task = tasks.create_task(self._pack_and_write(block, self._position))
         self._position += len(block)
-        # However it ends: one that is cancelled before its first step runs no `finally`.
+        # A callback is needed: a task that is canceled before its first step runs no `finally`.
         task.add_done_callback(lambda _: lease.give())
         self._writing.append(task)
         await self._hash(block)
@@ -252,7 +252,7 @@ class Upload:
     async def _pack_and_write(self, block: Buffer, position: int) -> StoredBlock:
         packed = Packed(data=block, packing=0)
         if self._packer is not None:
-            packed = await self._beside(len(block), self._packer.pack, block, position)
+            packed = await self._offload(len(block), self._packer.pack, block, position)
         if packed.packing:
             count_packed(len(block), len(packed.data))
         plain, batcher = len(block) if packed.packing else 0, self._batcher
@@ -262,8 +262,8 @@ class Upload:
         batch_key = BatchKey(row.name, row.created, self._context.meta.view.group_of(row.name, self._key), self._policy)
         written = await batcher.write(batch_key, self._key, packed.data, deadline=self.deadline)
         if isinstance(written, StoredBlock):
-            return _holding(written, packed, plain)
-        self._seated, self.stored.bundle_key = (written, packed), written.key
+            return _apply_packing(written, packed, plain)
+        self._bundled, self.stored.bundle_key = (written, packed), written.key
         self.stored.member = BundleMember(
             start=written.start,
             length=len(packed.data),
@@ -285,10 +285,10 @@ class Upload:
     async def _write_alone(self, packed: Packed, plain: int) -> StoredBlock:
         owner = Owner(bucket=self._row.name, key=self._key)
         stored = await self._context.blocks.write(packed.data, policy=self._policy, owner=owner, deadline=self.deadline)
-        return _holding(stored, packed, plain)
+        return _apply_packing(stored, packed, plain)
 
-    async def _beside(self, size: int, work: Callable[[*Ts], A], *arguments: *Ts) -> A:
-        """`work`, on another thread when it is much."""
+    async def _offload(self, size: int, work: Callable[[*Ts], A], *arguments: *Ts) -> A:
+        """Runs `work`, in another thread if `size` is large."""
         if size <= HASH_INLINE_BYTES_MAX:
             return work(*arguments)
         loop = asyncio.get_running_loop()
@@ -296,9 +296,9 @@ class Upload:
 
     async def _hash(self, block: Buffer) -> None:
         if self._verified_md5 is None:
-            await self._beside(len(block), self._md5.update, block)
+            await self._offload(len(block), self._md5.update, block)
 
-    async def _finish_one(self) -> None:
+    async def _await_oldest_write(self) -> None:
         stored = await self._writing[0]
         del self._writing[0]
         self.stored.blocks.append(stored)
@@ -308,13 +308,11 @@ class Upload:
 
     async def _stage_all(self) -> None:
         while self._writing:
-            await self._finish_one()
+            await self._await_oldest_write()
         await self._stage(len(self.stored.blocks))
 
     async def _stage(self, count: int) -> None:
-        """Put the first `count` finished blocks into the list, where metadata answers for them: from the moment it is
-        asked, unless it certainly did not take them.
-        """
+        """Stages the first `count` finished blocks in the shard, which owns them unless the command surely failed."""
         list_id = self.stored.staged = self.stored.staged or self._context.meta.random_id()
         batch, position = tuple(self.stored.blocks[:count]), self.stored.staged_blocks
         del self.stored.blocks[:count]
@@ -340,7 +338,7 @@ class Upload:
         self.stored.staged_blocks += len(batch)
 
     async def named_by(self, proposing: Awaitable[Receipt]) -> Receipt:
-        """The receipt of the command that names what was stored. Gives the blocks up where it surely did nothing."""
+        """Awaits the command that references the blocks. Discards them if it definitely had no effect."""
         try:
             return await proposing
         except DwError as error:
@@ -349,28 +347,28 @@ class Upload:
             raise
 
     async def commit(self, proposing: Callable[[], Awaitable[Receipt]]) -> Receipt:
-        """Does as `named_by`. Where the bundle has closed, the body gets its own block and is proposed again."""
-        seated, member = self._seated, self.stored.member
+        """Works like `named_by`. If the shared block is closed, rewrites the body alone and proposes again."""
+        bundled, member = self._bundled, self.stored.member
         try:
             return await self.named_by(proposing())
         except Conflict as error:
-            if seated is None or member is None or error.code != BUNDLE_CLOSED:
+            if bundled is None or member is None or error.code != BUNDLE_CLOSED:
                 raise
         async with self._context.budgets.writing.holding(member.length, deadline=self.deadline, line=self):
-            self.stored.blocks = [await self._write_alone(seated[1], member.plain)]
-        self._seated, self.stored.member, self.stored.bundle_key = None, None, ""
+            self.stored.blocks = [await self._write_alone(bundled[1], member.plain)]
+        self._bundled, self.stored.member, self.stored.bundle_key = None, None, ""
         return await self.named_by(proposing())
 
     async def discard(self) -> None:
-        """Give up what was stored: the list through metadata, the rest on the devices. Best effort and shielded: what
-        this misses is found by the abandonment time and the orphan sweep.
+        """Drops the staged list and discards the other blocks. This is best effort, and shielded from cancellation. The
+        cleanup of abandoned uploads and the orphan sweep collect whatever remains.
         """
         blocks = list(self.stored.blocks)
         ended = [task for task in self._writing if task.done() and not task.cancelled()]
         blocks.extend(task.result() for task in ended if task.exception() is None)
         self._writing.clear()
-        if self._batcher and self._seated:
-            self._batcher.give_up(self._seated[0])
+        if self._batcher and self._bundled:
+            self._batcher.give_up(self._bundled[0])
         elif blocks:
             self._context.blocks.discard(blocks)
         if self.stored.staged:
@@ -381,16 +379,16 @@ class Upload:
                 return
 
 
-def _holding(stored: StoredBlock, packed: Packed, plain: int) -> StoredBlock:
+def _apply_packing(stored: StoredBlock, packed: Packed, plain: int) -> StoredBlock:
     return replace(stored, plain=plain, packing=packed.packing) if packed.packing else stored
 
 
 def may_have_happened(error: DwError) -> bool:
-    """Whether a command that failed with `error` may still take effect: then its blocks must stay."""
+    """Returns whether the failed command may still take effect, in which case its blocks must be kept."""
     return isinstance(error, OutcomeUnknown) or DRAFTED_FIELD in error.fields
 
 
 def count_packed(plain: int, stored: int) -> None:
-    """Count a block of `plain` bytes that became one of `stored`."""
+    """Adds a block's size before and after compression or encryption to the metrics."""
     _PLAIN.add(plain)
     _STORED.add(stored)

@@ -1,4 +1,4 @@
-"""Memory that all uploads of a process share. Use only `take_now`: an upload that gets none goes on in another way."""
+"""Memory budgets shared by a process's uploads. Use only `take_now`, because uploads fall back instead of waiting."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What gateways know of uploads: the bytes of one, and objects that come in parts."""
+"""Defines request bodies and the multipart upload API for gateways."""
 
 from __future__ import annotations
 
@@ -29,22 +29,24 @@ from dwd.runtime.files import Buffer
 
 
 class Body(Protocol):
-    """Bytes of an upload as they arrive; the gateway verifies transport checksums while they pass."""
+    """A streaming request body. The gateway verifies its transport checksums as it is read."""
 
     @property
     def length(self) -> int | None:
-        """Bytes that will come, where the client said so."""
+        """The declared length in bytes, or None if unknown."""
         ...
 
     def chunks(self) -> AsyncGenerator[Buffer, None]:
-        """A buffer that was yielded is the consumer's: it is never changed or used again. Raises InvalidArgument at the
-        end when length, signature or declared checksum does not hold: then the put must fail and leave nothing behind.
-        To be closed by whoever stops early: it may hold what others wait for.
+        """Yields the data. The consumer owns each buffer, which is never modified or reused.
+
+        Raises InvalidArgument at the end if the length, signature or checksum is wrong. The put must then fail and
+        leave nothing behind. A consumer that stops early must close the generator, because it may hold shared
+        resources.
         """
         ...
 
     def checksum(self) -> Checksum | None:
-        """The verified checksum to keep with the object; known once `chunks` is exhausted."""
+        """Returns the verified checksum to store with the object, once `chunks` is exhausted."""
         ...
 
 
@@ -54,7 +56,7 @@ def get_verified_md5(body: Body) -> bytes | None:
 
 
 class Uploads(Protocol):
-    """Objects made of parts. What is raised besides what a method names stands at `dwd.objects.ports.Objects`."""
+    """The multipart upload API. See `dwd.objects.ports.Objects` for the errors that all methods share."""
 
     async def create_upload(
         self,
@@ -82,8 +84,10 @@ class Uploads(Protocol):
         encryption: Encryption | None = None,
         deadline: float,
     ) -> PartInfo:
-        """`encryption` must be that of the upload; None: nothing is said of it. Raises InvalidArgument
-        objects.part_encryption; as `open` does where the customer's key of the upload is wanted.
+        """Stores one part. `encryption`, if given, must match the upload's.
+
+        Raises InvalidArgument objects.invalid_part or objects.part_encryption, and NotFound objects.no_such_upload.
+        Also raises the SSE-C errors of `Objects.open` and the errors of `Quotas.admit_part`.
         """
         ...
 
@@ -113,9 +117,11 @@ class Uploads(Protocol):
         precondition: Precondition = NO_CONDITION,
         deadline: float,
     ) -> ObjectInfo:
-        """Raises InvalidArgument objects.invalid_part, objects.invalid_part_order, objects.part_too_small, and where
-        the claim does not hold objects.checksum_mismatch, objects.checksum_not_combinable, objects.size_mismatch or as
-        `open` does.
+        """Assembles the listed parts into an object.
+
+        Raises InvalidArgument objects.invalid_part, objects.invalid_part_order or objects.part_too_small. A wrong
+        `claim` raises objects.checksum_mismatch, objects.checksum_not_combinable, objects.size_mismatch or an SSE-C
+        error of `Objects.open`. Also raises NotFound objects.no_such_upload and Conflict objects.precondition_failed.
         """
         ...
 

@@ -1,4 +1,4 @@
-"""Values of the object API: requests and answers, no HTTP. Keys are str whose UTF-8 form is at most 1,024 bytes."""
+"""Defines the object API's request and response types. Keys are strings of at most 1,024 UTF-8 bytes."""
 
 from __future__ import annotations
 
@@ -15,24 +15,24 @@ from dwd.objects.access.rights import Rights
 from dwd.objects.encryption import NOT_ENCRYPTED, Encryption, KmsOptions
 
 ANY_POLICY = Policy(profile="")
-"""Of a bucket whose maker says nothing: the cluster's."""
+"""Selects the cluster's default placement policy for a new bucket."""
 EVERY_REGION = "*"
-"""As a destination of replication: all regions that store objects now."""
+"""The replication destination that stands for all current data regions."""
 SOURCE_ETAG = "dwd-source-etag"
-"""User metadata by which imports and mirrors know their copies: the etag of what the object was made from."""
+"""The user metadata key for the source's ETag, by which imports and mirrors recognize their copies."""
 
 
 @fast_dataclass
 class Caller:
-    """Who uses the object API, and what their request says of itself."""
+    """The identity and request context of a caller of the object API."""
 
     user: str
-    """Empty of one who did not sign: they may do what policies and access control lists allow everybody."""
+    """Empty for anonymous callers, who get only the public access that policies and ACLs grant."""
     access_key: str
     admin: bool
     """May act on every bucket, as its owner does."""
     facts: RequestFacts = field(default=NO_FACTS, compare=False, repr=False)
-    """What conditions of policies ask for."""
+    """The request properties that policy conditions test."""
     rights: Rights | None = field(default=None, repr=False)
     """None if the caller has no policies of its own."""
     session_keys: Said | None = field(default=None, compare=False, repr=False)
@@ -41,7 +41,7 @@ class Caller:
 
 @frozen
 class Precondition:
-    """Judged inside the state machine, so it is atomic. Etags without quotes; "*" = any."""
+    """A write condition that the state machine checks atomically. ETags have no quotes, and "*" matches any."""
 
     if_match: tuple[str, ...] = ()
     if_none_match: tuple[str, ...] = ()
@@ -52,7 +52,7 @@ NO_CONDITION = Precondition()
 
 @frozen
 class Sighting:
-    """What an object, or the version named, must be to be deleted. None: whatever it is."""
+    """The conditions that an object or version must meet to be deleted. None matches anything."""
 
     etag: str | None = None
     """"*" for any."""
@@ -68,7 +68,7 @@ class Sighting:
 
 
 class ReplicationStatus(Enum):
-    """How far a version has come on its way to the other regions of its bucket."""
+    """A version's cross-region replication status."""
 
     PENDING = "PENDING"
     COMPLETED = "COMPLETED"
@@ -93,7 +93,7 @@ class ChecksumKind(Enum):
 
 @frozen
 class Checksum:
-    """`value` is base64 as S3 shows it; `composite` for multipart "-N" checksums."""
+    """A checksum in base64, as S3 shows it. `composite` marks a multipart checksum with a "-N" suffix."""
 
     kind: ChecksumKind
     value: str
@@ -102,7 +102,7 @@ class Checksum:
 
 @fast_dataclass
 class ObjectHeaders:
-    """What the client said about an object besides its bytes."""
+    """The metadata that is stored with an object."""
 
     content_type: str = CONTENT_TYPE_DEFAULT
     system: Mapping[str, str] = field(default_factory=dict)
@@ -111,21 +111,19 @@ class ObjectHeaders:
     """x-amz-meta-* without the prefix, lower-case names; at most 2 KiB in all."""
     tags: Mapping[str, str] = field(default_factory=dict)
     storage_class: str = ""
-    """Empty: the standard one."""
+    """Empty means STANDARD."""
     access: str = ""
-    """Who else may use the object, opaque here; empty: as the bucket says."""
+    """The encoded owner and ACL. Empty means the bucket's default."""
     lock: Lock | None = None
-    """Wanted for the new version; None: as the bucket says. What holds now is `ObjectInfo.lock`."""
+    """The requested lock, or None for the bucket's default. `ObjectInfo.lock` is the lock in effect."""
     restored_until_ms: int = 0
-    """Until when an archived object has a copy on this cluster; 0: it has none, or needs none."""
+    """When the restored copy of an archived object expires, or 0 if there is none."""
     kms: KmsOptions | None = None
     origin: Origin | None = None
 
 
 def as_copied(source: ObjectHeaders) -> ObjectHeaders:
-    """What a copy takes over from its source unless it is told otherwise. It is no import's copy, whatever the source
-    is.
-    """
+    """Returns the headers that a copy inherits by default. They never mark it as imported."""
     user = {name: value for name, value in source.user.items() if name != SOURCE_ETAG}
     return replace(
         source, user=user, storage_class="", access="", lock=None, restored_until_ms=0, kms=None, origin=None
@@ -141,7 +139,7 @@ class BucketInfo:
     compression: int = 0
     """A zstd level; 0: objects are not compressed."""
     encryption: Encryption = NOT_ENCRYPTED
-    """Of objects whose request says nothing of it."""
+    """The default for requests that specify no encryption."""
     versioning: Versioning = Versioning.OFF
     locks: bool = False
     """Whether versions of its objects can be locked."""
@@ -155,23 +153,26 @@ class ObjectInfo:
     etag: str
     modified_unix_ms: int
     headers: ObjectHeaders
-    """Listings tell only the storage class and `restored_until_ms`."""
+    """Listings include only the storage class and `restored_until_ms`."""
     checksum: Checksum | None
     part_count: int
     """0 unless made by multipart."""
     encryption: Encryption = NOT_ENCRYPTED
     version: str = ""
-    """Its name; empty in a bucket that never kept versions."""
+    """The version id. It is empty in a bucket that was never versioned."""
     lock: Lock = UNLOCKED
     replaced: bool = False
-    """Told by the put that stored it: there was an object of this key."""
+    """Whether the key already had an object. Only `put` sets it."""
     replication: ReplicationStatus | None = None
-    """Told by `head` and `open`, where the bucket names its regions."""
+    """Set by `head` and `open` if the bucket has an explicit list of regions."""
 
 
 @fast_dataclass
 class Deletion:
-    """`existed`: there was something to delete. `version` is what was deleted, or the delete marker that was made."""
+    """The result of a delete. `existed` says whether there was anything to delete.
+
+    `version` is the id of the deleted version or of the new delete marker.
+    """
 
     existed: bool
     version: str = ""
@@ -189,7 +190,7 @@ class VersionInfo:
 
 @frozen
 class VersionRequest:
-    """Versions behind (after_key, after_version), by key and newest first."""
+    """Requests the versions after (`after_key`, `after_version`), ordered by key and then newest first."""
 
     bucket: str
     prefix: str = ""
@@ -238,9 +239,9 @@ class UploadInfo:
     checksum_composite: bool = True
     encryption: Encryption = NOT_ENCRYPTED
     owner: str = ""
-    """Of what it becomes; told by listings of uploads and parts only."""
+    """The future object's owner. Only listings of uploads and parts set it."""
     initiator: str = ""
-    """Who began it; told where `owner` is."""
+    """The user who started the upload. It is set together with `owner`."""
     storage_class: str = ""
     """As in ObjectHeaders."""
     kms: KmsOptions | None = None
@@ -255,13 +256,13 @@ class PartInfo:
     modified_unix_ms: int
     checksum: Checksum | None
     encryption: Encryption = NOT_ENCRYPTED
-    """Of the upload; left at its default in listings."""
+    """The upload's encryption. Listings leave it at its default."""
     kms: KmsOptions | None = None
 
 
 @frozen
 class PartFacts:
-    """What is remembered of a part of an object; they are numbered from 1 on."""
+    """The stored metadata of one part of a completed object. Numbers start at 1."""
 
     number: int
     size: int
@@ -270,7 +271,7 @@ class PartFacts:
 
 @frozen
 class Attributes:
-    """An object, and a page of its parts where it was made of some."""
+    """An object's metadata and, for a multipart object, one page of its parts."""
 
     object: ObjectInfo
     parts: tuple[PartFacts, ...]
@@ -285,7 +286,7 @@ class CompletedPart:
 
 @frozen
 class Claim:
-    """What a client says of the object that its parts become. What it does not say is not checked."""
+    """The properties that a client expects of a completed upload. Omitted ones are not checked."""
 
     checksum: Checksum | None = None
     checksum_composite: bool | None = None

@@ -1,4 +1,4 @@
-"""The versions in a bucket of this cluster, as the target of an import."""
+"""Lists and writes the versions of a local bucket that is the target of an import."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ class OwnVersions:
         self.bucket = OwnBucket(objects, context.clock, name)
 
     async def require_fit(self, *, has_versions: bool, has_locks: bool) -> None:
-        """Raises InvalidArgument if the bucket could not keep what the source has."""
+        """Raises InvalidArgument if the bucket cannot store the source's versions or locks."""
         require_known(self._context, IMPORT_VERSION)
         row = await fresh_bucket(self._context, self._name, deadline=self._soon())
         if self._context.meta.view.pact(self._name):
@@ -80,27 +80,27 @@ class OwnVersions:
         )
 
     async def set_tags(self, row: ObjectRow, tags: Mapping[str, str]) -> None:
-        """Raises Conflict if a client has replaced it."""
+        """Replaces an imported version's tags. Raises Conflict if a client has overwritten it."""
 
         def change(headers: ObjectHeaders) -> ObjectHeaders:
             if headers.origin != decode_headers(row.headers).origin:
                 raise Conflict("transfer.written_here", "it was written here meanwhile")
             return replace(headers, tags=tags)
 
-        named = self._context, TRANSFER, self._name, row.key
-        _ = await versions.describe(*named, change, version=own_id(row), deadline=self._soon())
+        target = self._context, TRANSFER, self._name, row.key
+        _ = await versions.describe(*target, change, version=own_id(row), deadline=self._soon())
 
     async def set_lock(self, row: ObjectRow, retention: Lock | None, *, hold: bool | None) -> None:
-        """None leaves that part as it is."""
-        named = self._context, TRANSFER, self._name, row.key
+        """Sets a version's retention and legal hold. None leaves a setting unchanged."""
+        target = self._context, TRANSFER, self._name, row.key
         _ = await versions.lock_version(
-            *named, version=own_id(row), retention=retention, hold=hold, deadline=self._soon()
+            *target, version=own_id(row), retention=retention, hold=hold, deadline=self._soon()
         )
 
     async def delete(self, row: ObjectRow) -> None:
-        """Raises PermissionDenied objects.locked, and Conflict if a client has replaced it."""
-        named = self._context, TRANSFER, self._name, row.key
-        _ = await versions.delete_version(*named, own_id(row), expected_stamp=row.modified, deadline=self._soon())
+        """Deletes a version. Raises PermissionDenied objects.locked, and Conflict if a client has overwritten it."""
+        target = self._context, TRANSFER, self._name, row.key
+        _ = await versions.delete_version(*target, own_id(row), expected_stamp=row.modified, deadline=self._soon())
 
     def _soon(self) -> float:
         return self._context.clock.monotonic() + CALL_SECONDS
@@ -117,31 +117,31 @@ class _VersionSlot(OwnBucket):
         self, key: str, body: Body, *, headers: ObjectHeaders = NO_HEADERS, precondition: Precondition = NO_CONDITION
     ) -> str:
         del precondition
-        (headers, encryption), deadline = await self._stored_as(headers), self._soon(body.length or 0)
-        named = self._context, TRANSFER, self.name, key, body
-        made = await put.put(*named, headers=headers, encryption=encryption, imported=self._imported, deadline=deadline)
-        return made.etag
+        (headers, encryption), deadline = await self._prepare_write(headers), self._soon(body.length or 0)
+        args = self._context, TRANSFER, self.name, key, body
+        info = await put.put(*args, headers=headers, encryption=encryption, imported=self._imported, deadline=deadline)
+        return info.etag
 
     async def begin_upload(self, key: str, *, headers: ObjectHeaders = NO_HEADERS) -> str:
-        headers, encryption = await self._stored_as(headers)
-        begun = await self._objects.create_upload(
+        headers, encryption = await self._prepare_write(headers)
+        upload = await self._objects.create_upload(
             TRANSFER, self.name, key, headers=headers, checksum_kind=None, encryption=encryption, deadline=self._soon()
         )
-        return begun.upload_id
+        return upload.upload_id
 
     async def complete_upload(
         self, key: str, upload: str, parts: Sequence[CompletedPart], *, precondition: Precondition = NO_CONDITION
     ) -> str:
         del precondition
-        named = self._context, TRANSFER, self.name, key, upload
-        made = await multipart.complete_upload(*named, tuple(parts), imported=self._imported, deadline=self._soon())
-        return made.etag
+        args = self._context, TRANSFER, self.name, key, upload
+        info = await multipart.complete_upload(*args, tuple(parts), imported=self._imported, deadline=self._soon())
+        return info.etag
 
-    async def _stored_as(self, headers: ObjectHeaders) -> tuple[ObjectHeaders, Encryption | None]:
-        """What the source encrypts stays encrypted, also in a bucket that does not encrypt by default."""
+    async def _prepare_write(self, headers: ObjectHeaders) -> tuple[ObjectHeaders, Encryption | None]:
+        """Returns the headers and encryption to store. An encrypted source stays encrypted in any bucket."""
         row = await bucket_row(self._context, self.name, deadline=self._soon())
-        needs_own = headers.kms is not None and bucket_encryption(row).mode is EncryptionMode.NONE
-        encryption = Encryption(mode=EncryptionMode.CLUSTER) if needs_own else None
+        needs_encryption = headers.kms is not None and bucket_encryption(row).mode is EncryptionMode.NONE
+        encryption = Encryption(mode=EncryptionMode.CLUSTER) if needs_encryption else None
         return replace(headers, origin=self._origin, kms=None), encryption
 
 

@@ -48,8 +48,10 @@ def settings_of(topology: Topology, remote: str) -> dict[str, str]:
 
 def features_of(topology: Topology, row: RemoteRow) -> Features | None:
     """Returns what all probed buckets support, or None if none was probed since the remote was last set."""
-    found = [one for text in settings_of(topology, row.name).values() if (one := _decode(text, row)) is not None]
-    return found[0].intersection(*found) if found else None
+    probed = [
+        features for text in settings_of(topology, row.name).values() if (features := _decode(text, row)) is not None
+    ]
+    return probed[0].intersection(*probed) if probed else None
 
 
 def _prefix(remote: str) -> str:
@@ -58,4 +60,4 @@ def _prefix(remote: str) -> str:
 
 def _decode(text: str, row: RemoteRow) -> Features | None:
     stamp, *names = text.split(" ")
-    return frozenset(one for one in Feature if one in names) if stamp == str(row.changed) else None
+    return frozenset(feature for feature in Feature if feature in names) if stamp == str(row.changed) else None

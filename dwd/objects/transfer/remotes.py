@@ -40,7 +40,7 @@ class StoredCredentials:
 
 
 class Remotes:
-    """One a node. Connections to a server are shared, and kept until `close`."""
+    """Opens clients for remotes. Each node has one, which shares connections until `close`."""
 
     def __init__(self, *, meta: MetaClient, ring: Keyring, clock: Clock, rng: Rng) -> None:
         self._meta = meta
@@ -52,15 +52,17 @@ class Remotes:
         self._opened: dict[str, tuple[bytes, Keys]] = {}
 
     async def bucket(self, remote: str, name: str) -> HttpBucket:
-        """Raises NotFound if even the current state of the control group lacks the remote."""
+        """Opens a bucket. Raises NotFound if the remote is unknown even after refreshing the control state."""
         if self._meta.view.remote(remote) is None:
             await self._meta.refresh_view(deadline=self._clock.monotonic() + ASK_SECONDS)
         row = self.row(remote)
-        place = ServerAddress(endpoint=row.endpoint, region=row.region, virtual_host=row.virtual_host)
-        return HttpBucket(await self._server(row), self.credentials(row), place, name, self._feature_store(row, name))
+        address = ServerAddress(endpoint=row.endpoint, region=row.region, virtual_host=row.virtual_host)
+        return HttpBucket(
+            await self._ensure_server(row), self.credentials(row), address, name, self._open_feature_store(row, name)
+        )
 
     async def bucket_names(self, remote: str) -> list[str]:
-        """Raises NotFound, and what the server answers."""
+        """Lists the remote's buckets. Raises NotFound and the server's errors."""
         answer = await (await self.bucket(remote, "")).executor.ask(Request(method="GET"))
         return await in_turns(read_bucket_names(answer.document))
 
@@ -69,7 +71,7 @@ class Remotes:
         _ = await (await self.bucket(remote, bucket)).features(folder)
 
     def row(self, remote: str) -> RemoteRow:
-        """Raises NotFound."""
+        """Returns the remote's row from the local control state. Raises NotFound."""
         row = self._meta.view.remote(remote)
         if row is None:
             raise NotFound(
@@ -80,14 +82,14 @@ class Remotes:
         return row
 
     def keys(self, remote: str) -> Keys:
-        """Of one whose keys are stored. Raises NotFound, Corrupt."""
+        """Decrypts and caches the remote's stored keys. Raises NotFound or Corrupt."""
         row = self.row(remote)
-        known = self._opened.get(remote)
-        if known is None or known[0] != row.sealed_keys:
+        cached = self._opened.get(remote)
+        if cached is None or cached[0] != row.sealed_keys:
             secret_key, session_token = decrypt_remote_keys(self._ring, remote, row.sealed_keys)
             keys = Keys(access_key=row.access_key, secret_key=secret_key, session_token=session_token)
-            known = self._opened[remote] = (row.sealed_keys, keys)
-        return known[1]
+            cached = self._opened[remote] = (row.sealed_keys, keys)
+        return cached[1]
 
     async def close(self) -> None:
         for server in self._servers.values():
@@ -104,17 +106,17 @@ class Remotes:
         trusted = await asyncio.to_thread(client_context, authority, system_too=True) if authority else None
         return Server(clock=self._clock, rng=self._rng, authority=trusted)
 
-    def _feature_store(self, row: RemoteRow, bucket: str) -> StoredFeatures | None:
+    def _open_feature_store(self, row: RemoteRow, bucket: str) -> StoredFeatures | None:
         if self._meta.version(CONTROL_GROUP) < VERSION:
             return None
-        found = self._features.get((row.name, bucket))
-        if found is None or found.row != row:
-            found = self._features[row.name, bucket] = StoredFeatures(self._meta, self._clock, row, bucket)
-        return found
+        store = self._features.get((row.name, bucket))
+        if store is None or store.row != row:
+            store = self._features[row.name, bucket] = StoredFeatures(self._meta, self._clock, row, bucket)
+        return store
 
-    async def _server(self, row: RemoteRow) -> Server:
-        """Keys servers by name and authority, so a remote that gets another authority is another server."""
-        found = self._servers.get((row.name, row.authority))
-        if found is None:
-            found = self._servers.setdefault((row.name, row.authority), await self.create_server(row.authority))
-        return found
+    async def _ensure_server(self, row: RemoteRow) -> Server:
+        """Returns the remote's shared connection pool. Changing its CA creates a new pool."""
+        server = self._servers.get((row.name, row.authority))
+        if server is None:
+            server = self._servers.setdefault((row.name, row.authority), await self.create_server(row.authority))
+        return server

@@ -1,4 +1,4 @@
-"""Counts what there is to copy: while planning if that is quick, otherwise as the job's first step."""
+"""Counts the objects to copy: during planning if that is quick, otherwise as the job's first step."""
 
 from __future__ import annotations
 
@@ -36,14 +36,14 @@ class Count:
 
 async def count_some(bucket: RemoteBucket, prefix: str) -> Count:
     """Counts at most PLANNED_PAGES_MAX pages."""
-    found, pages_read = Count(), 0
+    count, pages_read = Count(), 0
     async with aclosing(bucket.pages(prefix=prefix)) as pages:
         async for page in pages:
             if pages_read == PLANNED_PAGES_MAX:
-                return found
+                return count
             pages_read += 1
-            found = _and(found, len(page), sum(one.size for one in page), found.after)
-    return Count(objects=found.objects, bytes=found.bytes, whole=True)
+            count = _add_page(count, len(page), sum(entry.size for entry in page), count.after)
+    return Count(objects=count.objects, bytes=count.bytes, whole=True)
 
 
 class _VersionCount(Count):
@@ -51,39 +51,39 @@ class _VersionCount(Count):
 
 
 async def count_versions(source: HttpVersions, target: OwnVersions, prefix: str) -> Count:
-    """Counts as `count_some` does. Raises InvalidArgument if the target cannot keep what was found."""
+    """Counts versions as `count_some` counts objects. Raises InvalidArgument if the target cannot store them."""
     count = size = pages_read = 0
     has_versions, whole = False, True
     async with aclosing(source.pages(prefix=prefix, after="", limit=LIST_PAGE_MAX)) as pages:
         async for page in pages:
             if not (whole := pages_read < PLANNED_PAGES_MAX):
                 break
-            count, size, pages_read = count + len(page), size + sum(one.size for one in page), pages_read + 1
-            has_versions |= any(one.marker or one.version != NULL for one in page)
+            count, size, pages_read = count + len(page), size + sum(entry.size for entry in page), pages_read + 1
+            has_versions |= any(entry.marker or entry.version != NULL for entry in page)
     await target.require_fit(has_versions=has_versions, has_locks=await source.bucket.has_object_lock())
     return _VersionCount(objects=count, bytes=size, whole=whole)
 
 
 async def count_all_versions(job: RunningJob, source: HttpVersions, prefix: str) -> None:
-    """Does as `count_all`. A key that a page ends in may be counted short, which only affects the progress shown."""
-    found = Count(**json.loads(job.cursor)) if job.cursor else Count()
-    async with aclosing(source.pages(prefix=prefix, after=found.after, limit=LIST_PAGE_MAX)) as pages:
+    """Works like `count_all`. A key that spans pages may be undercounted, which affects only the progress shown."""
+    count = Count(**json.loads(job.cursor)) if job.cursor else Count()
+    async with aclosing(source.pages(prefix=prefix, after=count.after, limit=LIST_PAGE_MAX)) as pages:
         async for page in pages:
             if page:
-                found = _and(found, len(page), sum(one.size for one in page), page[-1].key)
-            await job.report(total=found.bytes, cursor=json.dumps(asdict(found)).encode())
+                count = _add_page(count, len(page), sum(entry.size for entry in page), page[-1].key)
+            await job.report(total=count.bytes, cursor=json.dumps(asdict(count)).encode())
 
 
 async def count_all(job: RunningJob, bucket: RemoteBucket, prefix: str) -> None:
     """Counts the job's total as one of its steps, resuming where an earlier runner stopped."""
-    found = Count(**json.loads(job.cursor)) if job.cursor else Count()
-    async with aclosing(bucket.pages(prefix=prefix, after=found.after)) as pages:
+    count = Count(**json.loads(job.cursor)) if job.cursor else Count()
+    async with aclosing(bucket.pages(prefix=prefix, after=count.after)) as pages:
         async for page in pages:
             if page:
-                found = _and(found, len(page), sum(one.size for one in page), page[-1].key)
-            cursor = json.dumps(asdict(found), separators=(",", ":")).encode()
-            await job.report(total=found.bytes, cursor=cursor)
+                count = _add_page(count, len(page), sum(entry.size for entry in page), page[-1].key)
+            cursor = json.dumps(asdict(count), separators=(",", ":")).encode()
+            await job.report(total=count.bytes, cursor=cursor)
 
 
-def _and(found: Count, objects: int, size: int, after: str) -> Count:
-    return Count(objects=found.objects + objects, bytes=found.bytes + size, after=after)
+def _add_page(count: Count, objects: int, size: int, after: str) -> Count:
+    return Count(objects=count.objects + objects, bytes=count.bytes + size, after=after)

@@ -1,9 +1,9 @@
-"""One sweep over all objects of a bucket: what the other one lacks, or has otherwise, is copied.
+"""Sweeps over a source bucket once, and copies the objects that are missing or different in the target.
 
-A sweep that finds nothing to do is the proof that both are the same; import and mirror both repeat it until then.
+A sweep that finds nothing to copy verifies the target, so imports and mirrors repeat it.
 
-Pages are asked for by the last key that is done with, never by a server's token: a page may take hours, and another
-runner may have to go on behind it.
+Listings resume from the last finished key, never from a continuation token. A page may take hours, and another runner
+may have to take over.
 """
 
 from __future__ import annotations
@@ -46,22 +46,22 @@ SMALL_AT_ONCE_MAX = 48
 SMALL_BYTES_MAX = MIB
 """Larger objects are copied only OBJECTS_AT_ONCE at a time."""
 TRIES = 3
-"""Of one object, before it is left to the next sweep."""
+"""The attempts for one object before it is left to the next sweep."""
 TROUBLES_MAX = 10_000
-"""So many objects that cannot be copied are no accident: the job ends."""
-_OF_ONE_OBJECT = (Conflict, Corrupt, NotFound, PermissionDenied, InvalidArgument)
-"""What concerns an object, and not its server."""
-_OF_ONE_OBJECT_TOO = frozenset({"remote.internal_error", "remote.refused", "remote.condition_refused"})
-"""The same, by code: an object that its server cannot read, or gives only to who has its own key."""
-_OF_KEYS = frozenset({"remote.keys_expired", "remote.bad_keys"})
-_OF_OBJECT_OR_SERVER = frozenset({"remote.cut_off", "remote.timeout", "remote.slow_down", "remote.busy_key"})
+"""More failed objects than this indicate a systematic problem, and end the job."""
+_OBJECT_ERRORS = (Conflict, Corrupt, NotFound, PermissionDenied, InvalidArgument)
+"""Errors that affect one object, not the whole server."""
+_OBJECT_CODES = frozenset({"remote.internal_error", "remote.refused", "remote.condition_refused"})
+"""Error codes that also affect one object, such as a damaged or SSE-C object."""
+_CREDENTIAL_CODES = frozenset({"remote.keys_expired", "remote.bad_keys"})
+_AMBIGUOUS_CODES = frozenset({"remote.cut_off", "remote.timeout", "remote.slow_down", "remote.busy_key"})
 """These concern the object if its server answers other requests. MinIO cuts off a damaged object, or returns 503."""
 _log = structlog.get_logger("dwd.transfer")
 
 
 @frozen
 class Due:
-    """An object to be copied, and what is in its place."""
+    """A pending copy: the source object `wanted`, and the target object `there` that it replaces."""
 
     wanted: RemoteObject
     there: RemoteObject | None
@@ -101,128 +101,128 @@ class Sweep:
         self._large = asyncio.Semaphore(at_once or OBJECTS_AT_ONCE)
         self._is_mirror = is_mirror
         self._unreadable: dict[tuple[str, str], FailedObject] = {}
-        """By key and version or ETag. Their retries take long, so another `run` only reports them."""
-        self._uploads = {one.name: one for one in tally.uploads}
+        """Failures by key and version or ETag. Retrying them is slow, so a later `run` only reports them."""
+        self._uploads = {upload.name: upload for upload in tally.uploads}
         self._told: tuple[OpenUpload, ...] = tally.uploads
         self._copier = Copier(source, target, passing=self._passing, uploads=self._uploads)
         self._passed = self._page_bytes = 0
-        """Bytes of the page at hand that are on the other side, as far as is known."""
+        """The current page's transferred and total bytes."""
 
     async def run(self) -> SweepProgress:
         """Continues from the given progress to the last object. Raises errors that affect more than one object."""
         guard = LoopGuard(self.tally.after)
         while page := await first_page(self._source, prefix=self._prefix, after=self.tally.after):
             guard.advance(page[-1].key)
-            await self._cross(page)
+            await self._sync_page(page)
             self._require_few_troubles()
         return await self._end()
 
     async def _end(self) -> SweepProgress:
-        """Frees the parts of the objects that failed."""
+        """Aborts the uploads of failed objects, unless this is a mirror, and returns the progress."""
         if self._uploads and not self._is_mirror:
             await self.give_up()
             self.tally = self.tally.with_uploads(())
         return self.tally
 
     async def give_up(self) -> None:
-        """Abort uploads that nobody will complete."""
+        """Aborts all incomplete uploads."""
         await self._copier.give_up()
 
     def _require_few_troubles(self) -> None:
         if self.tally.failed > TROUBLES_MAX:
             first = self.tally.troubles[0]
-            told = f"over {TROUBLES_MAX:,} {self.noun}s cannot be copied; the first is {first.key!r}: {first.why}"
-            raise DwError("transfer.too_many_troubles", told)
+            message = f"over {TROUBLES_MAX:,} {self.noun}s cannot be copied; the first is {first.key!r}: {first.why}"
+            raise DwError("transfer.too_many_troubles", message)
 
-    async def _cross(self, page: Sequence[RemoteObject]) -> None:
-        due, kept = await self._compare(page)
-        self._page_bytes = sum(one.size for one in page)
-        self._passed = self._page_bytes - sum(one.wanted.size for one in due)
+    async def _sync_page(self, page: Sequence[RemoteObject]) -> None:
+        due, skipped = await self._compare(page)
+        self._page_bytes = sum(entry.size for entry in page)
+        self._passed = self._page_bytes - sum(entry.wanted.size for entry in due)
         sent: set[str] = set()
         absent: set[str] = set()
-        troubles = [FailedObject(key=one.key, why=KEPT_NEWER) for one in kept]
+        failures = [FailedObject(key=entry.key, why=KEPT_NEWER) for entry in skipped]
 
-        async def one(item: Due) -> None:
+        async def copy_object(item: Due) -> None:
             outcome = await self._attempt(item.wanted.key, partial(self._copy, item), item.wanted.etag)
             if isinstance(outcome, FailedObject):
-                troubles.append(outcome)
+                failures.append(outcome)
             else:
                 (sent if outcome else absent).add(item.wanted.key)
 
-        await self._window.run(due, one)
-        lost = await self._not_stored([one for one in page if one.key in sent])
-        listed = await self._still_listed(absent)
-        troubles += [FailedObject(key=key, why="the target accepted it but did not store it") for key in sorted(lost)]
-        troubles += [
+        await self._window.run(due, copy_object)
+        lost = await self._find_unstored([entry for entry in page if entry.key in sent])
+        listed = await self._find_still_listed(absent)
+        failures += [FailedObject(key=key, why="the target accepted it but did not store it") for key in sorted(lost)]
+        failures += [
             FailedObject(key=key, why="it is listed, but the server returns NoSuchKey") for key in sorted(listed)
         ]
-        copied = [one for one in page if one.key in sent and one.key not in lost]
-        present = [one for one in page if one.key not in absent or one.key in listed]
+        copied = [entry for entry in page if entry.key in sent and entry.key not in lost]
+        present = [entry for entry in page if entry.key not in absent or entry.key in listed]
         self._told = tuple(self._uploads.values())
         self.tally = replace(
-            self.tally.with_troubles(troubles).with_uploads(self._told),
+            self.tally.with_troubles(failures).with_uploads(self._told),
             after=page[-1].key,
             objects=self.tally.objects + len(present),
-            bytes=self.tally.bytes + sum(one.size for one in present),
+            bytes=self.tally.bytes + sum(entry.size for entry in present),
             changed=self.tally.changed + len(due),
-            kept=self.tally.kept + len(kept),
+            kept=self.tally.kept + len(skipped),
             copied=self.tally.copied + len(copied),
-            copied_bytes=self.tally.copied_bytes + sum(one.size for one in copied),
+            copied_bytes=self.tally.copied_bytes + sum(entry.size for entry in copied),
         )
         await self._job.report(done=self.tally.bytes, cursor=self._cursor(self.tally))
 
-    async def _not_stored(self, sent: Sequence[RemoteObject]) -> set[str]:
+    async def _find_unstored(self, sent: Sequence[RemoteObject]) -> set[str]:
         """Returns the keys of the copies that the target does not show with their size."""
-        there = await matches(self._target, sent, prefix=self._prefix, after=self.tally.after) if sent else {}
+        listed = await matches(self._target, sent, prefix=self._prefix, after=self.tally.after) if sent else {}
         lost = set()
-        for one in sent:
+        for entry in sent:
             try:
-                found = there.get(one.key) or await self._target.find(one.key)
+                copy = listed.get(entry.key) or await self._target.find(entry.key)
             except DwError as error:  # a copy that is neither listed nor readable must not block a mirror
                 if not self._is_mirror or is_outage(error):
                     raise
-                found = None
-            if found is None or found.size != one.size:
-                lost.add(one.key)
+                copy = None
+            if copy is None or copy.size != entry.size:
+                lost.add(entry.key)
         return lost
 
-    async def _still_listed(self, keys: set[str]) -> set[str]:
-        """Returns the keys that the source lists once more. Only the others were deleted."""
+    async def _find_still_listed(self, keys: set[str]) -> set[str]:
+        """Returns the keys that the source still lists. Only the others were really deleted."""
         page = await first_page(self._source, prefix=self._prefix, after=self.tally.after) if keys else ()
-        listed = keys & {one.key for one in page}
+        listed = keys & {entry.key for entry in page}
 
-        async def ask(key: str) -> None:  # the page may end earlier than it did before
-            if any(one.key == key for one in await first_page(self._source, prefix=key, after="")):
+        async def check_listed(key: str) -> None:  # the page may end earlier than it did before
+            if any(entry.key == key for entry in await first_page(self._source, prefix=key, after="")):
                 listed.add(key)
 
-        await self._window.run(keys - listed, ask)
+        await self._window.run(keys - listed, check_listed)
         return listed
 
     async def _compare(self, page: Sequence[RemoteObject]) -> tuple[list[Due], list[RemoteObject]]:
-        """What is to be copied, and what differs and is left."""
-        there = await matches(self._target, page, prefix=self._prefix, after=self.tally.after)
+        """Returns the pending copies, and the objects skipped because the target is newer."""
+        listed = await matches(self._target, page, prefix=self._prefix, after=self.tally.after)
         due: list[Due] = []
-        kept: list[RemoteObject] = []
-        for wanted in page:
-            found = there.get(wanted.key)
-            verdict = compare_listed(wanted, found)
+        skipped: list[RemoteObject] = []
+        for source in page:
+            target = listed.get(source.key)
+            verdict = compare_listed(source, target)
             if verdict is SyncAction.ASK:
                 try:
-                    found = await self._target.find(wanted.key)
-                    verdict = compare_head(wanted, found)
+                    target = await self._target.find(source.key)
+                    verdict = compare_head(source, target)
                 except DwError as error:  # a mirror replaces a copy that cannot be read
                     if not self._is_mirror or is_outage(error):
                         raise
-                    await self._require_both_sides(wanted.key)
+                    await self._require_both_sides(source.key)
             if verdict is SyncAction.SAME:
                 continue
-            if found is not None and not self._replaces_newer and found.modified_unix_ms >= wanted.modified_unix_ms:
-                found = await self._target.find(wanted.key)
-                if found is not None and is_newer(found, wanted):
-                    kept.append(wanted)
+            if target is not None and not self._replaces_newer and target.modified_unix_ms >= source.modified_unix_ms:
+                target = await self._target.find(source.key)
+                if target is not None and is_newer(target, source):
+                    skipped.append(source)
                     continue
-            due.append(Due(wanted=wanted, there=found))
-        return due, kept
+            due.append(Due(wanted=source, there=target))
+        return due, skipped
 
     async def _copy(self, due: Due) -> bool:
         async with self._large if due.wanted.size > SMALL_BYTES_MAX else nullcontext():
@@ -230,7 +230,10 @@ class Sweep:
         return True
 
     async def _attempt(self, key: str, act: Callable[[], Awaitable[bool]], version: str = "") -> FailedObject | bool:
-        """Returns what `act` does, or False if the source has no such key. Raises what concerns other objects too."""
+        """Retries `act` and returns its result, a FailedObject, or False if the source key is gone.
+
+        Raises errors that affect other objects too.
+        """
         if failure := self._unreadable.get((key, version)):
             return failure
         tries = 0
@@ -243,7 +246,7 @@ class Sweep:
                 tries += 1
                 if error.code == "remote.no_such_key":
                     return False
-                if error.code in _OF_KEYS:
+                if error.code in _CREDENTIAL_CODES:
                     raise Unavailable(error.code, error.message, hint=error.hint) from error
                 if error.retryable and self._may_skip(error):
                     await self._require_both_sides(key)
@@ -255,7 +258,7 @@ class Sweep:
             await self._job.wait(float(tries))
 
     def _may_skip(self, error: DwError) -> bool:
-        if isinstance(error, _OF_ONE_OBJECT) or error.code in _OF_ONE_OBJECT_TOO | _OF_OBJECT_OR_SERVER:
+        if isinstance(error, _OBJECT_ERRORS) or error.code in _OBJECT_CODES | _AMBIGUOUS_CODES:
             return True
         return self._is_mirror and not is_outage(error)
 
@@ -268,21 +271,21 @@ class Sweep:
         job = job_name(self._job.id)
         _log.warning("cannot transfer an object", job=job, key=key, version=version, error=str(error))
         failure = FailedObject(key=key, why=error.message)
-        if error.code in _OF_OBJECT_OR_SERVER:
+        if error.code in _AMBIGUOUS_CODES:
             self._unreadable[key, version] = failure
         return failure
 
     async def _passing(self, count: int) -> None:
-        """Bytes passed: rest as the rate wants, and say how far the job is."""
+        """Counts transferred bytes, applies the rate limit and reports the job's progress."""
         self._passed += count
         while self._rate is not None and (pause := self._rate.take(count)):
             await self._job.wait(pause)
-        done, begun = self.tally.bytes + min(self._passed, self._page_bytes), tuple(self._uploads.values())
-        if begun == self._told:
+        done, uploads = self.tally.bytes + min(self._passed, self._page_bytes), tuple(self._uploads.values())
+        if uploads == self._told:
             await self._job.report(done=done)
             return
-        self._told = begun
-        await self._job.report(done=done, cursor=self._cursor(self.tally.with_uploads(begun)), flush=True)
+        self._told = uploads
+        await self._job.report(done=done, cursor=self._cursor(self.tally.with_uploads(uploads)), flush=True)
 
 
 def empty_source() -> SafetyRefused:

@@ -1,4 +1,4 @@
-"""One sweep over all versions in a remote bucket. Each keeps its ID, time, order, tags and lock.
+"""Sweeps once over a remote bucket's versions, preserving their IDs, times, order, tags and locks.
 
 Invariants:
 * the latest version of a key is copied first, so an older one never becomes current;
@@ -74,19 +74,19 @@ class VersionSweep(Sweep):
             job, *buckets, tally, replaces_newer=options.replaces_newer, rate=rate, cursor=cursor, is_mirror=is_mirror
         )
         self._options = options
-        self._troubles: list[FailedObject] = []
+        self._failures: list[FailedObject] = []
         self._is_final, self._compared_ms = options.verifies and options.deletes, 0
-        self._named: set[tuple[str, int]] = set()
-        """The key and stamp of each row that this sweep has already reported as being in the way."""
+        self._reported: set[tuple[str, int]] = set()
+        """The key and timestamp of each conflicting row that this sweep has already reported."""
 
     async def run(self) -> SweepProgress:
-        self._named.clear()
+        self._reported.clear()
         guard, must_see_locks = LoopGuard(self.tally.after), await self._remote.bucket.has_object_lock()
         await self._own.require_fit(has_versions=False, has_locks=must_see_locks)
         while page := await next_keys(self._remote, prefix=self._options.prefix, after=self.tally.after):
             guard.advance(next(reversed(page)))
-            if must_see_locks and (some := next((v for each in page.values() for v in each if not v.marker), None)):
-                await self._remote.require_visible_locks(some)
+            if must_see_locks and (first := next((v for each in page.values() for v in each if not v.marker), None)):
+                await self._remote.require_visible_locks(first)
                 must_see_locks = False
             await self._copy_page(page)
             self._require_few_troubles()
@@ -96,89 +96,89 @@ class VersionSweep(Sweep):
 
     async def _copy_page(self, page: dict[str, list[ListedVersion]]) -> None:
         self._compared_ms = self._own.unix_ms()
-        there = await histories(self._own, page, prefix=self._options.prefix, after=self.tally.after)
-        plans = [plan_key(each, there[key]) for key, each in page.items() if self._fits(key, each, there[key])]
-        planned, is_versioned = [one for plan in plans for one in plan], await self._own.keeps_versions()
-        kept = [one for one in planned if self._must_keep(one, is_versioned=is_versioned)]
-        self._troubles += [FailedObject(key=one.source.key, why=KEPT_NEWER) for one in kept]
-        latest, skipped = {id(plan[0]) for plan in plans}, set(map(id, kept))
+        local = await histories(self._own, page, prefix=self._options.prefix, after=self.tally.after)
+        plans = [plan_key(rows, local[key]) for key, rows in page.items() if self._fits(key, rows, local[key])]
+        planned, is_versioned = [copy for plan in plans for copy in plan], await self._own.keeps_versions()
+        newer = [copy for copy in planned if self._must_keep(copy, is_versioned=is_versioned)]
+        self._failures += [FailedObject(key=copy.source.key, why=KEPT_NEWER) for copy in newer]
+        latest, skipped = {id(plan[0]) for plan in plans}, set(map(id, newer))
         for plan in plans:
-            missing = [one for one in plan if not one.is_copied and id(one) not in skipped]
-            skipped |= set(map(id, self._refuse(missing, there[plan[0].source.key], is_versioned=is_versioned)))
-        due = [one for one in planned if not one.is_copied and id(one) not in skipped]
-        self._page_bytes = sum(one.source.size for one in planned)
-        self._passed = self._page_bytes - sum(one.source.size for one in due)
-        earlier = len(self._troubles)
-        copied = await self._each([one for one in due if id(one) in latest], self._copy_version)
-        blocked = {one.source.key for one in due if id(one) in latest} - {one.source.key for one in copied}
-        older = [one for one in due if id(one) not in latest and one.source.key not in blocked]
-        failed = blocked & {one.key for one in self._troubles}
-        skipped_too = (one.source for one in due if id(one) not in latest and one.source.key in failed)
-        self._troubles += [FailedObject(key=v.key, why=f"version {v.version}: the latest failed") for v in skipped_too]
-        copied += await self._each(older, self._copy_version)
-        not_copied = len(self._troubles) - earlier
-        compared = [one for one in planned if self._options.verifies and one.is_copied]
-        edited = await self._each([one for one in compared if not one.source.marker], self._update_metadata)
+            missing = [copy for copy in plan if not copy.is_copied and id(copy) not in skipped]
+            skipped |= set(map(id, self._refuse(missing, local[plan[0].source.key], is_versioned=is_versioned)))
+        due = [copy for copy in planned if not copy.is_copied and id(copy) not in skipped]
+        self._page_bytes = sum(copy.source.size for copy in planned)
+        self._passed = self._page_bytes - sum(copy.source.size for copy in due)
+        prior_failures = len(self._failures)
+        copied = await self._apply_to_all([copy for copy in due if id(copy) in latest], self._copy_version)
+        blocked = {copy.source.key for copy in due if id(copy) in latest} - {copy.source.key for copy in copied}
+        older = [copy for copy in due if id(copy) not in latest and copy.source.key not in blocked]
+        failed = blocked & {copy.key for copy in self._failures}
+        skipped_too = (copy.source for copy in due if id(copy) not in latest and copy.source.key in failed)
+        self._failures += [FailedObject(key=v.key, why=f"version {v.version}: the latest failed") for v in skipped_too]
+        copied += await self._apply_to_all(older, self._copy_version)
+        not_copied = len(self._failures) - prior_failures
+        compared = [copy for copy in planned if self._options.verifies and copy.is_copied]
+        edited = await self._apply_to_all([copy for copy in compared if not copy.source.marker], self._update_metadata)
         self._told = tuple(self._uploads.values())
         self.tally = replace(
-            self._with_troubles(counted=len(kept) + not_copied).with_uploads(self._told),
+            self._flush_failures(counted=len(newer) + not_copied).with_uploads(self._told),
             after=next(reversed(page)),
             objects=self.tally.objects + sum(map(len, page.values())),
             bytes=self.tally.bytes + self._page_bytes,
             changed=self.tally.changed + len(due) + len(edited),
-            kept=self.tally.kept + len(kept),
+            kept=self.tally.kept + len(newer),
             copied=self.tally.copied + len(copied),
-            copied_bytes=self.tally.copied_bytes + sum(one.source.size for one in copied),
+            copied_bytes=self.tally.copied_bytes + sum(copy.source.size for copy in copied),
         )
         await self._job.report(done=self.tally.bytes, cursor=self._cursor(self.tally))
 
     def _fits(self, key: str, source: Sequence[object], target: Sequence[object]) -> bool:
         if not (fits := max(len(source), len(target)) <= IMPORTED_VERSIONS_MAX):
-            self._troubles.append(FailedObject(key=key, why=f"it has over {IMPORTED_VERSIONS_MAX:,} versions"))
+            self._failures.append(FailedObject(key=key, why=f"it has over {IMPORTED_VERSIONS_MAX:,} versions"))
         return fits
 
     def _must_keep(self, copy: VersionCopy, *, is_versioned: bool) -> bool:
-        """Returns whether a client's null version is in the way, is the later one, and may not be replaced."""
-        if (row := copy.there) is None or not _is_own(row) or self._is_final:
+        """Returns whether a client has written a newer null version that must not be replaced."""
+        if (row := copy.there) is None or not _is_native(row) or self._is_final:
             return False
         return _is_later(row, copy) and (is_versioned or self._options.in_use or not self._replaces_newer)
 
     def _refuse(
         self, missing: Sequence[VersionCopy], rows: Sequence[ObjectRow], *, is_versioned: bool
     ) -> list[VersionCopy]:
-        """Reports and returns the versions of one key that would replace or hide what must stay. Latest first."""
+        """Reports and returns a key's versions that would replace or hide protected data. Inputs are newest first."""
         refused: list[VersionCopy] = []
         in_use = self._options.in_use
-        for one in missing:
-            if (row := one.there) is not None and _is_own(row):
+        for copy in missing:
+            if (row := copy.there) is not None and _is_native(row):
                 why = WRITTEN_TWICE if is_versioned or in_use or self._is_final else ""
-                why = WRITTEN_HERE if why and _is_later(row, one) else why
-            elif in_use and one.source.marker and row is not None and not row.marker:
+                why = WRITTEN_HERE if why and _is_later(row, copy) else why
+            elif in_use and copy.source.marker and row is not None and not row.marker:
                 why = DELETED_THERE
             else:
-                is_hiding = rows and _is_own(rows[0]) and one.origin.stamp > rows[0].modified
+                is_hiding = rows and _is_native(rows[0]) and copy.origin.stamp > rows[0].modified
                 is_latest_refused = refused and refused[0].source.latest
                 why = WRITTEN_TWICE if is_hiding and (in_use or is_latest_refused) else ""
             if why:
-                refused.append(one)
-                self._troubles.append(FailedObject(key=one.source.key, why=why))
-        self._named.update((one.source.key, one.there.modified) for one in refused if one.there)
+                refused.append(copy)
+                self._failures.append(FailedObject(key=copy.source.key, why=why))
+        self._reported.update((copy.source.key, copy.there.modified) for copy in refused if copy.there)
         return refused
 
-    async def _each(
+    async def _apply_to_all(
         self, copies: Sequence[VersionCopy], act: Callable[[VersionCopy], Awaitable[bool]]
     ) -> list[VersionCopy]:
-        """Returns those for which `act` has changed something, and notes its failures."""
+        """Runs `act` on each copy and records failures. Returns the copies for which it changed something."""
         changed = []
 
-        async def one(copy: VersionCopy) -> None:
+        async def apply(copy: VersionCopy) -> None:
             outcome = await self._attempt(copy.source.key, partial(act, copy), copy.source.version)
             if isinstance(outcome, FailedObject):
-                self._troubles.append(replace(outcome, why=f"version {copy.source.version}: {outcome.why}"))
+                self._failures.append(replace(outcome, why=f"version {copy.source.version}: {outcome.why}"))
             elif outcome:
                 changed.append(copy)
 
-        await for_each_concurrent(copies, one, at_once=VERSIONS_AT_ONCE)
+        await for_each_concurrent(copies, apply, at_once=VERSIONS_AT_ONCE)
         return changed
 
     async def _copy_version(self, copy: VersionCopy) -> bool:
@@ -191,7 +191,7 @@ class VersionSweep(Sweep):
         copier = Copier(*buckets, passing=self._passing, uploads=self._uploads, version=f"{copy.origin.stamp:x}")
         async with self._large if copy.source.size > SMALL_BYTES_MAX else nullcontext():
             try:
-                await copier.copy(_as_object(copy.source), None)
+                await copier.copy(_to_object(copy.source), None)
             except NotFound as error:
                 if error.code == "remote.no_such_key":
                     await self._require_gone(copy.source)
@@ -204,13 +204,13 @@ class VersionSweep(Sweep):
             raise Conflict("transfer.listed_only", "it is listed, but the server does not return it")
 
     async def _update_metadata(self, copy: VersionCopy) -> bool:
-        row, found = copy.there, await self._remote.at(copy.source).find(copy.source.key)
-        if row is None or found is None:
+        row, source = copy.there, await self._remote.at(copy.source).find(copy.source.key)
+        if row is None or source is None:
             await self._require_gone(copy.source)
             return True
-        lock, has_other_tags = found.headers.lock or UNLOCKED, decode_more(row.headers).tags != found.headers.tags
+        lock, has_other_tags = source.headers.lock or UNLOCKED, decode_more(row.headers).tags != source.headers.tags
         if has_other_tags and not self._options.in_use:
-            await self._own.set_tags(row, found.headers.tags)
+            await self._own.set_tags(row, source.headers.tags)
         retention = replace(lock, hold=False)
         is_retained_alike = retention == replace(row.lock, hold=False)
         if not is_retained_alike or lock.hold > row.lock.hold:
@@ -222,7 +222,7 @@ class VersionSweep(Sweep):
         return has_other_tags or lock != row.lock
 
     async def _prune(self) -> None:
-        """Raises SafetyRefused transfer.empty_source."""
+        """Deletes imported versions that the source no longer has. Raises SafetyRefused transfer.empty_source."""
         after, prefix = "", self._options.prefix
         while page := await next_keys(self._own, prefix=prefix, after=after):
             source = await histories(self._remote, page, prefix=prefix, after=after)
@@ -231,15 +231,15 @@ class VersionSweep(Sweep):
             if gone and not await next_keys(self._remote, prefix=prefix, after=""):
                 raise empty_source()
             if self._options.verifies:
-                own = (row for rows in page.values() for row in rows if _is_own(row))
-                own = (row for row in own if (row.key, row.modified) not in self._named)
-                self._troubles += [_failed(row, WRITTEN_HERE) for row in own]
+                own = (row for rows in page.values() for row in rows if _is_native(row))
+                own = (row for row in own if (row.key, row.modified) not in self._reported)
+                self._failures += [_failed(row, WRITTEN_HERE) for row in own]
             await for_each_concurrent(gone, self._delete, at_once=VERSIONS_AT_ONCE)
-            self.tally, after = self._with_troubles(), next(reversed(page))
+            self.tally, after = self._flush_failures(), next(reversed(page))
             await self._job.report()
 
     async def _delete(self, rows: Sequence[ObjectRow]) -> None:
-        """Stops at the first that stays, so that an older version does not become current."""
+        """Deletes a key's versions, oldest first. Stops at a failure, so that an older one never becomes current."""
 
         async def delete(row: ObjectRow) -> bool:
             origin = None if row.marker else origin_of(row.headers, row.modified)
@@ -250,24 +250,24 @@ class VersionSweep(Sweep):
 
         for at, row in enumerate(rows):
             if isinstance(outcome := await self._attempt(row.key, partial(delete, row), own_id(row)), FailedObject):
-                self._troubles.append(_failed(row, f"the source no longer lists it, but {outcome.why}"))
-                self._troubles += [_failed(later, "an older version could not be deleted") for later in rows[at + 1 :]]
+                self._failures.append(_failed(row, f"the source no longer lists it, but {outcome.why}"))
+                self._failures += [_failed(later, "an older version could not be deleted") for later in rows[at + 1 :]]
                 return
             self.tally = replace(self.tally, deleted=self.tally.deleted + 1, changed=self.tally.changed + 1)
 
-    def _with_troubles(self, *, counted: int = 0) -> SweepProgress:
-        """`counted` of them are among the kept or the changed versions."""
-        troubles, self._troubles = self._troubles, []
+    def _flush_failures(self, *, counted: int = 0) -> SweepProgress:
+        """Returns the progress with pending failures added. `counted` of them are already in `kept` or `changed`."""
+        troubles, self._failures = self._failures, []
         return replace(self.tally.with_troubles(troubles), refused=self.tally.refused + len(troubles) - counted)
 
 
-def _is_own(row: ObjectRow | None) -> bool:
-    """Returns whether a client has written it, not an import."""
+def _is_native(row: ObjectRow | None) -> bool:
+    """Returns whether a client wrote the version here, as opposed to an import."""
     return row is not None and origin_of(row.headers, row.modified) is None
 
 
 def _is_later(row: ObjectRow, copy: VersionCopy) -> bool:
-    return is_newer(remote_object(object_info(row)), _as_object(copy.source))
+    return is_newer(remote_object(object_info(row)), _to_object(copy.source))
 
 
 def _failed(row: ObjectRow, why: str) -> FailedObject:
@@ -275,7 +275,7 @@ def _failed(row: ObjectRow, why: str) -> FailedObject:
     return FailedObject(key=row.key, why=f"version {origin.version if origin else own_id(row)}: {why}")
 
 
-def _as_object(version: ListedVersion) -> RemoteObject:
+def _to_object(version: ListedVersion) -> RemoteObject:
     return RemoteObject(
         key=version.key, size=version.size, etag=version.etag, modified_unix_ms=version.modified_unix_ms or 0
     )
