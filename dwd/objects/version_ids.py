@@ -1,6 +1,6 @@
-"""Translates between the version IDs of clients and the names that shards know.
+"""Translates clients' version IDs into the internal ids that shards use.
 
-An imported version keeps the ID that it had on its server. It also answers to its stamp, which events and SQL show.
+An imported version keeps its original ID. It can also be addressed by its timestamp, which events and SQL show.
 """
 
 from __future__ import annotations
@@ -20,16 +20,16 @@ from dwd.objects.core.names import parse_version
 ID_CHARACTERS_MAX = 1_024
 NO_VERSION = LATEST + 1
 """A stamp that no version has."""
-_OF_OTHER_SERVERS = re.compile(r"[A-Za-z0-9._+/=-]{31,}")
+_FOREIGN_ID = re.compile(r"[A-Za-z0-9._+/=-]{31,}")
 
 
 def latest_version(row: BucketRow) -> int:
-    """Returns what to ask a shard for if the client names no version."""
+    """Returns the internal id that selects the latest version in this bucket."""
     return CURRENT if row.versioning is Versioning.OFF else LATEST
 
 
 async def wanted_version(context: Context, row: BucketRow, key: str, name: str, *, deadline: float) -> int:
-    """Returns what to ask a shard for. Raises InvalidArgument objects.invalid_version."""
+    """Resolves a request's optional version ID. Raises InvalidArgument objects.invalid_version."""
     if not name:
         return latest_version(row)
     if row.versioning is Versioning.OFF:
@@ -38,14 +38,14 @@ async def wanted_version(context: Context, row: BucketRow, key: str, name: str, 
 
 
 async def resolve_version(meta: MetaClient, bucket: str, key: str, name: str, *, deadline: float) -> int:
-    """Returns the name of the version with this ID. Raises InvalidArgument objects.invalid_version."""
+    """Returns the internal id for a native or imported ID. Raises InvalidArgument objects.invalid_version."""
     try:
         return parse_version(name)
     except InvalidArgument:
         if not name.isascii() or len(name) > ID_CHARACTERS_MAX or meta.version(CONTROL_GROUP) < IMPORT_VERSION:
             raise
-        if found := (await meta.read(HeadObject(bucket=bucket, key=key, imported_as=name), deadline=deadline)).object:
-            return found.version
-        if _OF_OTHER_SERVERS.fullmatch(name):  # it may have been deleted, and a repeated DELETE must succeed
+        if row := (await meta.read(HeadObject(bucket=bucket, key=key, imported_as=name), deadline=deadline)).object:
+            return row.version
+        if _FOREIGN_ID.fullmatch(name):  # it may have been deleted, and a repeated DELETE must succeed
             return NO_VERSION
         raise

@@ -44,7 +44,7 @@ DESCRIBE_TRIES = 5
 
 
 async def list_versions(context: Context, caller: Caller, request: VersionRequest, *, deadline: float) -> VersionPage:
-    """One page, at most LIST_PAGE_MAX items."""
+    """Returns one page of at most LIST_PAGE_MAX versions."""
     row = await bucket_for(context, caller, Action.LIST_BUCKET_VERSIONS, request.bucket, deadline=deadline)
     away = await begin_listing(context, caller, row, request.prefix, request.after_key, deadline=deadline)
     after = request.after_version
@@ -84,44 +84,52 @@ async def delete_version(
     expected_stamp: int = 0,
     deadline: float,
 ) -> Deletion:
-    """Raises PermissionDenied objects.locked, Conflict meta.object_changed, and as `require_deletable` does."""
-    at = await visit(context, caller, bucket, deadline=deadline)
-    at.require(Action.DELETE_OBJECT, key, version=version)
-    if bypass:
-        at.require(Action.BYPASS_GOVERNANCE_RETENTION, key)
-    name = await wanted_version(context, at.row, key, version, deadline=deadline)
-    majority = await begin_write(context, caller, at.row, key, name, deadline=deadline)
+    """Permanently deletes one version.
 
-    async def present() -> ObjectRow | None:
+    Raises PermissionDenied objects.locked, Conflict meta.object_changed and the errors of `require_deletable`.
+    """
+    access = await visit(context, caller, bucket, deadline=deadline)
+    access.require(Action.DELETE_OBJECT, key, version=version)
+    if bypass:
+        access.require(Action.BYPASS_GOVERNANCE_RETENTION, key)
+    name = await wanted_version(context, access.row, key, version, deadline=deadline)
+    majority = await begin_write(context, caller, access.row, key, name, deadline=deadline)
+
+    async def read_row() -> ObjectRow | None:
         return (await context.meta.read(HeadObject(bucket=bucket, key=key, version=name), deadline=deadline)).object
 
-    found: ObjectRow | None = None
-    if at.row.object_lock and (restores := context.restores.port) and (found := await present()) is None:
+    row: ObjectRow | None = None
+    if access.row.object_lock and (restores := context.restores.port) and (row := await read_row()) is None:
         await context.meta.refresh_view(deadline=deadline)  # this node then knows every restore that has started
-        is_covered = await restores.cover(at.row, key)
-        found = await restores.unplaced(at.row, key, name, deadline=deadline)
-        if not is_covered and not context.meta.view.pact(bucket) and await present() is None:
+        is_covered = await restores.cover(access.row, key)
+        row = await restores.unplaced(access.row, key, name, deadline=deadline)
+        if not is_covered and not context.meta.view.pact(bucket) and await read_row() is None:
             # A restore that starts now would take a command for the deletion of its version, whatever the lock.
             await context.gate.await_open(deadline=deadline)
             await end_write(majority, name)
             return Deletion(existed=False, version=version)
-        if found and found.lock.protects(context.clock.unix_ms(), bypass=bypass):
+        if row and row.lock.protects(context.clock.unix_ms(), bypass=bypass):
             hint = "retry after its retention expires and any legal hold is removed"
             raise PermissionDenied("objects.locked", "the version is locked and has not been restored yet", hint=hint)
-    if (judged := retention_classes(context.meta.view, at.row).keeps) and found is None:
-        found = await present()
+    if (has_retention := retention_classes(context.meta.view, access.row).keeps) and row is None:
+        row = await read_row()
 
-    def command(now: BucketRow) -> DeleteVersion:
-        keeping = retention_classes(context.meta.view, now)
-        if keeping.keeps and not judged:
+    def command(current: BucketRow) -> DeleteVersion:
+        classes = retention_classes(context.meta.view, current)
+        if classes.keeps and not has_retention:
             raise changing(bucket)
-        if found is not None:
-            require_deletable(keeping, found, context.clock.unix_ms())
+        if row is not None:
+            require_deletable(classes, row, context.clock.unix_ms())
         return DeleteVersion(
-            bucket=bucket, key=key, bucket_epoch=now.epoch, version=name, bypass=bypass, expected_stamp=expected_stamp
+            bucket=bucket,
+            key=key,
+            bucket_epoch=current.epoch,
+            version=name,
+            bypass=bypass,
+            expected_stamp=expected_stamp,
         )
 
-    receipt = await propose(context, at.row, command, deadline=deadline)
+    receipt = await propose(context, access.row, command, deadline=deadline)
     await end_write(majority, name)
     return Deletion(existed=receipt.existed, version=version, marker=receipt.more)
 
@@ -138,47 +146,49 @@ async def describe(
     said: Said = NOTHING_SAID,
     deadline: float,
 ) -> ObjectInfo:
-    """Raises as `dwd.objects.read.head` does."""
-    at = await visit(context, caller, bucket, deadline=deadline)
-    name = await wanted_version(context, at.row, key, version, deadline=deadline)
+    """Applies `change` to an object's headers, retrying on conflicts. Raises as `dwd.objects.read.head` does."""
+    access = await visit(context, caller, bucket, deadline=deadline)
+    name = await wanted_version(context, access.row, key, version, deadline=deadline)
     query = HeadObject(bucket=bucket, key=key, version=name)
     try:
-        majority = await begin_write(context, caller, at.row, key, name, deadline=deadline)
-    except Conflict:  # it tells that another region has the object, which not everybody may learn
-        at.found(action, key, await look(context, at, key, name, query, deadline=deadline), version=version, said=said)
+        majority = await begin_write(context, caller, access.row, key, name, deadline=deadline)
+    except Conflict:  # this reveals that another region has the object, which not everybody may learn
+        access.found(
+            action, key, await look(context, access, key, name, query, deadline=deadline), version=version, said=said
+        )
         raise
-    await settle(context, at.row, key, deadline=deadline)
+    await settle(context, access.row, key, deadline=deadline)
     for _ in range(DESCRIBE_TRIES):
         answer = await context.meta.read(query, deadline=deadline)
-        found = at.found(action, key, answer, version=version, said=said)
-        changed = change(decode_headers(found.headers))
+        row = access.found(action, key, answer, version=version, said=said)
+        headers = change(decode_headers(row.headers))
         try:
-            await propose(context, at.row, partial(_description, context, caller, found, changed), deadline=deadline)
+            await propose(context, access.row, partial(_build_update, context, caller, row, headers), deadline=deadline)
         except Conflict as error:
             if error.code != "meta.object_changed":
                 raise
             continue
-        await end_write(majority, found.version)
-        return object_info(found, changed)
+        await end_write(majority, row.version)
+        return object_info(row, headers)
     raise Unavailable("objects.object_changing", "the object keeps being modified concurrently", hint="try again")
 
 
-def _description(
-    context: Context, caller: Caller, found: ObjectRow, changed: ObjectHeaders, bucket: BucketRow
+def _build_update(
+    context: Context, caller: Caller, row: ObjectRow, changed: ObjectHeaders, bucket: BucketRow
 ) -> DescribeObject:
-    """Tags can give an object its data class, so new ones are judged."""
-    if changed.tags != decode_headers(found.headers).tags:
+    """Builds the command that replaces the headers. New tags are checked, because they can set the data class."""
+    if changed.tags != decode_headers(row.headers).tags:
         classification = classification_of(context.meta.view, bucket)
-        require_class_kept(classification, caller, found, changed, context.clock.unix_ms())
+        require_class_kept(classification, caller, row, changed, context.clock.unix_ms())
         if context.screen is not None:
-            context.screen.admit_tags(bucket.name, found.key, changed)
+            context.screen.admit_tags(bucket.name, row.key, changed)
     return DescribeObject(
         bucket=bucket.name,
-        key=found.key,
+        key=row.key,
         bucket_epoch=bucket.epoch,
-        version=found.version,
+        version=row.version,
         headers=encode_headers(changed),
-        seen=found.changed,
+        seen=row.changed,
     )
 
 
@@ -194,52 +204,58 @@ async def lock_version(
     bypass: bool = False,
     deadline: float,
 ) -> ObjectInfo:
-    """Raises as the port says."""
-    at = await visit(context, caller, bucket, deadline=deadline)
+    """Sets a version's retention, legal hold or both. See `Objects.lock_version` for the errors."""
+    access = await visit(context, caller, bucket, deadline=deadline)
     if retention is not None:
-        at.require(
+        access.require(
             Action.PUT_OBJECT_RETENTION,
             key,
             said=retention_keys(retention.mode.name, retention.until_unix_ms, context.clock.unix_ms()),
         )
     if hold is not None:
-        at.require(Action.PUT_OBJECT_LEGAL_HOLD, key, said=legal_hold_keys(hold=hold))
+        access.require(Action.PUT_OBJECT_LEGAL_HOLD, key, said=legal_hold_keys(hold=hold))
     if bypass:
-        at.require(Action.BYPASS_GOVERNANCE_RETENTION, key)
-    if not at.row.object_lock:
+        access.require(Action.BYPASS_GOVERNANCE_RETENTION, key)
+    if not access.row.object_lock:
         raise InvalidArgument("objects.bucket_without_lock", "Bucket is missing Object Lock Configuration")
-    name = await wanted_version(context, at.row, key, version, deadline=deadline)
-    majority = await begin_write(context, caller, at.row, key, name, deadline=deadline)
+    name = await wanted_version(context, access.row, key, version, deadline=deadline)
+    majority = await begin_write(context, caller, access.row, key, name, deadline=deadline)
     command = LockVersion(
-        bucket=bucket, key=key, bucket_epoch=at.row.epoch, version=name, retention=retention, hold=hold, bypass=bypass
+        bucket=bucket,
+        key=key,
+        bucket_epoch=access.row.epoch,
+        version=name,
+        retention=retention,
+        hold=hold,
+        bypass=bypass,
     )
-    locked = await _lock(context, at.row, command, deadline)
+    locked = await _lock(context, access.row, command, deadline)
     await end_write(majority, locked)
     answer = await context.meta.read(HeadObject(bucket=bucket, key=key, version=locked), deadline=deadline)
     return object_info(require_object(answer, bucket, key, version))
 
 
 async def _lock(context: Context, row: BucketRow, command: LockVersion, deadline: float) -> int:
-    """Returns the name of the version. The request's record gets the lock that the command has really replaced."""
+    """Commits the lock and returns the version's internal id. Audits the lock that was actually replaced."""
     query, before = HeadObject(bucket=row.name, key=command.key, version=command.version), Lock()
     compares = is_serving() and context.meta.version(CONTROL_GROUP) >= REPLACES_VERSION
 
-    def make(now: BucketRow) -> LockVersion:
-        return replace(command, bucket_epoch=now.epoch, replaces=before if compares else None)
+    def build_command(current: BucketRow) -> LockVersion:
+        return replace(command, bucket_epoch=current.epoch, replaces=before if compares else None)
 
     while True:  # until the deadline
         if is_serving() and (old := (await context.meta.read(query, deadline=deadline)).object):
             before = old.lock
         try:
-            receipt = await propose(context, row, make, deadline=deadline)
+            receipt = await propose(context, row, build_command, deadline=deadline)
         except Conflict as error:
             if error.code != "meta.object_changed":
                 raise
         else:
             after = replace(command.retention or before, hold=before.hold if command.hold is None else command.hold)
-            changed("lock", _words(before), _words(after))
+            changed("lock", _describe_lock(before), _describe_lock(after))
             return receipt.count
 
 
-def _words(lock: Lock) -> str:
+def _describe_lock(lock: Lock) -> str:
     return f"{lock.mode.name.lower()} until_ms {lock.until_unix_ms}, hold {'on' if lock.hold else 'off'}"

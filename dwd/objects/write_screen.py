@@ -27,12 +27,12 @@ PARTS_AT_ONCE = 16
 
 
 def is_screened(context: Context, bucket: str, key: str, headers: ObjectHeaders) -> bool:
-    """Returns whether the bytes of such an object must be seen. Raises PermissionDenied where it may not be written."""
+    """Returns whether the object's data must be scanned. Raises PermissionDenied if it may not be written."""
     return context.screen is not None and context.screen.admit(bucket, key, headers)
 
 
 def screened(context: Context, bucket: str, key: str, headers: ObjectHeaders, body: Body) -> Body:
-    """Returns the body of a whole object, as it is to be stored. Raises as `is_screened` does."""
+    """Wraps an object's body so that it is scanned while being stored. Raises as `is_screened` does."""
     return body if context.screen is None else context.screen.screened(bucket, key, headers, body)
 
 
@@ -60,7 +60,9 @@ async def screen_edges(
     if not is_screened(context, bucket.name, upload.key, decode_headers(upload.headers)):
         return
     if customer_key or _can_be_read(upload):
-        await _admit(context, bucket, upload, _edges(context, bucket, upload, parts, customer_key, deadline), deadline)
+        await _check_edges(
+            context, bucket, upload, _read_edges(context, bucket, upload, parts, customer_key, deadline), deadline
+        )
     elif any(left.number + 1 != right.number for left, right in pairwise(parts)):
         message = (
             "this upload skips part numbers, so its SSE-C key is required to scan it for card numbers on completion"
@@ -92,10 +94,10 @@ async def screen_neighbours(
 
     for left, right in pairwise(parts):
         if left.number + 1 == right.number:
-            await _admit(context, bucket, upload, edges(left, right), deadline)
+            await _check_edges(context, bucket, upload, edges(left, right), deadline)
 
 
-async def _admit(
+async def _check_edges(
     context: Context, bucket: BucketRow, upload: UploadRow, edges: AsyncIterator[bytes | None], deadline: float
 ) -> None:
     try:
@@ -135,7 +137,7 @@ async def read_part(
         return b"".join([chunk async for chunk in chunks])
 
 
-async def _edges(
+async def _read_edges(
     context: Context,
     bucket: BucketRow,
     upload: UploadRow,
@@ -143,26 +145,26 @@ async def _edges(
     customer_key: bytes,
     deadline: float,
 ) -> AsyncIterator[bytes | None]:
-    found: dict[int, tuple[bytes | None, ...]] = {}
-    piece = partial(read_part, context, bucket, upload, customer_key=customer_key, deadline=deadline)
+    edges_by_part: dict[int, tuple[bytes | None, ...]] = {}
+    read_range = partial(read_part, context, bucket, upload, customer_key=customer_key, deadline=deadline)
 
     async def read(part: PartRow) -> None:
         whole = part.size <= 2 * EDGE_BYTES
         length = part.size if whole else EDGE_BYTES
-        head = await piece(part.number, 0, length)
-        found[part.number] = (head,)
+        head = await read_range(part.number, 0, length)
+        edges_by_part[part.number] = (head,)
         if not whole:
-            tail = await piece(part.number, part.size - length, length)
-            found[part.number] = (head, None, tail)
+            tail = await read_range(part.number, part.size - length, length)
+            edges_by_part[part.number] = (head, None, tail)
 
-    for at in range(0, len(parts), PARTS_AT_ONCE):
-        some = parts[at : at + PARTS_AT_ONCE]
-        await for_each_concurrent(some, read, at_once=len(some))
-        for part in some:
-            for edge in found.pop(part.number):
+    for start in range(0, len(parts), PARTS_AT_ONCE):
+        batch = parts[start : start + PARTS_AT_ONCE]
+        await for_each_concurrent(batch, read, at_once=len(batch))
+        for part in batch:
+            for edge in edges_by_part.pop(part.number):
                 yield edge
 
 
 def _can_be_read(upload: UploadRow) -> bool:
-    """A client need not show its own key when it completes an upload."""
+    """Returns False for SSE-C uploads, because the client need not send its key on completion."""
     return object_encryption(upload.sealing).mode is not EncryptionMode.CUSTOMER_KEY

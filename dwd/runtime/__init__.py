@@ -1,4 +1,4 @@
-"""What a process needs to run: clock, randomness, files, task supervision, background workers and pacing.
+"""Provides process infrastructure: clock, randomness, files, task supervision, background workers and pacing.
 
 File I/O enters at `files.Files`, tasks at `tasks.Tasks`, and background work at `workers.WorkerRunner`.
 """

@@ -1,12 +1,11 @@
-"""How malloc serves a daemon that moves large buffers: what is freed goes back to the system.
+"""Tunes malloc so that freed memory returns to the system.
 
-By default glibc keeps an arena for every few threads and gives little back: a daemon that peaked at 640 MiB stayed
-there. Mapping large buffers one by one gives them back at once, but pages each of them in anew: with a threshold of
-512 KiB a 16 MiB PUT cost 308 ms of processor, with blocks and fragments (4 MiB, 1 MiB) in the heaps about 170 ms. So
-they stay in the heaps, and the worker returns the holes of a burst once it is over. While large buffers are in
-demand, the heaps are their pool and keep what is freed.
+By default, glibc keeps an arena for every few threads and releases little: a daemon that peaked at 640 MiB stayed
+there. Using mmap for large buffers releases them at once, but each must be paged in again. A 16 MiB PUT took 308 ms of
+CPU with an mmap threshold of 512 KiB. With blocks (4 MiB) and fragments (1 MiB) on the heap, it took about 170 ms. So
+the heaps serve as their pool, and a worker trims them after each burst.
 
-Source: mallopt(3), malloc_trim(3), mallinfo2(3). Elsewhere than on glibc nothing is changed.
+Source: mallopt(3), malloc_trim(3), mallinfo2(3). Other C libraries are left unchanged.
 """
 
 from __future__ import annotations
@@ -31,11 +30,11 @@ from dwd.runtime.worker import Progress
 
 _M_TRIM_THRESHOLD, _M_MMAP_THRESHOLD, _M_ARENA_MAX = -1, -3, -8
 MAPPED_FROM_BYTES = 8 * MIB
-"""Buffers from this size are mapped one by one: none that a request needs."""
+"""The mmap threshold. It is above the size of any request buffer."""
 TRIMMED_FROM_BYTES = 16 * MIB
-"""Free memory at the top of a heap that is given back at once."""
+"""The trim threshold: this much free memory at the top of a heap is released at once."""
 HOLES_BYTES_MAX = 32 * MIB
-"""Free memory inside the heaps that is worth a walk through them."""
+"""The heaps are trimmed once they contain more free memory than this."""
 POOL_BYTES_MAX = 192 * MIB
 POOL_MEMORY_SHARE = 64
 """While large buffers are in demand, both limits rise to POOL_BYTES_MAX, or to this fraction of the memory if less."""
@@ -77,14 +76,14 @@ def choose_arenas(cores: float) -> int:
 
 
 def give_memory_back(arenas: int = ARENAS_MAX) -> bool:
-    """Set this process up, before its threads start; False where malloc cannot be told."""
-    wanted = {_M_MMAP_THRESHOLD: MAPPED_FROM_BYTES, _M_TRIM_THRESHOLD: TRIMMED_FROM_BYTES, _M_ARENA_MAX: arenas}
-    return all(_set_option(option, value) for option, value in wanted.items())
+    """Configures malloc, and returns False if that is unsupported. Call it before any thread starts."""
+    options = {_M_MMAP_THRESHOLD: MAPPED_FROM_BYTES, _M_TRIM_THRESHOLD: TRIMMED_FROM_BYTES, _M_ARENA_MAX: arenas}
+    return all(_set_option(option, value) for option, value in options.items())
 
 
 @contextmanager
 def keeping_no_spare_memory() -> Iterator[None]:
-    """Returns what the block frees to the system, such as the buffers that read the Raft log at a start.
+    """Releases memory freed inside the context at once, such as the buffers that read the Raft log at startup.
 
     Trimming afterwards is not enough, because malloc_trim leaves the tops of the threads' heaps alone.
     """
@@ -132,7 +131,7 @@ def _trim_all_heaps() -> None:
 
 
 class TrimWorker:
-    """Returns the holes in the heaps. When a process has grown, it also collects reference cycles now and then.
+    """A worker that releases free heap memory, and periodically collects reference cycles if the process has grown.
 
     Python schedules full collections by the number of objects, not by their size. Under light load, cycles would keep
     their buffers for months.
@@ -165,7 +164,7 @@ class TrimWorker:
             if resident_bytes(os.getpid()) > self._resident_bytes + GROWTH_BYTES:
                 await self._collect()
         elif self._info is not None and holes_bytes(self._info()) > holes_bytes_max:
-            # ctypes lets go of the GIL: only who allocates from the same heap waits, for a few milliseconds.
+            # ctypes releases the GIL: only threads that allocate from the same heap wait, for a few milliseconds.
             await asyncio.to_thread(_trim, TRIMMED_FROM_BYTES)
         return Progress.IDLE
 
@@ -195,5 +194,5 @@ class TrimWorker:
 
 
 def holes_bytes(info: ctypes.Structure) -> int:
-    """Free bytes inside the heaps, but for what may stay at their tops."""
+    """Returns the free bytes inside the heaps, excluding the releasable top."""
     return int(info.fordblks) - int(info.keepcost)

@@ -1,12 +1,12 @@
-"""Bytes that may be under way at once: who comes too early waits, each line of waiters in its turn, until its deadline.
+"""Limits the bytes in flight with a fair-queuing semaphore. Callers wait for capacity until their deadline.
 
-Refusing instead would make a busy device look like a broken one: writes would go elsewhere, reads would be degraded.
-A *line* is whoever shares a fate: one request, one device. Lines take turns, one grant each, and inside a line the
-first to come goes first: nobody waits for more than one grant of every other line before the next of its own.
+Rejecting them would make a busy device look broken, which would divert writes and degrade reads. A `line` is a FIFO
+queue for one request or device. Lines are served round robin, one grant at a time.
 
-Invariants: never more than `limit` is held, but for a single holder that is larger by itself; no line holds more than
-`of_one_max`; who gives up waiting, or is cancelled, leaves nothing behind. What its holder lent (because the bytes do
-not come) is counted apart, at most `limit` of it, so that others go on while a device hangs.
+Invariants: at most `limit` is held, except by a single larger holder. No line holds more than `of_one_max`. A waiter
+that times out or is canceled leaves nothing behind. A stalled holder may lend its bytes back, so that a hung device
+does not block others. Lent bytes are counted separately, up to another `limit`.
+
 Source: round robin between queues, as in Nagle, "On Packet Switches with Infinite Storage" (RFC 970).
 """
 
@@ -23,13 +23,13 @@ from dwd.base.errors import Busy
 
 WAITING_MAX = 4_096
 LEND_SECONDS = 2.0
-"""After so long without an answer a holder's bytes no longer keep others waiting."""
+"""After stalling this long, a holder lends its bytes so that they no longer block others."""
 LATE_SECONDS = 0.02
-"""A waiter that runs so long after its grant shows that the event loop has too much to do."""
+"""The event loop counts as overloaded if a waiter resumes this long after its grant."""
 
 
 class Lease:
-    """Bytes that somebody holds. Give them back once; giving them back again changes nothing."""
+    """A reservation of bytes. `give` releases it, and is idempotent."""
 
     __slots__ = ("_budget", "_lent", "_line", "size")
 
@@ -40,17 +40,17 @@ class Lease:
         self.size = size
 
     def lend(self) -> None:
-        """Let others have the room while this holder waits for something that does not come."""
+        """Lets others use the reserved bytes while this holder is stalled."""
         if self._budget is not None and not self._lent:
             self._lent = self._budget.lend(self.size, self._line)
 
     def lend_after(self, seconds: float) -> None:
-        """Lends the room in so many seconds, unless it is kept or given back before."""
+        """Schedules `lend`, unless `keep` or `give` is called first."""
         if self._budget is not None:
             self._budget.lender.watch(self, seconds)
 
     def keep(self) -> None:
-        """Takes back `lend_after`: what was waited for has come."""
+        """Cancels a pending `lend_after`."""
         if self._budget is not None:
             self._budget.lender.due.pop(self, None)
 
@@ -62,43 +62,43 @@ class Lease:
 
 
 class _Lender:
-    """Lends the leases whose time is over. One timer serves them all, since nearly all are given back before."""
+    """Lends overdue leases. One timer serves them all, because nearly all are released in time."""
 
     def __init__(self) -> None:
         self.due: dict[Lease, float] = {}
         self._timer: asyncio.TimerHandle | None = None
-        self._looks_at = math.inf
+        self._fires_at = math.inf
 
     def watch(self, lease: Lease, seconds: float) -> None:
         self.due[lease] = due = asyncio.get_running_loop().time() + seconds
-        if due < self._looks_at:
-            self._look_at(due)
+        if due < self._fires_at:
+            self._schedule(due)
 
-    def _look_at(self, when: float) -> None:
+    def _schedule(self, when: float) -> None:
         if self._timer is not None:
             self._timer.cancel()
-        self._timer, self._looks_at = asyncio.get_running_loop().call_at(when, self._look), when
+        self._timer, self._fires_at = asyncio.get_running_loop().call_at(when, self._look), when
 
     def _look(self) -> None:
-        now = max(self._looks_at, asyncio.get_running_loop().time())
-        self._timer, self._looks_at = None, math.inf
+        now = max(self._fires_at, asyncio.get_running_loop().time())
+        self._timer, self._fires_at = None, math.inf
         for lease in [lease for lease, due in self.due.items() if due <= now]:
             del self.due[lease]
             lease.lend()
         if self.due:
-            self._look_at(min(self.due.values()))
+            self._schedule(min(self.due.values()))
 
 
 class _Holding:
-    """What `ByteBudget.holding` returns. A context manager made of a generator costs as much as the lease."""
+    """The context manager of `ByteBudget.holding`. A generator-based one would cost as much as the lease."""
 
-    __slots__ = ("_lease", "_terms")
+    __slots__ = ("_arguments", "_lease")
 
     def __init__(self, terms: tuple[ByteBudget, int, float, Hashable, float | None]) -> None:
-        self._terms = terms
+        self._arguments = terms
 
     async def __aenter__(self) -> None:
-        budget, size, deadline, line, lend_after = self._terms
+        budget, size, deadline, line, lend_after = self._arguments
         self._lease = await budget.take(size, deadline=deadline, line=line)
         if lend_after is not None:
             self._lease.lend_after(lend_after)
@@ -115,10 +115,10 @@ class _Waiter:
 
 
 class ByteBudget:
-    """Owned by one event loop. A request larger than `limit` is let through alone. Errors call it `name`.
+    """A byte semaphore for one event loop. A request above `limit` is admitted alone. `name` appears in errors.
 
-    With `limit_min`, the limit falls towards that while the loop is late. More work at once would then finish no
-    sooner, and only make each turn of the loop longer, until consensus times out.
+    With `limit_min`, the limit shrinks toward that value while the loop lags. More concurrency would then only lengthen
+    each loop iteration, until consensus times out.
     """
 
     def __init__(
@@ -137,7 +137,7 @@ class ByteBudget:
         self._used = self._lent = self._peak = self._waiting = 0
         self._held: dict[Hashable, int] = {}
         self._lines: dict[Hashable, deque[_Waiter]] = {}
-        """Who waits, by line; the line whose turn is next comes first."""
+        """The waiters of each line, with the lines in round-robin order."""
         self.lender = _Lender()
 
     @property
@@ -151,12 +151,12 @@ class ByteBudget:
 
     @property
     def peak(self) -> int:
-        """The most that was held and lent at a time."""
+        """The highest total of held and lent bytes so far."""
         return self._peak
 
     @property
     def waiting(self) -> int:
-        """How many wait."""
+        """The number of waiters."""
         return self._waiting
 
     @property
@@ -165,7 +165,7 @@ class ByteBudget:
 
     @property
     def free(self) -> int:
-        """Bytes that the next one may have without waiting; 0 while others wait."""
+        """The bytes available without waiting, or 0 if there are waiters."""
         return 0 if self._waiting else max(0, self._window - self._used)
 
     def set_limit(self, limit: int) -> None:
@@ -173,18 +173,18 @@ class ByteBudget:
         self._limit = self._window = self._window_min = self._of_one_max = limit
 
     def soon(self, seconds: float) -> float:
-        """A deadline that many seconds from now."""
+        """Returns the deadline that is `seconds` from now."""
         return self._clock.monotonic() + seconds
 
     def take_now(self, size: int, *, line: Hashable = None) -> Lease | None:
-        """Room for `size` bytes if nobody has to be waited for."""
+        """Reserves `size` bytes without waiting, or returns None."""
         if self._waiting or not self._fits(size, line):
             return None
         self._grant(size, line)
         return Lease(self, size, line)
 
     async def take(self, size: int, *, deadline: float, line: Hashable = None) -> Lease:
-        """Room for `size` bytes, when the line's turn has come. Raises Busy: not by then, or too many wait already."""
+        """Waits for and reserves `size` bytes. Raises Busy at the deadline, or if the queue is full."""
         if self._waiting or not self._fits(size, line):
             await self._wait(size, deadline, line)
         else:
@@ -194,7 +194,7 @@ class ByteBudget:
     def holding(
         self, size: int, *, deadline: float, line: Hashable = None, lend_after: float | None = None
     ) -> AbstractAsyncContextManager[None, None]:
-        """Takes bytes as `take` does and gives them back at the end; they are lent after so many seconds inside."""
+        """Reserves bytes for the duration of the context, and lends them after `lend_after` seconds."""
         return _Holding((self, size, deadline, line, lend_after))
 
     def lend(self, size: int, line: Hashable) -> bool:
@@ -227,7 +227,7 @@ class ByteBudget:
                 granted_at = await turn
         except BaseException as error:
             if turn.done() and not turn.cancelled():
-                self._release(size, line)  # its turn came as it gave up
+                self._release(size, line)  # the grant raced with the timeout or cancellation
             else:
                 self._forget(waiter, line)
             if isinstance(error, TimeoutError):
@@ -255,10 +255,10 @@ class ByteBudget:
         self._waiting -= 1
 
     def _fits(self, size: int, line: Hashable) -> bool:
-        return (not self._used or self._used + size <= self._window) and self._may_have(size, line)
+        return (not self._used or self._used + size <= self._window) and self._is_within_share(size, line)
 
-    def _may_have(self, size: int, line: Hashable) -> bool:
-        """Whether the line does not have its share yet."""
+    def _is_within_share(self, size: int, line: Hashable) -> bool:
+        """Returns whether the line may take `size` more bytes under its own limit."""
         held = self._held.get(line, 0)
         return not held or held + size <= self._of_one_max
 
@@ -269,18 +269,18 @@ class ByteBudget:
 
     def _release(self, size: int, line: Hashable) -> None:
         self._used -= size
-        left = self._held[line] - size
-        if left > 0:
-            self._held[line] = left
+        remaining = self._held[line] - size
+        if remaining > 0:
+            self._held[line] = remaining
         else:
             del self._held[line]
         if self._waiting:
             self._admit()
 
     def _admit(self) -> None:
-        """Grant what fits, line after line. A line that has its share is passed over; any other is waited for."""
-        while (following := self._next_line()) is not None:
-            line, queue = following
+        """Grants requests round robin until one does not fit. Lines at their own limit are skipped."""
+        while (entry := self._find_next_line()) is not None:
+            line, queue = entry
             if queue[0].turn.cancelled():
                 self._drop(queue[0], line)  # it gave up and has not run since
                 continue
@@ -294,5 +294,5 @@ class ByteBudget:
             self._grant(waiter.size, line)
             waiter.turn.set_result(self._clock.monotonic())
 
-    def _next_line(self) -> tuple[Hashable, deque[_Waiter]] | None:
-        return next((each for each in self._lines.items() if self._may_have(each[1][0].size, each[0])), None)
+    def _find_next_line(self) -> tuple[Hashable, deque[_Waiter]] | None:
+        return next((item for item in self._lines.items() if self._is_within_share(item[1][0].size, item[0])), None)

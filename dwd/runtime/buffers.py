@@ -1,4 +1,4 @@
-"""Buffers that are about to be overwritten whole, and so need not be filled with zeros first.
+"""Allocates uninitialized buffers for callers that overwrite them completely.
 
 Their pool is malloc's heap, which `dwd.runtime.allocator` keeps paged in while they are in demand.
 Invariant: nobody gives a buffer back. Its memory is reused only when the last view of it is gone.
@@ -45,14 +45,17 @@ DEMAND = Demand()
 
 
 def uninitialized(size: int) -> bytearray:
-    """Hazard: it holds whatever this process has freed. No byte of it may be used before it is written."""
+    """Returns a buffer that may not be zeroed.
+
+    Hazard: it holds whatever this process has freed. No byte may be read before it is written.
+    """
     return bytearray(size) if size <= CLEARED_BYTES_MAX else _new(None, size)
 
 
 def allocate_write_once(size: int) -> tuple[memoryview, memoryview]:
     """Returns two views of an uninitialized buffer: one to fill it, and one to pass on afterwards.
 
-    A TLS transport copies what it cannot send at once, unless that is a view of `bytes`. So a large buffer is one.
+    A TLS transport copies what it cannot send at once, unless that is a view of `bytes`. So large buffers use `bytes`.
     Hazard: the first view must not be written after the second was passed on.
     """
     if not LARGE_BYTES_MIN <= size <= GIB:
@@ -73,7 +76,7 @@ def detach_views(pieces: list[Buffer]) -> None:
 
 
 def page_aligned(buffers: Sequence[Buffer], piece_bytes: int) -> Iterator[memoryview]:
-    """Yields the bytes of all buffers in pieces that begin at a page of memory. Each overwrites the one before."""
+    """Yields the data in page-aligned pieces. They share one buffer, so each overwrites the previous one."""
     size = min(sum(map(len, buffers)), piece_bytes)
     memory = uninitialized(size + mmap.PAGESIZE)
     start = -ctypes.addressof(ctypes.c_char.from_buffer(memory)) % mmap.PAGESIZE

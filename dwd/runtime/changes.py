@@ -12,7 +12,7 @@ _waiters: set[Callable[[], object]] = set()
 
 
 def notify() -> None:
-    """Call it after the change, on any thread. It is cheap enough for every request."""
+    """Wakes all waiters. Call it after the change, on any thread. It is cheap enough for every request."""
     while _waiters:
         try:
             waiter = _waiters.pop()

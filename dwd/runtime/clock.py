@@ -1,4 +1,4 @@
-"""The real clock and the operating system's randomness: the only place in the daemon that touches either.
+"""Provides the system clock and randomness. No other part of the daemon accesses them directly.
 
 Hazard: `unix_ms` may jump either way when somebody sets the clock. Nothing may derive order or safety from it alone.
 """
@@ -10,7 +10,7 @@ import time
 
 
 class SystemClock:
-    """`dwd.base.clock.Clock` over the machine's clocks."""
+    """Implements `dwd.base.clock.Clock` with the system clocks."""
 
     def monotonic(self) -> float:
         return time.monotonic()  # noqa: TID251 - this is where the ban points to
@@ -20,7 +20,7 @@ class SystemClock:
 
 
 class SystemRng:
-    """`dwd.base.clock.Rng` over the kernel's generator: fit for ids and tokens, safe across threads and forks."""
+    """Implements `dwd.base.clock.Rng` with the kernel's secure generator. It is safe across threads and forks."""
 
     def __init__(self) -> None:
         self._random = secrets.SystemRandom()

@@ -16,7 +16,7 @@ R = TypeVar("R")
 
 
 async def fan_out(targets: Iterable[A], ask: Callable[[A], Awaitable[R]], *, at_once: int = FAN_OUT_MAX) -> dict[A, R]:
-    """Returns the answers in the order of the targets. A target whose call raises a DwError is left out."""
+    """Calls `ask` for all targets concurrently. Returns the results in order, omitting those that raise DwError."""
 
     async def attempt(target: A) -> tuple[A, R] | None:
         try:
@@ -42,10 +42,10 @@ async def map_concurrent(
 
 async def for_each_concurrent(items: Iterable[A], act: Callable[[A], Awaitable[None]], *, at_once: int) -> None:
     """Awaits `act` for each item. The first failure cancels the others, and is raised unchanged."""
-    left = iter(items)
+    remaining = iter(items)
 
     async def worker() -> None:
-        for item in left:
+        for item in remaining:
             await act(item)
 
     try:
@@ -67,8 +67,8 @@ async def run_all(calls: Sequence[Coroutine[Any, Any, R]]) -> list[R]:
 
 def first_error(group: BaseExceptionGroup[BaseException]) -> BaseException:
     """Returns the error to report for a group: the first DwError, or else the first exception."""
-    meant = group.subgroup(DwError)
-    found: BaseException = group if meant is None else meant
-    while isinstance(found, BaseExceptionGroup):
-        found = found.exceptions[0]
-    return found
+    expected = group.subgroup(DwError)
+    error: BaseException = group if expected is None else expected
+    while isinstance(error, BaseExceptionGroup):
+        error = error.exceptions[0]
+    return error

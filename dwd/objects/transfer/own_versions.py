@@ -107,7 +107,7 @@ class OwnVersions:
 
 
 class _VersionSlot(OwnBucket):
-    """The shard itself checks that the place is free, so preconditions are not needed."""
+    """A bucket view that writes one imported version. The shard checks for conflicts instead of preconditions."""
 
     def __init__(self, context: Context, objects: Objects, name: str, copy: VersionCopy) -> None:
         super().__init__(objects, context.clock, name)

@@ -31,15 +31,18 @@ from dwd.net.keys.vault import Transit
 KIND = "vault.login"
 REFUSAL_SECONDS = 16 * 60
 REFUSALS_MAX = 3
-"""After so many secret IDs of one role were refused, only the one that last worked is tried."""
+"""After this many secret IDs of one role were refused, only the one that last worked is tried."""
 CLAIM_SECONDS, POLL_SECONDS, WAIT_SECONDS = 15, 0.2, 60
 REUSE_SECONDS = 30
-"""A token is not replaced sooner, because Vault answers alike for an expired token and for a missing right."""
+"""The minimum age before a token is replaced. Vault returns the same error for expiry and missing permissions."""
 
 
 @frozen
 class LoginState:
-    """The token is the record's secret. `accepted` and `refused` hold digests of secret IDs."""
+    """The shared login state of one AppRole.
+
+    The token is the record's secret. `accepted` and `refused` hold digests of secret IDs.
+    """
 
     claimed_unix_ms: int = 0
     issued_unix_ms: int = 0
@@ -68,7 +71,7 @@ class SharedLogins:
         self._roles = defaultdict[str, _Role](_Role)
 
     async def get_token(self, transit: Transit, rejected: str = "") -> str:
-        """Serves as a `vault.TokenSource`. Raises Unavailable."""
+        """Returns the shared token, logging in if needed. Implements `vault.TokenSource`, and raises Unavailable."""
         if not transit.role_id:
             return transit.secret
         async with self._lock_role(transit) as role:
@@ -92,10 +95,12 @@ class SharedLogins:
     async def remove_unused(self, used: Iterable[Transit]) -> None:
         """Forgets the tokens of other roles, which then expire."""
         names = set(map(_name_role, used))
-        for kept in self._records.known(self._meta.view):
-            changed_unix_ms = max(kept.value.claimed_unix_ms, kept.value.issued_unix_ms, kept.value.refused_unix_ms)
-            if kept.name not in names and not self._is_within(changed_unix_ms, REFUSAL_SECONDS):
-                _ = await self._records.remove(kept.name, expected=kept.revision)
+        for record in self._records.known(self._meta.view):
+            changed_unix_ms = max(
+                record.value.claimed_unix_ms, record.value.issued_unix_ms, record.value.refused_unix_ms
+            )
+            if record.name not in names and not self._is_within(changed_unix_ms, REFUSAL_SECONDS):
+                _ = await self._records.remove(record.name, expected=record.revision)
 
     @asynccontextmanager
     async def _lock_role(self, transit: Transit) -> AsyncIterator[_Role]:
@@ -115,7 +120,7 @@ class SharedLogins:
             raise Unavailable(vault.KMS_UNAVAILABLE, state.failure)
 
     async def _try_login(self, transit: Transit, role: _Role) -> bool:
-        """Returns False, after a short wait, if another process is logging in."""
+        """Claims the login and performs it. Returns False, after a short wait, if another process is logging in."""
         state, secret, now = replace(role.state, claimed_unix_ms=0), _digest(transit.secret), self._clock.unix_ms
         is_claimed = self._is_within(role.state.claimed_unix_ms, CLAIM_SECONDS)
         if is_claimed or not await self._write(transit, role, replace(state, claimed_unix_ms=now())):
@@ -139,26 +144,29 @@ class SharedLogins:
         return True
 
     async def _read(self, transit: Transit, role: _Role) -> None:
-        """An unchanged record does not replace what this process has learned but could not write."""
+        """Reloads the role's state if its record has changed. Otherwise, unsaved local state is kept."""
         with suppress(DwError):
-            if (kept := await self._find_record(_name_role(transit), role.revision)) is None:
+            if (record := await self._find_record(_name_role(transit), role.revision)) is None:
                 role.revision = ABSENT
-            elif kept.revision != role.revision:
-                role.state, role.revision = kept.value, kept.revision
-                role.token = self._records.secret(kept).decode()
+            elif record.revision != role.revision:
+                role.state, role.revision = record.value, record.revision
+                role.token = self._records.secret(record).decode()
 
     async def _find_record(self, name: str, seen_revision: int) -> Kept[LoginState] | None:
-        """Without a quorum, returns this node's copy if it is newer than `seen_revision`, and otherwise raises."""
+        """Reads the record. Without a quorum, returns the local copy if newer than `seen_revision`, or else raises."""
         try:
             return await self._records.find(name)
         except DwError:
-            for kept in self._records.known(self._meta.view, name):
-                if kept.revision > seen_revision:
-                    return kept
+            for record in self._records.known(self._meta.view, name):
+                if record.revision > seen_revision:
+                    return record
             raise
 
     async def _write(self, transit: Transit, role: _Role, state: LoginState) -> bool:
-        """Returns False only if another process has written first. Raises Unavailable for a claim without a quorum."""
+        """Saves the state, and returns False only if another process wrote first.
+
+        Raises Unavailable if a login is claimed without a quorum.
+        """
         name, token = _name_role(transit), role.token.encode() or None
         try:
             role.revision = await self._records.put(name, state, expected=role.revision, secret=token)
@@ -174,7 +182,7 @@ class SharedLogins:
         return state.refused if self._is_within(state.refused_unix_ms, REFUSAL_SECONDS) else ()
 
     def _is_within(self, unix_ms: int, seconds: float) -> bool:
-        """A time far in the future comes from a wrong clock, and does not count."""
+        """Returns whether the time is within `seconds` of now. Far-future times from a wrong clock do not count."""
         return abs(self._clock.unix_ms() - unix_ms) < seconds * 1_000
 
 

@@ -1,4 +1,4 @@
-"""Renews Vault's tokens, and finds out before clients do that this node cannot fetch a named key."""
+"""Renews Vault tokens, and detects unavailable named keys before clients do."""
 
 from __future__ import annotations
 
@@ -79,7 +79,7 @@ class VaultWorker:
         return Progress.IDLE
 
     async def _check(self, row: NamedKeyRow, key: vault.VaultKey) -> None:
-        """The token of a disabled key is renewed too, so that the key can be enabled again."""
+        """Tests an enabled key and renews its token. A disabled key's token is renewed too, for later use."""
         check, seconds = self._checks[row], min(CHECK_SECONDS, key.cache_seconds)
         try:
             if row.standing is Standing.ENABLED:

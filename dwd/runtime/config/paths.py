@@ -1,4 +1,4 @@
-"""Where a node keeps things below its two directories.
+"""Defines the files in a node's identity and data directories.
 
 identity_dir/  identity.json, certificates, keys (dwd.net.pki.identity)
                keyring.sealed      the cluster keys, sealed to this node
@@ -42,7 +42,7 @@ from dwd.base.frozen import frozen
 
 @frozen
 class Paths:
-    """All of them, derived from the settings."""
+    """Derives a node's file paths from its two configured directories."""
 
     identity: Path
     data: Path
