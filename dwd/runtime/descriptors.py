@@ -1,7 +1,7 @@
-"""File descriptors: how many this process may have, and a few held back for when they run out.
+"""Raises the file descriptor limit, and reserves a few descriptors for when they run out.
 
-The reserve is given up for an instant by whoever must not fail for want of one descriptor: the log that begins a
-segment, a directory that is synced, a listener that has to turn somebody away.
+Operations that must not fail borrow the reserve briefly: creating a log segment, syncing a directory and rejecting a
+connection.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ T = TypeVar("T")
 
 @frozen
 class DescriptorLimit:
-    """How many descriptors this process may have (`soft`), what it had before, and how far it may raise them."""
+    """The current soft limit, the previous soft limit and the hard limit on file descriptors."""
 
     soft: int
     before: int
@@ -32,7 +32,7 @@ class DescriptorLimit:
 
 
 def raise_limit() -> DescriptorLimit:
-    """Raise the soft limit to the hard one; what it is now. Where the system refuses it stays as it was."""
+    """Raises the soft limit to the hard limit if the system allows it, and returns the limits."""
     before, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     if before != hard:
         with contextlib.suppress(OSError, ValueError):
@@ -41,7 +41,7 @@ def raise_limit() -> DescriptorLimit:
 
 
 class Reserve:
-    """Descriptors held back. Safe for use from several threads."""
+    """A thread-safe reserve of spare file descriptors."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
@@ -49,7 +49,7 @@ class Reserve:
         self._held: list[int] = []
 
     def hold(self, wanted: int) -> None:
-        """Hold back so many from now on; 0 gives all back."""
+        """Sets the size of the reserve. Zero releases it."""
         with self._lock:
             self._wanted = wanted
             self._refill()
@@ -61,7 +61,7 @@ class Reserve:
         return len(self._held)
 
     def spend(self, work: Callable[[], T]) -> T:
-        """`work`, which takes a descriptor; when there is none, again with the reserve given up for it."""
+        """Calls `work`. On EMFILE, releases the reserve and tries once more."""
         self.refill()
         try:
             return work()
@@ -77,7 +77,7 @@ class Reserve:
                 self._refill()
 
     def refill(self) -> None:
-        """Take back what was spent, as far as there are descriptors again; for whoever just closed one."""
+        """Replenishes the reserve as far as possible. Call it after closing a descriptor."""
         if len(self._held) < self._wanted:
             with self._lock:
                 self._refill()

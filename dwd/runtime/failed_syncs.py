@@ -1,4 +1,4 @@
-"""Keeps the bytes that a failed sync has lost from being trusted.
+"""Prevents data that a failed sync has lost from being read back as if it were durable.
 
 After a failed sync, Linux keeps the lost pages in its cache and marks them clean. Reads return them, and the next sync
 succeeds, until the pages are evicted or the machine reboots. So a file is never synced twice after a failure, and a

@@ -1,9 +1,10 @@
-"""The file port: everything durable goes through it, so that tests can lose, tear and refuse bytes.
+"""Defines the interface for all durable file I/O, so that tests can inject lost, torn and failed writes.
 
-Twins: `OsFiles` (dwd.runtime.os_files), `MemoryFiles` (forgets what was not synced when told to lose power)
-and `FaultyFiles` (wraps another and injects errors), the latter two in dwd.testing.
-Methods block; callers run them on worker threads. Foreign exceptions become StorageFailed, NoSpace or Busy
-(descriptors or memory are short: nothing was done) here, as `dwd.runtime.system_errors` says.
+`OsFiles` (dwd.runtime.os_files) is the real implementation. In dwd.testing, `MemoryFiles` simulates power loss and
+`FaultyFiles` injects errors.
+
+Methods block, so callers run them on worker threads. System errors become StorageFailed, NoSpace or Busy
+(`dwd.runtime.system_errors`). Busy means that descriptors or memory ran out and nothing was done.
 """
 
 from __future__ import annotations
@@ -19,25 +20,26 @@ class File(Protocol):
     """An open file. Offsets and lengths are bytes."""
 
     def write_at(self, offset: int, buffers: Sequence[Buffer]) -> int:
-        """Write all of `buffers` one after another from `offset` (pwritev, short writes continued); bytes written."""
+        """Writes all buffers from `offset` with pwritev, continuing short writes. Returns the bytes written."""
         ...
 
     def read_at(self, offset: int, length: int) -> bytes:
-        """Up to `length` bytes; shorter only at the end of the file."""
+        """Reads `length` bytes, or fewer at the end of the file."""
         ...
 
     def read_cached(self, offset: int, length: int) -> Buffer | None:
-        """Return exactly these bytes if the page cache has them all, else None. It does not wait and does not raise."""
+        """Returns the bytes if all are in the page cache, otherwise None. It never blocks or raises."""
         ...
 
     def sync(self) -> None:
-        """Fdatasync. When it raises, the caller must not believe any earlier unsynced write, nor sync again. Raises
-        StorageFailed too when no name leads to the file any more: what was written would be gone with the process.
+        """Calls fdatasync. After an error, the caller must not trust earlier unsynced writes or sync again.
+
+        Also raises StorageFailed if the file was unlinked, because its data would vanish with the process.
         """
         ...
 
     def allocate(self, length: int) -> None:
-        """Reserve and extend to `length` bytes of zeros, so that later syncs write no metadata."""
+        """Preallocates the file to `length` bytes, adding zeros, so that later syncs write no metadata."""
         ...
 
     def truncate(self, length: int) -> None: ...
@@ -45,13 +47,11 @@ class File(Protocol):
     def size(self) -> int: ...
 
     def drop_cache(self, offset: int, length: int) -> None:
-        """The next read of these bytes comes from the device, if they were synced; a hint, never an error. `length` 0:
-        to the end.
-        """
+        """Hints that synced bytes should leave the page cache. A `length` of 0 means to the end. Never raises."""
         ...
 
     def bypass_cache(self) -> None:
-        """Large writes need not stay in the page cache from now on; a hint. Only one thread may then use this file."""
+        """Hints that large writes may skip the page cache. Only one thread may use the file afterward."""
         ...
 
     def close(self) -> None: ...
@@ -61,25 +61,26 @@ class Files(Protocol):
     """A file system. A created, removed or replaced name is durable after `sync_directory` of its parent."""
 
     def open(self, path: Path, *, create: bool = False, writable: bool = True) -> File:
-        """Open for reading and, unless told otherwise, writing. Raises StorageFailed if it is not there and `create` is
-        False, Busy while descriptors are short.
+        """Opens a file for reading and, by default, writing.
+
+        Raises StorageFailed if it is missing and `create` is false, and Busy if descriptors have run out.
         """
         ...
 
     def read(self, path: Path) -> bytes: ...
 
     def write_durably(self, path: Path, content: Buffer) -> None:
-        """Replace `path` by a file of `content`: temporary file, fsync, rename, fsync of the directory."""
+        """Replaces the file atomically: writes a temporary file, syncs it, renames it and syncs the directory."""
         ...
 
     def list(self, path: Path) -> list[str]:
-        """Names in the directory, sorted."""
+        """Returns the sorted names in the directory."""
         ...
 
     def exists(self, path: Path) -> bool: ...
 
     def make_directory(self, path: Path) -> None:
-        """With parents, durably; no error if it is there."""
+        """Durably creates the directory and its parents, unless they exist."""
         ...
 
     def remove(self, path: Path) -> None: ...
@@ -87,13 +88,13 @@ class Files(Protocol):
     def rename(self, source: Path, target: Path) -> None: ...
 
     def sync_directory(self, path: Path) -> None:
-        """Make the names in it durable. Raises Busy before anything was synced, while descriptors are short."""
+        """Makes the directory's entries durable. Raises Busy, before syncing, if descriptors have run out."""
         ...
 
     def free_bytes(self, path: Path) -> tuple[int, int]:
-        """(available, total) bytes of the file system holding `path`."""
+        """Returns the available and total bytes of the file system that holds `path`."""
         ...
 
     def is_read_only(self, path: Path) -> bool:
-        """Whether the file system holding `path` takes no writes now."""
+        """Returns whether the file system that holds `path` is currently read-only."""
         ...

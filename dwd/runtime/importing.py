@@ -10,7 +10,7 @@ from contextlib import ExitStack, contextmanager
 YOUNG_ONLY = (10_000, 1_000_000, 1_000_000)
 """Collecting young objects frees the first copy of each dataclass with slots, and later imports reuse its memory."""
 UNWANTED = "rich"
-"""structlog always imports it when it is installed, for coloured tracebacks that the daemon never prints."""
+"""structlog always imports it when it is installed, for colored tracebacks that the daemon never prints."""
 
 
 @contextmanager

@@ -23,9 +23,9 @@ IDLE_SECONDS = 2.0
 """While other targets have work, an idle one is asked again after this long."""
 RETRY_SECONDS_MIN, RETRY_SECONDS_MAX = 2.0, 60.0
 PACED_SECONDS_MAX = 6.0
-"""A longer step earns no longer rest, so that a disk catches up soon after it hung."""
+"""Caps the step time used for pacing, so that a disk catches up soon after a hang."""
 FORGET_SECONDS = 60.0
-"""A slow target that is no longer asked for is forgotten after this long."""
+"""A slow target that is no longer passed to `run` is forgotten after this long."""
 
 T = TypeVar("T", bound=Hashable)
 
@@ -102,7 +102,7 @@ async def _take_step(state: _Target, target: T, step: Callable[[T], Awaitable[bo
 
 
 async def _wait_for_quick(states: Collection[_Target]) -> None:
-    """Waits for slow targets only if there are no others."""
+    """Waits up to WAIT_SECONDS for the fast targets, or for the slow ones if there are no others."""
     awaited = [state for state in states if not state.is_slow] or states
     running = {state.task: state for state in awaited if state.task}
     if not running:

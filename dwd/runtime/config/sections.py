@@ -21,7 +21,7 @@ class Section(BaseModel):
     _typed = field_validator("*", mode="before")(typed_value)
 
 
-def _host_name() -> str:
+def _derive_node_name() -> str:
     name = "".join(c if c.isalnum() or c in "._-" else "-" for c in socket.gethostname().lower().partition(".")[0])
     return name.strip("._-")[:63] or "node"
 
@@ -34,7 +34,7 @@ class Node(Section):
     """Name, location and directories of this node."""
 
     name: Name = Field(
-        default_factory=_host_name,
+        default_factory=_derive_node_name,
         description="Node name, unique in the cluster. Default: this machine's host name.",
     )
     data_dir: Path = Field(
@@ -120,10 +120,10 @@ class Cluster(Section):
     @property
     def proxies_by_region(self) -> dict[str, list[str]]:
         """The addresses of `region_proxies`, by region."""
-        found: dict[str, list[str]] = {}
-        for region, _, address in (one.partition("=") for one in self.region_proxies):
-            found.setdefault(region, []).append(address)
-        return found
+        proxies: dict[str, list[str]] = {}
+        for region, _, address in (entry.partition("=") for entry in self.region_proxies):
+            proxies.setdefault(region, []).append(address)
+        return proxies
 
 
 class Tls(Section):

@@ -28,7 +28,7 @@ _HOST = re.compile(
 
 @frozen
 class Address:
-    """`host:port`; IPv6 hosts stand in brackets: "[::1]:7400"."""
+    """A `host:port` address. IPv6 hosts are written in brackets: "[::1]:7400"."""
 
     host: str
     port: int
@@ -38,7 +38,7 @@ class Address:
 
     @property
     def is_wildcard(self) -> bool:
-        """Whether it stands for all addresses of this machine, so that nobody can be told to call it."""
+        """Whether the host means all local addresses, so that it cannot be advertised."""
         try:
             return ipaddress.ip_address(self.host).is_unspecified
         except ValueError:
@@ -52,12 +52,12 @@ class Address:
             return self.host == "localhost"
 
     def collides_with(self, other: Address) -> bool:
-        """Returns whether only one of the two can be listened on. The port 0 stands for any that is free."""
+        """Returns whether the two addresses cannot both be bound. Port 0 never collides."""
         return self.port == other.port != 0 and (self.host == other.host or self.is_wildcard or other.is_wildcard)
 
     @classmethod
     def parse(cls, text: str) -> Self:
-        """Raises ValueError, with what is wrong."""
+        """Parses `host:port`. Raises ValueError with the reason."""
         host, colon, port = text.strip().rpartition(":")
         if not colon or not host:
             raise ValueError("must be host:port")
@@ -95,28 +95,30 @@ class Auto:
 
 
 def typed_value(cls: type[BaseModel], value: object, info: ValidationInfo) -> object:
-    """Reads a text as its key's type wants: a boolean, a choice, or a number in the unit that the key's name has."""
+    """Parses a string by its field's type: a boolean, an enum, or a number in the unit that ends the field's name."""
     if not isinstance(value, str):
         return value
     name = info.field_name or ""
     annotation = cls.model_fields[name].annotation
-    for one in cls.model_fields[name].metadata:
-        if isinstance(one, Auto) and value.lower() == "auto":
-            return one.choose()
+    for marker in cls.model_fields[name].metadata:
+        if isinstance(marker, Auto) and value.lower() == "auto":
+            return marker.choose()
     for kind in (annotation, *get_args(annotation)):
         if kind is bool:
             return spelled_as(value, ("true", "false"))
         if isinstance(kind, type) and issubclass(kind, Enum):
-            return spelled_as(value, (one.value for one in kind))
+            return spelled_as(value, (member.value for member in kind))
         if kind in (int, float):
             try:
-                return str(parse_rate(value)) if name.endswith("bytes_per_second") else in_unit(value, _unit_of(name))
+                return (
+                    str(parse_rate(value)) if name.endswith("bytes_per_second") else in_unit(value, _infer_unit(name))
+                )
             except InvalidArgument as error:
                 raise ValueError(f"{error.message}, {error.hint}") from error
     return value
 
 
-def _unit_of(key: str) -> str:
+def _infer_unit(key: str) -> str:
     return "" if "_per_" in key else key.removesuffix("_max").rpartition("_")[2]
 
 
@@ -146,19 +148,19 @@ class TextRules:
 
 
 Size = Annotated[int, BeforeValidator(_size)]
-"""Bytes: 4096 or "64MiB"."""
+"""A size in bytes, such as 4096 or "64MiB"."""
 Name = Annotated[str, TextRules(NAME)]
-"""A name that stands in metric labels, certificates and tables: lower case, short, no spaces."""
+"""A short lower-case name without spaces, for metric labels, certificates and tables."""
 Label = Annotated[str, TextRules(LABEL)]
-"""What people may call a thing as they like; empty: nothing."""
+"""A free-form label, which may be empty."""
 
 
-def _proxy(value: str) -> str:
+def _parse_proxy(value: str) -> str:
     region, _, address = value.partition("=")
     if not region or not address:
         raise ValueError("must be REGION=HOST:PORT")
     return f"{region}={Address.parse(address)}"
 
 
-RegionProxy = Annotated[str, AfterValidator(_proxy)]
-"""Where a region is dialled: REGION=HOST:PORT."""
+RegionProxy = Annotated[str, AfterValidator(_parse_proxy)]
+"""The address through which a region is reached: REGION=HOST:PORT."""

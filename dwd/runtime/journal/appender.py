@@ -1,7 +1,7 @@
-"""The writing half of a journal, synchronous: batches into segments, each durable before the next is begun.
+"""Appends batches to a journal's segments, and syncs each before starting the next.
 
-Invariants: an append either is durable when it returns or has left nothing that recovery could take for a batch; a
-segment's header and name are durable before its first batch, and its opening before any other batch.
+Invariants: an append is either durable on return or leaves nothing that recovery could mistake for a batch. A segment's
+header and directory entry are durable before its first batch. Its opening frames are durable before any other batch.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ from dwd.runtime.journal.segments import HEADER_BYTES, SegmentHeader, SegmentPol
 
 @frozen
 class Tail:
-    """Where a journal goes on: `sequence` is the next batch's. `offset` 0: `segment` is yet to be made."""
+    """The position and sequence number of the next batch. An `offset` of 0 means the segment does not exist yet."""
 
     segment: int
     offset: int
@@ -37,11 +37,11 @@ class Tail:
 
 
 FIRST_TAIL = Tail(segment=1, offset=0, sequence=1)
-"""Where an empty journal goes on."""
+"""The tail of an empty journal."""
 
 
 class Appender:
-    """Used by one thread at a time."""
+    """Writes a journal with blocking calls. Only one thread may use it at a time."""
 
     def __init__(
         self,
@@ -53,14 +53,15 @@ class Appender:
         cache: bool = True,
         sector_bytes: int = SECTOR_BYTES,
     ) -> None:
-        """`journal` is the id in every header; `tail` what recovery found, or FIRST_TAIL. Without `cache`, large
-        batches bypass the page cache. Raises StorageFailed.
+        """Opens the journal at `tail`, which comes from recovery or is FIRST_TAIL. Raises StorageFailed.
+
+        `journal` is the id in every header. Without `cache`, large batches bypass the page cache.
         """
         self._cache = cache
         self._sector_bytes = sector_bytes
         self.policy = policy
         self.failed: DwError | None = None
-        """Set once and for ever when a sync failed."""
+        """The error, such as a failed sync, that has permanently stopped the journal."""
         self._files = files
         self._journal = journal
         self._segment = tail.segment
@@ -82,9 +83,9 @@ class Appender:
     def append(self, frames: Sequence[Frame], notes: Sequence[object] = ()) -> list[Position]:
         """Appends and syncs the frames, and returns their positions.
 
-        Raises NoSpace, Busy (no descriptor for the next segment) or StorageFailed:
-        nothing of them is in the journal, and unless `failed` is set later appends may succeed. InvalidArgument: larger
-        than a segment.
+        Raises NoSpace, Busy (no descriptor for the next segment) or StorageFailed. The frames are then not in the
+        journal, and later appends may succeed unless `failed` is set. Raises InvalidArgument if the batch exceeds a
+        segment.
         """
         if self.failed is not None:
             raise self.failed
@@ -97,35 +98,35 @@ class Appender:
         if self._file is None or is_sealed or self._offset + size > self.policy.segment_bytes:
             self._begin_segment()
         if self._opening_due:
-            self._open_segment()
+            self._write_opening()
         positions = self._put(frames)
         self.policy.committed(notes)
         return positions
 
     def begin_segment(self) -> None:
-        """Begin the next segment now, with its opening. Raises as `append` does."""
+        """Starts the next segment now, and writes its opening frames. Raises as `append` does."""
         if self.failed is not None:
             raise self.failed
         self._begin_segment()
         if self._opening_due:
-            self._open_segment()
+            self._write_opening()
 
     def seal(self, segment: int) -> None:
-        """Begin another segment with the next append, if this one is still the newest; called from any thread."""
+        """Makes the next append start a new segment, if `segment` is still the newest. Safe from any thread."""
         self._sealed = segment
 
     def fail(self, error: DwError) -> None:
-        """Refuse everything from now on."""
+        """Makes all later appends fail."""
         self.failed = self.failed or error
 
     def close(self) -> None:
-        """Nothing is flushed: what was appended is durable already."""
+        """Closes the file. No flush is needed, because every append is already durable."""
         if self._file is not None:
             with contextlib.suppress(StorageFailed):
                 self._file.close()
 
     def _put(self, frames: Sequence[Frame]) -> list[Position]:
-        file = self._open_file()
+        file = self._require_file()
         buffers, positions, size = encode_batch(
             pad_to_sector(frames, self._sector_bytes),
             sequence=self._sequence,
@@ -157,8 +158,9 @@ class Appender:
             raise
 
     def _allocate(self, file: File, wanted: int, needed: int) -> int:
-        """Bytes allocated: where a whole step does not fit any more, what is needed now does, if the journal grows in
-        steps at all. Raises NoSpace, StorageFailed.
+        """Preallocates `wanted` bytes, and returns the allocated size. Raises NoSpace or StorageFailed.
+
+        On a full disk, a journal that grows in steps falls back to `needed` bytes.
         """
         try:
             file.allocate(wanted)
@@ -171,7 +173,7 @@ class Appender:
         return wanted
 
     def _take_back(self, file: File, length: int) -> None:
-        """Cut what a failed write may have left; if even that fails, the file's content is anybody's guess."""
+        """Truncates the remains of a failed write. If that fails too, the content is unknown and the journal stops."""
         try:
             file.truncate(length)
         except DwError as error:
@@ -192,7 +194,7 @@ class Appender:
         try:
             self._files.sync_directory(self.policy.path(number).parent)
         except Busy:
-            self._give_up(file, self.policy.path(number))  # nothing was synced, and nothing is in it yet
+            self._discard_segment(file, self.policy.path(number))  # nothing was synced, and nothing is in it yet
             raise
         except DwError as error:
             self.fail(error)
@@ -220,7 +222,7 @@ class Appender:
             allocated = self._allocate(file, allocated, HEADER_BYTES)
             file.write_at(0, [page])
         except DwError:
-            self._give_up(file, path)
+            self._discard_segment(file, path)
             raise
         return file, allocated
 
@@ -230,28 +232,28 @@ class Appender:
             file.bypass_cache()
         return file
 
-    def _give_up(self, file: File, path: Path) -> None:
-        """Take back a segment that was being made; one that stays is made anew by the next attempt."""
+    def _discard_segment(self, file: File, path: Path) -> None:
+        """Removes a partly created segment. If removal fails, the next attempt overwrites it."""
         with contextlib.suppress(StorageFailed):
             file.close()
         with contextlib.suppress(StorageFailed):
             self._files.remove(path)
 
     def _trim(self) -> None:
-        """Give back what was allocated of a full segment and not written; of one allocated at once nothing is."""
+        """Frees a finished segment's unused space, unless segments are preallocated whole."""
         in_steps = self.policy.allocate_bytes < self.policy.segment_bytes
         if in_steps and self._file is not None and self._allocated > self._offset:
             with contextlib.suppress(DwError):
                 self._file.truncate(aligned(self._offset, self._sector_bytes))
                 self._allocated = self._offset
 
-    def _open_segment(self) -> None:
+    def _write_opening(self) -> None:
         frames = self.policy.opening(self._segment)
         if frames:
             self._put(frames)
         self._opening_due = False
 
-    def _open_file(self) -> File:
+    def _require_file(self) -> File:
         if self._file is None:
             raise InvariantViolation("a batch is written only into an open segment")
         return self._file

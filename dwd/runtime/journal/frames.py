@@ -1,4 +1,4 @@
-"""Frames and the batches that hold them: what one durable write looks like on disk, format version 1.
+"""Encodes and decodes journal batches and their frames (format version 1). A batch is one durable write.
 
 All numbers are big-endian. A batch starts at a multiple of BATCH_ALIGNMENT. A last frame of zeros extends it to a
 multiple of SECTOR_BYTES, so that an append never touches a sector that holds an acknowledged batch. Releases before
@@ -36,9 +36,9 @@ SECTOR_BYTES = 4096
 PADDING_KIND = 4
 """All releases skip a last frame of this kind, both in volumes and in the Raft log."""
 FRAME_BYTES_MAX = 6 * MIB
-"""One payload: a fragment of a whole block with its story fits."""
+"""The largest payload. It fits a fragment of a full block, with its header."""
 BATCH_BYTES_MAX = 32 * MIB
-"""What a reader accepts; writers stay below their own, smaller limits."""
+"""The largest batch that a reader accepts. Writers have smaller limits."""
 FRAMES_PER_BATCH_MAX = 65_536
 
 _BATCH = struct.Struct(">QII")
@@ -53,7 +53,7 @@ if FRAME_BYTES_MAX + BATCH_HEADER_BYTES + FRAME_HEADER_BYTES > BATCH_BYTES_MAX:
 
 @frozen
 class Frame:
-    """One record. `kind`, `group` and `replica` mean what the user says; `pieces` are written one after another."""
+    """One record, whose payload is the concatenated `pieces`. The caller defines `kind`, `group` and `replica`."""
 
     kind: int
     group: int
@@ -63,7 +63,7 @@ class Frame:
 
 @frozen
 class Position:
-    """Where a frame's payload lies; bytes `offset` to `offset + length` of segment `segment`."""
+    """The location and checksum of a frame's payload."""
 
     segment: int
     offset: int
@@ -73,7 +73,7 @@ class Position:
 
 @frozen
 class FrameHeader:
-    """A frame as its batch's head describes it; the payload may still prove damaged."""
+    """A frame's entry in its batch header. The payload has not been verified yet."""
 
     kind: int
     group: int
@@ -110,41 +110,41 @@ def payload_bytes(frame: Frame) -> int:
 
 
 def frame_bytes(frame: Frame) -> int:
-    """What `frame` adds to a batch."""
+    """Returns the frame's size in a batch, including its header."""
     return FRAME_HEADER_BYTES + payload_bytes(frame)
 
 
 def segment_seed(journal: bytes, segment: int) -> int:
-    """Where the checksums of one segment's batches start."""
+    """Returns the initial CRC value for a segment's batches."""
     return crc32c(journal + segment.to_bytes(8, "big"))
 
 
 def encode_batch(
     frames: Sequence[Frame], *, sequence: int, segment: int, offset: int, seed: int
 ) -> tuple[list[Buffer], list[Position], int]:
-    """Buffers to write at `offset`, the position of each frame, and the bytes of it all (padding included)."""
+    """Returns the buffers to write at `offset`, each frame's position, and the total size with padding."""
     headers: list[bytes] = []
     buffers: list[Buffer] = [b""]
     positions: list[Position] = []
-    at = offset + BATCH_HEADER_BYTES + FRAME_HEADER_BYTES * len(frames)
+    end = offset + BATCH_HEADER_BYTES + FRAME_HEADER_BYTES * len(frames)
     for frame in frames:
         crc, length = 0, 0
         for piece in frame.pieces:
             crc = crc32c(piece, crc)
             length += len(piece)
         headers.append(_FRAME.pack(frame.kind, crc, frame.group, frame.replica, length))
-        positions.append(Position(segment=segment, offset=at, length=length, crc32c=crc))
+        positions.append(Position(segment=segment, offset=end, length=length, crc32c=crc))
         buffers.extend(frame.pieces)
-        at += length
+        end += length
     table = b"".join(headers)
-    head = _BATCH.pack(sequence, at - offset, len(frames))
-    start = _start(seed, offset)
+    head = _BATCH.pack(sequence, end - offset, len(frames))
+    start = _seed_batch(seed, offset)
     head += _BATCH_CRC.pack(crc32c(table, crc32c(head, start)))
     buffers[0] = head + _BATCH_CRC.pack(crc32c(head, start)) + table
-    padding = aligned(at) - at
+    padding = aligned(end) - end
     if padding:
         buffers.append(bytes(padding))
-    return buffers, positions, at + padding - offset
+    return buffers, positions, end + padding - offset
 
 
 @frozen
@@ -162,7 +162,7 @@ class BatchShape:
 
 
 def decode_shape(head: Buffer, *, offset: int, seed: int) -> BatchShape | None:
-    """What begins at `offset`, whose first BATCH_HEADER_BYTES are `head`, or None if no batch does."""
+    """Decodes the fixed header of the batch at `offset`. Returns None if no valid batch starts there."""
     if len(head) < BATCH_HEADER_BYTES:
         return None
     sequence, length, count = _BATCH.unpack_from(head)
@@ -170,29 +170,29 @@ def decode_shape(head: Buffer, *, offset: int, seed: int) -> BatchShape | None:
         return None
     (crc,) = _BATCH_CRC.unpack_from(head, _BATCH.size)
     (stated,) = _BATCH_CRC.unpack_from(head, _BATCH.size + _BATCH_CRC.size)
-    if stated != crc32c(bytes(memoryview(head)[: BATCH_HEADER_BYTES - _BATCH_CRC.size]), _start(seed, offset)):
+    if stated != crc32c(bytes(memoryview(head)[: BATCH_HEADER_BYTES - _BATCH_CRC.size]), _seed_batch(seed, offset)):
         return None
     return BatchShape(sequence=sequence, length=length, frames=count, crc32c=crc)
 
 
 def decode_head(shape: BatchShape, head: Buffer, *, segment: int, offset: int, seed: int) -> BatchHead | None:
-    """The batch whose first `shape.head_bytes` bytes are `head`, or None if its frame headers do not verify."""
+    """Decodes the frame headers from the batch's first `shape.head_bytes` bytes. Returns None if they are invalid."""
     view = memoryview(head)[: shape.head_bytes]
     if len(view) < shape.head_bytes:
         return None
     table = bytes(view[BATCH_HEADER_BYTES:])
-    if shape.crc32c != crc32c(table, crc32c(bytes(view[: _BATCH.size]), _start(seed, offset))):
+    if shape.crc32c != crc32c(table, crc32c(bytes(view[: _BATCH.size]), _seed_batch(seed, offset))):
         return None
     frames: list[FrameHeader] = []
-    at = offset + shape.head_bytes
+    end = offset + shape.head_bytes
     for kind, crc, group, replica, size in _FRAME.iter_unpack(table):
-        position = Position(segment=segment, offset=at, length=size, crc32c=crc)
+        position = Position(segment=segment, offset=end, length=size, crc32c=crc)
         frames.append(FrameHeader(kind=kind, group=group, replica=replica, position=position))
-        at += size
-    if at - offset != shape.length:
+        end += size
+    if end - offset != shape.length:
         return None
-    return BatchHead(sequence=shape.sequence, offset=offset, end=aligned(at), frames=tuple(frames))
+    return BatchHead(sequence=shape.sequence, offset=offset, end=aligned(end), frames=tuple(frames))
 
 
-def _start(seed: int, offset: int) -> int:
+def _seed_batch(seed: int, offset: int) -> int:
     return crc32c(offset.to_bytes(8, "big"), seed)
