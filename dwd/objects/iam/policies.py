@@ -60,10 +60,8 @@ class PolicyReader:
 
     async def of_role(self, role: str, *, user: Attributes | None = None, key: str = "", session: str = "") -> Rights:
         """Returns the role's rights. The Deny statements of the user who assumed the role still apply."""
-        attached, user_policies = (
-            self._list_attached(self._view.iam(Entity.ROLE, role)),
-            self._list_user_policies(user or {}),
-        )
+        attached = self._list_attached(self._view.iam(Entity.ROLE, role))
+        user_policies = self._list_user_policies(user or {})
         rights = await self._build_rights(attached, _list_limits(key, session), creates_buckets=False)
         denials = [
             statement
