@@ -2,9 +2,9 @@
 
 Latencies are kept per device as a short ring of recent ones and a smoothed value. A device is *slow* when it takes
 several times as long as the others do: reads then take other fragments from the start, and one small probe a second
-finds out when it is well again. A device that fails is left to its circuit breaker (`dwd.blocks.core.breaker`).
+detects its recovery. A device that fails is left to its circuit breaker (`dwd.blocks.core.breaker`).
 
-Invariant: an answer that was not waited for counts with the time it was waited for, so that a device that always loses
+Invariant: a read that is overtaken is recorded with its elapsed time, so that a device that always loses
 to its hedge is known to be slow.
 Source: hedging after a high percentile: Dean & Barroso 2013, "The Tail at Scale".
 """

@@ -1,12 +1,12 @@
 """Rebuilds the fragments listed in a shard leader's request (an *order*), usually on the node that will store them.
 
 A fragment whose place changes is copied from where it is. What is missing or cannot be read is decoded from the others,
-which are verified against the block's checksum. Blocks go side by side, so a device syncs many fragments at once.
+which are verified against the block's checksum. Blocks run in parallel, so a device syncs many fragments at once.
 
 Invariants:
-* it decides no place, changes no row and deletes nothing, so an order that comes late or twice leaves strays at worst;
+* it chooses no device, changes no row and deletes nothing, so a late or repeated order at worst leaves unused copies;
 * a fragment is reported only if it was written for this order and read back;
-* the orders of all leaders take turns in one window of bytes, and urgent orders have a window of their own.
+* the orders of all leaders share one byte budget, and urgent orders have a separate budget.
 """
 
 from __future__ import annotations

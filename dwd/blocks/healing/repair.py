@@ -2,12 +2,12 @@
 
 The shard's leader plans where each fragment goes, and orders it from the node that is to hold it
 (`dwd.blocks.healing.rebuild`). Fragments are written and read back before the row names them, the row changes by
-compare-and-swap, and only then is what it no longer names deleted. Each step is taken once for a whole batch.
+compare-and-swap, and only then are the old copies deleted. Each step runs once for a whole batch.
 
-Invariants, which make it safe at any point and any number of times at once:
-* a row begins to name a place only after a copy was written there for that very change: no copy that was lying about is
-  ever relied on, so whoever removes strays (`dwd.blocks.healing.orphans`) cannot meet one that is about to be named;
-* a deletion names the copies it saw before the row changed: what somebody wrote there since stays;
+Invariants, which make it safe to interrupt a repair or run several at once:
+* a row gains a location only after a copy was written there for that same change. No leftover copy is
+  reused, so the orphan sweep (`dwd.blocks.healing.orphans`) cannot remove one that is about to be referenced;
+* a deletion targets only the copies seen before the row changed, so newer copies are kept;
 * the shard refuses a change whose copies were written too long ago (meta.repair_too_old).
 """
 

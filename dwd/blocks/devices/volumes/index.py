@@ -1,18 +1,18 @@
 """Maps each fragment of a device to its location. The index is an SQLite cache of the volumes' contents.
 
-Every change is first in the volumes and durable there; here it is noted in memory and flushed in batches together
-with the place in the volumes up to which the index is complete. After a crash the rest is read from the volumes.
+Every change is durable in the volumes first. It is then buffered in memory and flushed here in batches, together
+with the volume position up to which the index is complete. After a crash the rest is read from the volumes.
 
     fragments   block, idx | segment, offset, head, length       one row a fragment
-    places      index of fragments by segment and offset         a volume's fragments in the order they lie
-    volumes     segment | fragments, bytes, end                  what lives in a volume; no fragment lies past `end`
+    places      index of fragments by segment and offset         a volume's fragments in disk order
+    volumes     segment | fragments, bytes, end                  a volume's live data; no fragment lies past `end`
     checkpoint  journal, segment, offset, sequence               of one row
 
 Invariants: the table never holds more than what lies before the checkpoint stored in the same transaction; `volumes`
 agrees with `fragments` (bar `end`, which never falls).
-Opening reads a few pages, however large the index is. That a page is damaged shows when it is used: SQLite says so or
-a row makes no sense, and IndexDamaged tells the device to rebuild the index. A row that points somewhere else is
-found by whoever reads there: fragments are self-describing.
+Opening reads a few pages, however large the index is. A damaged page is detected on use: SQLite reports it or
+a row is invalid, and IndexDamaged tells the device to rebuild the index. A row that points somewhere else is
+detected by the reader, because fragments are self-describing.
 Threads: `find`, `flush` and the scans run on worker threads, one at a time.
 Hazard: apsw holds the interpreter lock while it closes a connection or leaves `with connection`. Neither may write,
 or a hung disk stops every thread of the process.

@@ -1,12 +1,12 @@
 """Scales the volume size, allocation step and reserved space to the size of a device.
 
-Space is given back by compaction, which copies what lives in a volume before the volume goes. So some space is reserved
+Compaction frees space, but must copy a volume's live fragments before it deletes the volume. So some space is reserved
 for it; repair has a share that clients cannot use, so that healing goes on while a device is full for them:
 
     0 ........ for clients ........ | for repair | for compaction, deletions, the index |
 
-On a small device volumes are small (of 128 MiB: 16 MiB each), or the space for one, and the newest one, which is still
-written, would be most of it.
+A small device gets small volumes, such as 16 MiB on 128 MiB. Otherwise the compaction reserve and the volume being
+written would take up most of it.
 """
 
 from __future__ import annotations

@@ -1,10 +1,10 @@
 """Appends, reads and deletes fragments in the volumes of one device.
 
 Appends of all callers share batches and syncs (dwd.runtime.journal). Deleting appends a tombstone; the bytes go when
-compaction moves the rest of their volume to the end.
+compaction moves the rest of their volume to the end. The overlay holds index changes in memory until a flush.
 
 Invariants:
-* the overlay is newer than the index table, and both say only what is durable (deletions are said at once);
+* the overlay is newer than the index table, and both hold only durable changes (but deletions show immediately);
 * a deleted fragment can reappear only when the index is rebuilt, and is then an orphan.
 Threads: methods are called on the event loop; file and index work runs on `pool`.
 """

@@ -6,13 +6,13 @@
 
        tier            low   normal   high   critical
        individual       1      1       2        2
-       smb              1      2       2        3       (of clusters that do not say otherwise)
+       smb              1      2       2        3       (the default tier)
        enterprise       2      2       3        4
        high-stakes      3      3       4        4
        hyperscale       2      4       4        4
 
 2. Which profile survives them most cheaply on the failure domains at hand? Domains are nodes; on a cluster of one
-   node its devices. The last row of the column whose number of domains is there:
+   node its devices. The choice is the column's last row for which there are enough domains:
 
        survives 1         survives 2         survives 3         survives 4
         1  none            1  none            1  none            1  none
@@ -35,8 +35,8 @@
    A survival goal narrows the rows likewise, to those that keep it.
 
 When too few devices take data for a profile, `stand_ins` are tried in order: what survives as many losses with fewer
-fragments, which costs more space and breaks no promise. Only then, and only when the bucket allows it, `weaker` ones
-follow, copies at the end. Never a single copy: what nobody promised to lose is not stored once.
+fragments, which costs more space and is just as durable. Only then, and only when the bucket allows it, `weaker` ones
+follow, which use plain replicas. A fallback is never a single copy.
 """
 
 from __future__ import annotations

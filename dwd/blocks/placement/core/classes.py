@@ -1,6 +1,6 @@
 """Maps S3 storage classes to redundancy policies, on a cluster whose disks are all alike.
 
-Every name of S3 is taken, and reads are answered at once whatever it is. What a class decides is how blocks survive
+All S3 class names are accepted, and every class can be read immediately. A class decides how blocks survive
 losses, and at what price:
 
     STANDARD              as the bucket's policy says

@@ -3,7 +3,7 @@
 For each rank:
 1. a slot keeps the device it had wherever the failure domains allow it;
 2. an open slot takes the device it prefers (weighted rendezvous over nodes, then over the node's devices) of those that
-   are below their share, and of these one whose coming makes no later entry of the list move;
+   are below their share, favoring one that displaces no later entry of the list;
 3. what is still unbalanced is moved slot by slot: devices below their share take from those that can give, devices
    above it give away, directly where that is possible, else along the shortest chain of devices.
 

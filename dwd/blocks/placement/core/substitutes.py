@@ -3,11 +3,11 @@
 Two rules hold for every block that is written, moved or repaired:
 
 * no two fragments of a block share a device: the loss of one device costs one fragment, whatever else is wrong;
-* a write that had to leave its place, or could not place every fragment, must still survive the loss of any one further
+* a write that used a substitute, or could not place every fragment, must still survive the loss of any one further
   failure domain. The domain is the node; where the cluster is so small that not even the layout's own places survive a
   node, it is the device.
 
-Invariants: `one_more_loss` is judged over all fragments of the block as they will lie; nodes with the fewest fragments
+Invariants: `one_more_loss` considers the final locations of all the block's fragments; nodes with the fewest fragments
 are taken first.
 """
 
