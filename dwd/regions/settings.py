@@ -10,7 +10,7 @@ DEFAULT_ROWS = 10_000_000
 
 
 class WhenCutOff(StrEnum):
-    """The values of the setting."""
+    """What a region does when it cannot reach a majority of regions."""
 
     SERVE = "serve"
     DIVERT = "divert"
@@ -19,7 +19,7 @@ class WhenCutOff(StrEnum):
 
 WHEN_CUT_OFF = Setting(
     name="regions.when_cut_off",
-    kind=OneOf({one.value: one for one in WhenCutOff}),
+    kind=OneOf({mode.value: mode for mode in WhenCutOff}),
     default=WhenCutOff.DIVERT,
     affects=(
         "What this region does when it cannot reach a majority of three or more regions for 15 s. serve: keep "

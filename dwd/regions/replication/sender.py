@@ -1,7 +1,7 @@
-"""The worker that sends what changed in the shards led here to the other regions.
+"""The worker that sends the changes of locally led shards to the other regions.
 
-All its state is in the shards, so its role moves with their leadership. Each queue of each bucket and region takes
-its turns in a task of its own: a region that is away, or a bucket that it refuses, holds up nothing else.
+All its state is in the shards, so the work follows their leadership. Each queue of each bucket and region is sent in
+time slices (turns) by its own task. So an unreachable region or a rejected bucket delays nothing else.
 """
 
 from __future__ import annotations
@@ -47,31 +47,31 @@ from dwd.runtime.tasks import Tasks
 from dwd.runtime.worker import Progress
 
 LOOK_SECONDS = 0.1
-"""How soon a change is noticed. What comes meanwhile shares a batch."""
+"""The polling interval. Changes within one interval share a batch."""
 QUIET_SECONDS = 60.0
-"""How often shards that have not changed are looked at: their tombstones grow old."""
+"""The polling interval for unchanged shards, whose tombstones still have to be collected."""
 ROOM_BYTES = 32 * MIB
-"""Bytes under way from this node to one region outside of the window: batches of changes, and reads by that region."""
+"""The bytes in flight to one region outside the send window: batches of changes, and reads by that region."""
 DELEGATED_BYTES_MAX = 64 * MIB
 """Bytes that this node sends for other nodes at a time."""
 TURN_SECONDS = 30.0
 CONTENDED_TURN_SECONDS = {SendQueue.FEED: 0.0, SendQueue.SMALL: 1.0, SendQueue.LARGE: 5.0}
-"""A turn begins no more work after so long. The shorter times apply while other buckets wait for a turn."""
+"""How long a turn may start new work. The shorter times apply while other buckets are waiting."""
 PAUSED_SECONDS = 2.0
-"""If `work` was not called for so long, the worker is paused, and turns begin no more work."""
+"""If `work` is not called for this long, the worker counts as paused, and turns start no new work."""
 TURNS_MAX = 4
-"""Buckets that are sent to one region at one priority at a time."""
+"""The maximum number of buckets sent concurrently, per region and queue."""
 BACKOFF_SECONDS_MIN, BACKOFF_SECONDS_MAX = 0.1, 5.0
 QUIET_FAILURES = 5
-"""So many failures in a row are usual while a new bucket reaches the other regions."""
+"""The consecutive failures before a warning. A few are normal while a new bucket reaches the other regions."""
 COUNT_SECONDS = 30.0
-"""A region that learns of its fence sends nothing for so long, or until it has counted what it had not sent."""
+"""The longest that a newly fenced region stops sending while it counts its unreplicated changes."""
 
 _log = structlog.get_logger("dwd.geo")
 
 
 class Route(NamedTuple):
-    """The unit that the sender schedules in turns."""
+    """One queue of one bucket, from one shard to one region. It is the unit of scheduling."""
 
     group: GroupId
     bucket: str
@@ -80,8 +80,8 @@ class Route(NamedTuple):
 
 
 @dataclass(slots=True, kw_only=True)
-class _Turns:
-    """How the turns of a route with work to do have gone."""
+class _RouteState:
+    """The backoff state and last error of a route with pending work."""
 
     not_before: float = 0.0
     failures: int = 0
@@ -89,7 +89,7 @@ class _Turns:
 
 
 class Sender:
-    """Implements `Worker`. `wake` has its runner call `work` soon."""
+    """The replication `Worker`. Calling `wake` makes its runner call `work` soon."""
 
     name = "geo.send"
     idle_seconds = LOOK_SECONDS
@@ -107,20 +107,20 @@ class Sender:
         self._wanted_stale = True
         self._shares: dict[GroupId, tuple[LogIndex, dict[str, Share]]] = {}
         self._running: dict[Route, asyncio.Task[None]] = {}
-        self._turns: dict[Route, _Turns] = {}
+        self._turns: dict[Route, _RouteState] = {}
         self._budgets: dict[RegionId, ByteBudget] = {}
         self._windows: defaultdict[RegionId, SendWindow] = defaultdict(SendWindow)
         self.delegates: Delegates | None = None
-        """Without them, this node sends all blocks of its shards."""
+        """Spreads block transfers over other nodes. If None, this node sends all blocks of its shards."""
         self._delegated = ByteBudget(self._clock, DELEGATED_BYTES_MAX)
         self._contended: set[tuple[RegionId, SendQueue]] = set()
         self._scheduled_at = 0.0
-        self._quiet: tuple[dict[GroupId, LogIndex], float] = ({}, 0.0)
-        """Where the shards stood when there was nothing to do, and when to look all the same."""
+        self._idle_state: tuple[dict[GroupId, LogIndex], float] = ({}, 0.0)
+        """The shards' log positions at the last idle run, and the time of the next unconditional check."""
         self._fence = ("", 0.0)
 
     def control_changed(self) -> None:
-        """Has buckets and regions looked at again."""
+        """Makes the worker reload the buckets and regions."""
         self._wanted_stale = True
         self._wake()
 
@@ -166,21 +166,21 @@ class Sender:
         if federation is None:
             return Progress.IDLE
         led = {group: self._meta.position(group) for group in self._meta.shards() if self._meta.leads(group)}
-        if not self._wanted_stale and led == self._quiet[0] and self._clock.monotonic() < self._quiet[1]:
+        if not self._wanted_stale and led == self._idle_state[0] and self._clock.monotonic() < self._idle_state[1]:
             return Progress.IDLE
         # Before the shards are read: a turn that ends later would begin again from the cursor that it has just moved.
         self._running = {route: task for route, task in self._running.items() if not task.done()}
         self._shares = {group: await self._read(group) for group in led}
         await self._read_control()
-        changed = await self._bring_up_to_date()
-        waiting = dict(self._waiting())
-        self._turns = {route: self._turns.get(route, _Turns()) for route in waiting}
-        if federation.own.state not in HALTED and not await self._awaits_count():
+        changed = await self._reconcile_shards()
+        waiting = dict(self._pending_routes())
+        self._turns = {route: self._turns.get(route, _RouteState()) for route in waiting}
+        if federation.own.state not in HALTED and not await self._awaits_rpo_count():
             self._begin_turns(federation, waiting)
-        self._quiet = (led, 0.0 if changed or waiting else self._clock.monotonic() + QUIET_SECONDS)
+        self._idle_state = (led, 0.0 if changed or waiting else self._clock.monotonic() + QUIET_SECONDS)
         return Progress.BUSY if changed else Progress.IDLE
 
-    async def _awaits_count(self) -> bool:
+    async def _awaits_rpo_count(self) -> bool:
         if (fence := awaited_count(self._meta.view)) is None:
             return False
         if self._fence[0] != fence.name:
@@ -190,9 +190,9 @@ class Sender:
         return True
 
     async def _read(self, group: GroupId) -> tuple[LogIndex, dict[str, Share]]:
-        position, known = self._meta.position(group), self._shares.get(group)
-        if known is not None and known[0] == position:
-            return known
+        position, cached = self._meta.position(group), self._shares.get(group)
+        if cached is not None and cached[0] == position:
+            return cached
         return position, await shard_config.shares_of(self._meta, group, deadline=self._soon())
 
     async def _read_control(self) -> None:
@@ -217,19 +217,22 @@ class Sender:
             raise
         self._wanted = wanted
 
-    async def _bring_up_to_date(self) -> bool:
-        """Takes the next step for each bucket that needs one. Returns whether there was any."""
+    async def _reconcile_shards(self) -> bool:
+        """Runs the next configuration step for each bucket that needs one. Returns whether any did."""
         changed, now = False, self._clock.unix_ms()
         for group, (_, shares) in self._shares.items():
             wanted = self._wanted.get(group, {})
             for bucket in sorted({*shares, *wanted}):
                 if shard_config.next_step(shares.get(bucket), wanted.get(bucket), now) is not None:
                     with suppress(VersionRefused):  # `_read_control` has named the bucket; the others go on
-                        changed = await self._step(group, bucket, shares.get(bucket)) or changed
+                        changed = await self._reconcile_bucket(group, bucket, shares.get(bucket)) or changed
         return changed
 
-    async def _step(self, group: GroupId, bucket: str, share: Share | None) -> bool:
-        """Asks the control group directly, since a stale copy would make it forget a bucket that exists."""
+    async def _reconcile_bucket(self, group: GroupId, bucket: str, share: Share | None) -> bool:
+        """Sends a shard the next command for one bucket, and returns whether there was one.
+
+        It reads the control group directly, since a stale view could make the shard forget an existing bucket.
+        """
         row = (await self._meta.read(GetBucket(name=bucket), deadline=self._soon())).bucket
         view, federation = self._meta.view, self._meta.view.federation()
         if federation is None or view.bucket(bucket) != row:
@@ -241,14 +244,14 @@ class Sender:
             await self._meta.shard(group, command, deadline=self._soon())
         return command is not None
 
-    def _waiting(self) -> Iterator[tuple[Route, tuple[Feed, int]]]:
-        """Yields the routes that have work, each with its feed and the Unix ms from which on that is due."""
+    def _pending_routes(self) -> Iterator[tuple[Route, tuple[Feed, int]]]:
+        """Yields each route that has work, with its feed and its due time in Unix milliseconds."""
         for group, (_, shares) in self._shares.items():
             for bucket, share in shares.items():
                 for feed in share.feeds:
-                    news = 0 if feed.cursor < share.head else None
+                    feed_due = 0 if feed.cursor < share.head else None
                     dues = {
-                        SendQueue.FEED: news,
+                        SendQueue.FEED: feed_due,
                         SendQueue.SMALL: feed.small_due_unix_ms,
                         SendQueue.LARGE: feed.large_due_unix_ms,
                     }
@@ -257,7 +260,7 @@ class Sender:
                             yield Route(group, bucket, feed.region, lane), (feed, due)
 
     def _begin_turns(self, federation: Federation, waiting: dict[Route, tuple[Feed, int]]) -> None:
-        """Starts with the routes whose last turn is longest ago."""
+        """Starts a turn for each due route, least recently served first."""
         regions = {region.number: region for region in federation.peers() if region.state not in HALTED}
         busy = Counter((route.region, route.lane) for route in self._running)
         now, now_unix_ms = self._clock.monotonic(), self._clock.unix_ms()
@@ -275,9 +278,9 @@ class Sender:
             replicator = self.replicator(regions[route.region], row)
             if replicator.identity == share.identity:
                 busy[route.region, route.lane] += 1
-                self._running[route] = self._tasks.spawn(self._turn(route, replicator, feed, turns), name=self.name)
+                self._running[route] = self._tasks.spawn(self._run_turn(route, replicator, feed, turns), name=self.name)
 
-    async def _turn(self, route: Route, replicator: ObjectReplicator, feed: Feed, turns: _Turns) -> None:
+    async def _run_turn(self, route: Route, replicator: ObjectReplicator, feed: Feed, turns: _RouteState) -> None:
         began = self._clock.monotonic()
         replicator = replace(replicator, has_time=partial(self._has_time, route, replicator.row, turns, began))
         try:
@@ -299,8 +302,8 @@ class Sender:
             if turns.not_before <= self._clock.monotonic():
                 self._wake()
 
-    def _has_time(self, route: Route, row: BucketRow, turns: _Turns, began: float) -> bool:
-        """The turn after a failure is short, so that its success soon clears the error."""
+    def _has_time(self, route: Route, row: BucketRow, turns: _RouteState, began: float) -> bool:
+        """Returns whether a turn may start more work. A turn after a failure is short, to clear the error soon."""
         if turns.failures or route not in self._turns or self._meta.view.bucket(route.bucket) != row:
             return False
         seconds = CONTENDED_TURN_SECONDS[route.lane] if (route.region, route.lane) in self._contended else TURN_SECONDS

@@ -25,14 +25,17 @@ from dwd.meta.core.shard.replication.rows import Share
 from dwd.meta.view import ControlView
 
 TOMBSTONE_MS_MIN = 7 * DAY_MS
-"""Tombstones that all regions have stay so long: for late messages, and regions that return with old disks."""
+"""How long fully replicated tombstones are kept, for late messages and regions that restart with stale disks."""
 COLLECT_EVERY_MS = 60_000
 DROP_COPIES = "bucket.leave"
 """The kind of the job in `dwd.regions.replication.drop_copies`."""
 
 
 def readable_replication(view: ControlView, bucket: str) -> Replication | None:
-    """Returns None for the settings of a later release, so that one bucket does not stop work on the others."""
+    """Returns a bucket's replication settings, or None if only a later release can read them.
+
+    Callers can then skip that bucket and continue with the others.
+    """
     try:
         return view.replication(bucket)
     except VersionRefused:
@@ -43,7 +46,9 @@ def held_only_by(view: ControlView, region: Region, *, but_not: Sequence[Region]
     """Returns the buckets of the region that none of the others is known to hold in full."""
     settings = ((row.name, readable_replication(view, row.name)) for row in view.buckets())
     return [
-        name for name, one in settings if one is None or (one.holds(region) and not any(map(one.holds_all, but_not)))
+        name
+        for name, config in settings
+        if config is None or (config.holds(region) and not any(map(config.holds_all, but_not)))
     ]
 
 
@@ -56,7 +61,7 @@ def require_holders(view: ControlView, bucket: str, *regions: Region) -> None:
 def drop_job(view: ControlView, bucket: str) -> JobRow | None:
     """Returns the job that drops this region's copies of the bucket, while there is one."""
     jobs = (job for job in view.live_jobs() if job.kind == DROP_COPIES)
-    return next((job for job in jobs if any(one.value == bucket for one in job.arguments)), None)
+    return next((job for job in jobs if any(argument.value == bucket for argument in job.arguments)), None)
 
 
 def wanted_share(view: ControlView, federation: Federation, row: BucketRow) -> ShareBucket:
@@ -74,19 +79,19 @@ def wanted_share(view: ControlView, federation: Federation, row: BucketRow) -> S
         peers=tuple(region.number for region in peers),
         filters=tuple(map(settings.filters, peers)),
         stale=others_seed and not settings.holds(federation.own),
-        added=tuple(one.number for one in peers if one.name in dict(settings.added) or settings.is_filtered(one)),
+        added=tuple(peer.number for peer in peers if peer.name in dict(settings.added) or settings.is_filtered(peer)),
     )
 
 
 def is_as_wanted(share: Share, wanted: ShareBucket) -> bool:
-    """Returns whether the shard has carried the command out."""
-    has = (share.created, share.identity, share.own, tuple(feed.region for feed in share.feeds))
+    """Returns whether the shard's replication state matches the `wanted` command."""
+    actual = (share.created, share.identity, share.own, tuple(feed.region for feed in share.feeds))
     same_rules = [feed.filters for feed in share.feeds] == list(map(fingerprint, wanted.filters))
-    return same_rules and has == (wanted.created, wanted.identity, wanted.own, wanted.peers)
+    return same_rules and actual == (wanted.created, wanted.identity, wanted.own, wanted.peers)
 
 
 def next_step(share: Share | None, wanted: ShareBucket | None, now_unix_ms: int) -> SharedCommand | None:
-    """Returns what the shard is to do next about a bucket. `wanted` is None for one that was deleted."""
+    """Returns the shard's next command for a bucket, if any. `wanted` is None if the bucket was deleted."""
     if share is None:
         return wanted
     if wanted is None or wanted.created != share.created or not share.own:

@@ -24,14 +24,17 @@ POLL_SECONDS_PER_BLOCK, POLL_SECONDS_MAX = 0.01, 1.0
 
 
 class StagingOrder:
-    """Each node has one. It needs `PIPELINING_VERSION`."""
+    """Orders the commits of the blocks that this node receives. It requires `PIPELINING_VERSION`."""
 
     def __init__(self, meta: MetaClient, clock: Clock) -> None:
         self._meta, self._clock = meta, clock
         self._wakeups: WeakValueDictionary[tuple[GetArrived, int], asyncio.Event] = WeakValueDictionary()
 
     async def await_turn(self, offer: OfferPiece) -> bool:
-        """Returns True when the block is next, and False if it is staged already. Raises Busy, Unavailable."""
+        """Waits for the earlier blocks. Returns True when this one is next, or False if it is already staged.
+
+        Raises Busy or Unavailable.
+        """
         query, staged_before = _make_query(offer), 0
         began = progressed_at = self._clock.monotonic()
         wakeup = self._wakeups.setdefault((query, offer.within), asyncio.Event())

@@ -1,9 +1,9 @@
-"""Keeps the bytes that this region sends to another within the limit that the control group names.
+"""Enforces the configured bandwidth limit for replication to each region.
 
-Nodes do not talk about it. Each takes the share of the limit that it leads of the shards with something to send.
+Nodes do not coordinate. A node's share of the limit is the fraction of the backlogged shards that it leads.
 
-Hazard: they learn of each other's backlogs a scan late (`dwd.regions.replication.lag_watch`), and may exceed the limit
-for so long.
+Hazard: nodes see each other's backlogs one scan late (`dwd.regions.replication.lag_watch`). They may exceed the limit
+for that long.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from dwd.runtime.observability.metrics import Audience, counter
 from dwd.runtime.pacing import TokenBucket
 
 LOOK_SECONDS = 0.25
-"""How soon those who wait notice another limit."""
+"""How often waiters check whether the limit has changed."""
 
 _WAITED = counter(
     "dwd.geo.throttled", "Time that replication waited for the bandwidth limit", "s", needed_by=Audience.PLANNERS
@@ -30,33 +30,33 @@ _WAITED = counter(
 
 
 class Throttle:
-    """Each node has one. The replicators' memory budget bounds its waiters, and the minimum rate bounds their wait."""
+    """One node's rate limiter. The memory budget bounds its waiters, and the minimum rate bounds their wait."""
 
     def __init__(self, *, meta: MetaClient, lag: LagWatch, clock: Clock) -> None:
         self._meta, self._lag, self._clock = meta, lag, clock
         self._tokens: dict[RegionId, TokenBucket] = {}
-        self._lines: defaultdict[RegionId, asyncio.Lock] = defaultdict(asyncio.Lock)
-        self._bulk_lines: defaultdict[RegionId, asyncio.Lock] = defaultdict(asyncio.Lock)
+        self._locks: defaultdict[RegionId, asyncio.Lock] = defaultdict(asyncio.Lock)
+        self._bulk_locks: defaultdict[RegionId, asyncio.Lock] = defaultdict(asyncio.Lock)
 
     def limit(self, region: RegionId) -> int:
-        """Returns the bytes a second that all nodes together may send there now; 0 where there is no limit."""
+        """Returns the current limit for all nodes together in bytes per second, or 0 if there is none."""
         return rate_at(parse_schedule(BANDWIDTH.of(self._meta.view.topology(), region=region)), self._clock.unix_ms())
 
     def share(self, region: RegionId) -> float:
-        """Returns this node's part of the limit. One that is not known to send counts as one more shard."""
+        """Returns this node's fraction of the limit. A node with no known backlog counts as one extra shard."""
         sending = [
             group
             for group, backlogs in self._lag.by_shard().items()
-            if any(one.region == region and one.operations > one.parked for one in backlogs)
+            if any(backlog.region == region and backlog.operations > backlog.parked for backlog in backlogs)
         ]
         led = sum(map(self._meta.leads, sending))
         return led / len(sending) if led else 1 / (len(sending) + 1)
 
     async def admit(self, region: RegionId, size: int) -> None:
-        """Returns when so many bytes may be sent. Small requests overtake all large ones but the first."""
+        """Waits until `size` bytes may be sent. Small requests overtake all large ones except the first."""
         if not size or not self.limit(region):
             return
-        async with self._bulk_lines[region] if size > INLINE_BYTES_MAX else nullcontext(), self._lines[region]:
+        async with self._bulk_locks[region] if size > INLINE_BYTES_MAX else nullcontext(), self._locks[region]:
             while rate := self.limit(region) * self.share(region):
                 tokens = self._tokens.setdefault(region, TokenBucket(self._clock, rate=rate, burst=rate))
                 tokens.set_rate(rate=rate, burst=rate)

@@ -1,4 +1,4 @@
-"""The Merkle tree of a bucket over all shards of this region, and what other regions may ask about it."""
+"""Builds a bucket's Merkle tree across this region's shards, and serves other regions' requests about it."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ from dwd.regions.replication.shard_config import require_holders
 
 @frozen
 class RootAnswer:
-    """`branches` are left out where the roots are equal."""
+    """A region's Merkle root, with its branches if the roots differ."""
 
     root: TreeNode
     branches: tuple[TreeNode, ...]
@@ -44,7 +44,7 @@ class RootAnswer:
 
 @frozen
 class CompareRoot(Ask[RootAnswer]):
-    """Tells the caller's root of a bucket, and asks for the other one."""
+    """Sends the caller's Merkle root of a bucket, and asks for the remote one."""
 
     bucket: str
     identity: int
@@ -62,7 +62,7 @@ class TellLeaves(Ask[TreeAnswer]):
 
 @frozen
 class TellSightings(Ask[SightingsAnswer]):
-    """Asks for a page of the entries in some leaves, as they stand with the caller."""
+    """Asks for a page of the entries in some leaves, each with the status of its delivery to the caller."""
 
     bulk: ClassVar[bool] = True
     bucket: str
@@ -82,9 +82,9 @@ class SendAgain(Ask[Acknowledgement]):
 
 
 class Trees:
-    """Answers for this region, whether another one asks or this one compares itself with `other`.
+    """Reads this region's Merkle trees, for comparisons started here or by the `other` region.
 
-    Every method raises Unavailable where the bucket is not shared here, InvalidArgument, and as `MetaClient` does.
+    Methods raise Unavailable if the bucket is not replicated here, InvalidArgument, or whatever `MetaClient` raises.
     """
 
     def __init__(self, meta: MetaClient, clock: Clock) -> None:
@@ -92,39 +92,39 @@ class Trees:
         self._clock = clock
 
     def serve(self, links: Links) -> None:
-        """Begins to answer other regions."""
+        """Registers the handlers for requests from other regions."""
         links.serve(CompareRoot, self._root)
-        links.serve(TellLeaves, self._leaves)
+        links.serve(TellLeaves, self._report_leaves)
         links.serve(TellSightings, self.sightings)
         links.serve(SendAgain, self.send_again)
 
     async def nodes(self, bucket: str, identity: int, branches: tuple[int, ...] = ()) -> tuple[TreeNode, ...]:
-        """Returns the leaves of the branches, or without any all branches."""
+        """Returns the leaves of the given branches, or all branch nodes if none is given."""
         self._check(bucket, identity, fits=len(branches) <= FANOUT)
         query, deadline = SumTree(bucket=bucket, identity=identity, branches=branches), self._soon()
         total: tuple[TreeNode, ...] = ()
         for group in self._meta.holders(bucket):
-            found = await self._meta.read_group(group, query, deadline=deadline)
-            total = sum_nodes((node.number, node.digest, node.versions) for node in (*total, *found.nodes))
+            answer = await self._meta.read_group(group, query, deadline=deadline)
+            total = sum_nodes((node.number, node.digest, node.versions) for node in (*total, *answer.nodes))
         return total
 
     async def sightings(self, other: Region, ask: TellSightings) -> SightingsAnswer:
-        """Returns the first page of what all shards hold in the leaves."""
+        """Returns the next page of entries in the requested leaves, merged from all shards."""
         self._check(ask.bucket, ask.identity, fits=len(ask.leaves) <= LEAVES)
         require_holders(self._meta.view, ask.bucket, other)
         query = SurveyLeaves(bucket=ask.bucket, region=other.number, leaves=ask.leaves, after=ask.after)
         page, deadline = SightingsAnswer(sightings=(), more=False), self._soon()
         for group in self._meta.holders(ask.bucket):
-            found = await self._meta.read_group(group, query, deadline=deadline)
-            both = sorted((*page.sightings, *found.sightings), key=lambda one: place_of(one.slot))
-            more = page.more or found.more or len(both) > anti_entropy.PAGE_ROWS
-            page = SightingsAnswer(sightings=tuple(both[: anti_entropy.PAGE_ROWS]), more=more)
+            answer = await self._meta.read_group(group, query, deadline=deadline)
+            merged = sorted((*page.sightings, *answer.sightings), key=lambda entry: place_of(entry.slot))
+            more = page.more or answer.more or len(merged) > anti_entropy.PAGE_ROWS
+            page = SightingsAnswer(sightings=tuple(merged[: anti_entropy.PAGE_ROWS]), more=more)
         return page
 
     async def pages(
         self, other: Region, bucket: str, identity: int, after: Slot | None = None
     ) -> AsyncIterator[tuple[Sighting, ...]]:
-        """Yields the entries of a bucket in the order of leaves, as they stand with the other region."""
+        """Yields a bucket's entries in leaf order, each with the status of its delivery to `other`."""
         ask, more = TellSightings(bucket=bucket, identity=identity, leaves=tuple(range(LEAVES)), after=after), True
         while more and (page := await self.sightings(other, ask)).sightings:
             yield page.sightings
@@ -134,13 +134,13 @@ class Trees:
         """Queues the slots for sending. They are never forced, so what was deleted long ago does not come back."""
         self._check(ask.bucket, ask.identity, fits=len(ask.slots) <= STEP_ROWS)
         require_holders(self._meta.view, ask.bucket, other)
-        found = await find_entries(self._meta, ask.bucket, ask.slots, deadline=self._soon())
+        entries = await find_entries(self._meta, ask.bucket, ask.slots, deadline=self._soon())
         now, revived = self._clock.unix_ms(), self._meta.view.bucket_revived(ask.bucket, ask.identity)
-        debts = []
-        for slot, entry in found.items():
+        retries = []
+        for slot, entry in entries.items():
             reason = OUTLIVED_BUCKET.reason if entry.changed < revived and not entry.register.deleted else ""
-            debts.append(Debt(slot=slot, changed=entry.changed, due_unix_ms=now, reason=reason))
-        await owe(self._meta, ask.bucket, other.number, debts, deadline=self._soon())
+            retries.append(Debt(slot=slot, changed=entry.changed, due_unix_ms=now, reason=reason))
+        await owe(self._meta, ask.bucket, other.number, retries, deadline=self._soon())
         return TAKEN
 
     async def _root(self, other: Region, ask: CompareRoot) -> RootAnswer:
@@ -149,7 +149,7 @@ class Trees:
         root = root_of(branches)
         return RootAnswer(root=root, branches=() if root == ask.root else branches)
 
-    async def _leaves(self, other: Region, ask: TellLeaves) -> TreeAnswer:
+    async def _report_leaves(self, other: Region, ask: TellLeaves) -> TreeAnswer:
         require_holders(self._meta.view, ask.bucket, other)
         return TreeAnswer(nodes=await self.nodes(ask.bucket, ask.identity, ask.branches))
 
@@ -171,7 +171,7 @@ def root_of(branches: Sequence[TreeNode]) -> TreeNode:
 async def owe(meta: MetaClient, bucket: str, region: RegionId, debts: Iterable[Debt], *, deadline: float) -> None:
     """Writes up to STEP_ROWS retry-queue entries into the shards that hold their keys."""
     by_group: defaultdict[GroupId, list[Debt]] = defaultdict(list)
-    for debt in debts:
-        by_group[meta.view.group_of(bucket, debt.slot.key)].append(debt)
-    for group, owed in by_group.items():
-        await meta.shard(group, SettleDebts(bucket=bucket, region=region, owed=tuple(owed)), deadline=deadline)
+    for entry in debts:
+        by_group[meta.view.group_of(bucket, entry.slot.key)].append(entry)
+    for group, batch in by_group.items():
+        await meta.shard(group, SettleDebts(bucket=bucket, region=region, owed=tuple(batch)), deadline=deadline)

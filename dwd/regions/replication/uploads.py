@@ -1,4 +1,4 @@
-"""Lists the multipart uploads of all regions of a bucket, since each goes on through any of them.
+"""Lists a bucket's multipart uploads from all regions, since an upload can be continued through any region.
 
 A region that does not answer is left out and named, so that a listing works during a partition.
 """
@@ -35,7 +35,7 @@ class AskUploads(Ask[UploadsAnswer]):
 
 
 class UploadLister:
-    """Implements `Uploads`. It asks and answers `AskUploads`."""
+    """Implements `Uploads` by sending and serving `AskUploads` requests."""
 
     def __init__(self, *, meta: MetaClient, links: Links, clock: Clock) -> None:
         self._meta, self._links, self._clock = meta, links, clock
@@ -48,27 +48,27 @@ class UploadLister:
         settings = readable_replication(self._meta.view, query.bucket)
         if settings is None or not settings.holds(federation.own):
             return pages[0], ()
-        soon = min(deadline, self._clock.monotonic() + LIST_SECONDS)
+        call_deadline = min(deadline, self._clock.monotonic() + LIST_SECONDS)
         missing: list[str] = []
 
         async def ask(region: Region) -> None:
             try:
-                pages.append(await self._page_of(federation, region, query, soon))
+                pages.append(await self._fetch_page(federation, region, query, call_deadline))
             except DwError:
                 missing.append(region.name)
 
-        homes = [one for one in federation.peers() if settings.holds(one) and keeps_uploads(one, federation)]
+        homes = [peer for peer in federation.peers() if settings.holds(peer) and keeps_uploads(peer, federation)]
         await for_each_concurrent(homes, ask, at_once=len(homes))
-        return _merged(pages, query.limit), tuple(sorted(missing))
+        return _merge_pages(pages, query.limit), tuple(sorted(missing))
 
-    async def _page_of(
+    async def _fetch_page(
         self, federation: Federation, home: Region, query: ListUploads, deadline: float
     ) -> UploadsAnswer:
-        """Leaves out uploads whose ids name no region, since no other region could forward their requests."""
+        """Fetches a page of a region's uploads. Skips IDs without a region, as their requests cannot be forwarded."""
         identity = self._meta.view.shared_bucket(query.bucket)
         while True:
             page = await self._links.ask(home, AskUploads(identity=identity, query=query), deadline=deadline)
-            uploads = tuple(one for one in page.uploads if other_home(one.upload, federation) == home)
+            uploads = tuple(row for row in page.uploads if other_home(row.upload, federation) == home)
             if uploads or page.prefixes or not (page.truncated and page.uploads):
                 return replace(page, uploads=uploads)
             query = replace(query, after_key=page.uploads[-1].key, after_upload=page.uploads[-1].upload)
@@ -79,21 +79,21 @@ class UploadLister:
         if not ask.identity or view.shared_bucket(bucket) != ask.identity:
             raise unknown_bucket(bucket)
         page = await self._meta.list_uploads(ask.query, deadline=self._clock.monotonic() + LOCAL_SECONDS)
-        return replace(page, uploads=tuple(replace(one, sealing=b"") for one in page.uploads))
+        return replace(page, uploads=tuple(replace(row, sealing=b"") for row in page.uploads))
 
 
-def _merged(pages: Sequence[UploadsAnswer], limit: int) -> UploadsAnswer:
-    """Returns one page, which reaches no further than the shortest of those that are truncated."""
-    ends = [max(places) for page in pages if page.truncated and (places := _places(page))]
-    found = sorted({place for page in pages for place in _places(page)})
-    shown = (found[: found.index(min(ends)) + 1] if ends else found)[:limit]
-    rows = {(one.key, one.upload): one for page in pages for one in page.uploads}
+def _merge_pages(pages: Sequence[UploadsAnswer], limit: int) -> UploadsAnswer:
+    """Merges the pages into one, which ends no later than any truncated page."""
+    ends = [max(keys) for page in pages if page.truncated and (keys := _sort_keys(page))]
+    ordered = sorted({key for page in pages for key in _sort_keys(page)})
+    shown = (ordered[: ordered.index(min(ends)) + 1] if ends else ordered)[:limit]
+    rows = {(row.key, row.upload): row for page in pages for row in page.uploads}
     return UploadsAnswer(
-        uploads=tuple(rows[place] for place in shown if place in rows),
-        prefixes=tuple(place[0] for place in shown if place not in rows),
-        truncated=bool(ends) or len(shown) < len(found),
+        uploads=tuple(rows[key] for key in shown if key in rows),
+        prefixes=tuple(key[0] for key in shown if key not in rows),
+        truncated=bool(ends) or len(shown) < len(ordered),
     )
 
 
-def _places(page: UploadsAnswer) -> list[tuple[str, str]]:
-    return [*((one.key, one.upload) for one in page.uploads), *((prefix, "") for prefix in page.prefixes)]
+def _sort_keys(page: UploadsAnswer) -> list[tuple[str, str]]:
+    return [*((row.key, row.upload) for row in page.uploads), *((prefix, "") for prefix in page.prefixes)]

@@ -1,4 +1,4 @@
-"""What regions ask each other about strong buckets. None of it holds bytes or headers of an object."""
+"""The requests between regions about strong buckets. None contains an object's data or headers."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from dwd.regions.membership.ports import Ask
 
 @frozen
 class VoterReply:
-    """Whether the voter did as it was asked. `vote` is whole after a promise; else only `promised` is told."""
+    """Whether the voter granted the request. `vote` is complete after a promise, and otherwise has only `promised`."""
 
     granted: bool
     vote: KeyVote = field(default_factory=KeyVote)
@@ -21,28 +21,28 @@ class VoterReply:
 
 @frozen
 class AskVote(Ask[KeyVote]):
-    """Asks what the voter has of a key, and changes nothing."""
+    """Reads a voter's Paxos state for a key."""
 
     query: GetVote
 
 
 @frozen
 class AskToVote(Ask[VoterReply]):
-    """Asks for a promise, or that a decree be accepted."""
+    """A Paxos prepare or accept request."""
 
     command: CastVote
 
 
 @frozen
 class AskToEnact(Ask[VoterReply]):
-    """Tells of a decree that was chosen."""
+    """Announces a chosen value."""
 
     command: EnactDecree
 
 
 @frozen
 class AskNews(Ask[NewsPage]):
-    """Asks for a page of news over all shards, after those are cleared that the asking region has `shown`."""
+    """Asks for a page of changed keys from all shards, after clearing those that the caller has applied (`shown`)."""
 
     query: ListNews
     shown: tuple[KeyNews, ...] = ()
@@ -50,14 +50,14 @@ class AskNews(Ask[NewsPage]):
 
 @frozen
 class PactReadiness:
-    """What keeps the region from a strong config's next state, or from taking part in it. It is empty if ready."""
+    """What keeps a region from advancing or taking part in a strong config. `obstacle` is empty if it is ready."""
 
     obstacle: str
 
 
 @frozen
 class AskPactReadiness(Ask[PactReadiness]):
-    """Has all shards of the region apply the federation config. With `era`, then asks about that strong config."""
+    """Applies the federation config to a region's shards, then checks the strong config with epoch `era`, if given."""
 
     charter: bytes
     era: int = 0
@@ -65,7 +65,7 @@ class AskPactReadiness(Ask[PactReadiness]):
 
 @frozen
 class AskMemory(Ask[PactReadiness]):
-    """Asks what the region has yet to relearn. With `without`, an operator lets it do so without those voters."""
+    """Asks whether a region still has to relearn its votes. `without` lists voters that an operator lets it skip."""
 
     bucket: str
     era: int
@@ -74,7 +74,7 @@ class AskMemory(Ask[PactReadiness]):
 
 @frozen
 class AskToRecount(Ask[VoterReply]):
-    """Has a holder discard the answers that it is counting, since the asking voter may have forgotten its own."""
+    """Makes a region discard the votes that it is counting, since the calling voter may have forgotten its own."""
 
     bucket: str
     era: int
@@ -82,6 +82,6 @@ class AskToRecount(Ask[VoterReply]):
 
 @frozen
 class AskVotes(Ask[VotesPage]):
-    """Asks for a page of the voter's rows over all shards, whether or not it is sure of them."""
+    """Asks for a page of a voter's Paxos state from all shards, even while it is relearning."""
 
     query: ListVotes

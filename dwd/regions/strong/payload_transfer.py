@@ -1,4 +1,4 @@
-"""Transfers the data of strong writes with `ObjectReplicator`: a draft to a second region, a chosen value here."""
+"""Transfers the data of strong writes: copies pending writes to a second region, and fetches chosen ones."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ HEAD_START_SECONDS = 2.0
 WATCH_SECONDS = 1.0
 """The interval of liveness checks during a transfer, which may legitimately take long."""
 DEFERRED_PAUSES = (0.05, 0.2, 0.5, 1.0, 2.0, 4.0)
-"""A turn is deferred while the feed, or another request, is ahead with the same bytes."""
+"""The retry delays in seconds. A transfer is deferred while the feed or another request is sending the same bytes."""
 
 
 class PayloadTransfer:
@@ -38,11 +38,11 @@ class PayloadTransfer:
         self._meta, self._quorums, self._links, self._sender = meta, quorums, links, sender
 
     async def secure(self, pact: Pact, row: BucketRow, key: str, draft: Stamp, *, deadline: float) -> None:
-        """Returns once enough regions have the draft, or it has been decided. Raises Unavailable geo.no_quorum."""
+        """Replicates a pending write until it has enough copies or is decided. Raises Unavailable geo.no_quorum."""
         quorums, slot = self._quorums, Slot(key=key, name=draft_name(draft))
 
         async def send(region: Region) -> None:
-            await self._carry(pact, region, partial(self._sender.replicator(region, row).carry, slot))
+            await self._transfer_while_alive(pact, region, partial(self._sender.replicator(region, row).carry, slot))
 
         federation = quorums.federation()
         needed, others = bucket_config.copies(federation.charter, pact, federation.own) - 1, quorums.other_holders(pact)
@@ -58,28 +58,31 @@ class PayloadTransfer:
             )
 
     async def show(self, pact: Pact, chosen: EnactDecree, *, deadline: float) -> None:
-        """Returns once clients here see the chosen value or a later one. Raises Unavailable geo.bytes_away, whose field
-        `lost` means that every remaining region has answered.
+        """Applies a chosen value locally, fetching its data if needed, so that clients see it or a later one.
+
+        Raises Unavailable geo.bytes_away. Its field `lost` means that none of the remaining regions has the data.
         """
         quorums, lacking = self._quorums, []
 
         async def fetch(region: Region) -> None:
             for name in (draft_name(chosen.decree.draft), NULL_VERSION):  # in the order in which the bytes move there
                 request = AskToCarry(bucket=pact.bucket, identity=pact.identity, slot=Slot(key=chosen.key, name=name))
-                await self._carry(pact, region, partial(self._links.ask, region, request, deadline=deadline))
-                if await enact():
+                await self._transfer_while_alive(
+                    pact, region, partial(self._links.ask, region, request, deadline=deadline)
+                )
+                if await try_apply():
                     return
             lacking.append(region)
             raise Unavailable("geo.bytes_away", "it does not have the data either")
 
-        async def enact() -> bool:
+        async def try_apply() -> bool:
             return (await self._meta.keyed(chosen, deadline=deadline)).existed
 
-        if await enact():
+        if await try_apply():
             return
         others = quorums.other_holders(pact)
         done, why = await quorums.first(1, others, fetch, head_start_seconds=HEAD_START_SECONDS, deadline=deadline)
-        if not done and not await enact():
+        if not done and not await try_apply():
             raise Unavailable(
                 "geo.bytes_away",
                 f"the latest data of {chosen.key!r} has not reached this region ({why})",
@@ -89,7 +92,9 @@ class PayloadTransfer:
                 lost=len(lacking) == len(others) < len(pact.holders) - 1,
             )
 
-    async def _carry(self, pact: Pact, region: Region, turn: Callable[[], Awaitable[Acknowledgement]]) -> None:
+    async def _transfer_while_alive(
+        self, pact: Pact, region: Region, turn: Callable[[], Awaitable[Acknowledgement]]
+    ) -> None:
         async def watch() -> None:
             while True:
                 await asyncio.sleep(WATCH_SECONDS)

@@ -1,4 +1,4 @@
-"""Asks several regions, this one like any other, and goes on as soon as enough have answered."""
+"""Sends a request to several regions, including the local one, and returns as soon as enough have answered."""
 
 from __future__ import annotations
 
@@ -33,13 +33,13 @@ class QuorumClient:
     def __init__(self, *, meta: MetaClient, links: Links, clock: Clock) -> None:
         self._meta, self._view, self._links, self._clock = meta, meta.view, links, clock
         self._recounts: dict[int, int] = {}
-        """The mark RECOUNT as it was last read, by the epoch of each strong config that is founded here."""
+        """The last RECOUNT marker read, by the epoch of each strong config whose initial data is here."""
         self._handlers: dict[type[Any], Callable[[Region, Any], Awaitable[Any]]] = {}
-        self._counted: dict[int, float] = {}
+        self._answered_at: dict[int, float] = {}
         """When each region was last among those that answered first."""
 
     def serve(self, kind: type[R], handler: Callable[[Region, R], Awaitable[object]]) -> None:
-        """Has `handler` answer requests of that kind, from other regions and from this one."""
+        """Registers the handler for a request type, for both remote and local requests."""
         self._handlers[kind] = handler
         self._links.serve(kind, handler)
 
@@ -62,9 +62,9 @@ class QuorumClient:
         return answer
 
     def other_holders(self, pact: Pact) -> list[Region]:
-        """Returns the other regions that hold the bucket, those first that have been quick lately."""
+        """Returns the other regions that store the bucket, with the recently fastest first."""
         others = [region for region in self.federation().others() if region.number in pact.holders]
-        return sorted(others, key=lambda region: -self._counted.get(region.number, 0.0))
+        return sorted(others, key=lambda region: -self._answered_at.get(region.number, 0.0))
 
     def first_shard(self, pact: Pact) -> GroupId:
         """Returns the shard that stores this region's `PactMarks` for the bucket."""
@@ -83,13 +83,13 @@ class QuorumClient:
     async def is_founded(self, pact: Pact) -> bool:
         """Returns whether this holder has the objects from before the bucket became strong, which have no votes."""
         if pact.era not in self._recounts and (marks := await self.marks(pact)).founded:
-            eras = {one.era for one in self.federation().charter.pacts}
+            eras = {config.era for config in self.federation().charter.pacts}
             self._recounts = {era: mark for era, mark in self._recounts.items() if era in eras}
             self._recounts[pact.era] = marks.recount
         return pact.era in self._recounts
 
     async def require_founded(self, pact: Pact) -> None:
-        """Raises Unavailable geo.relearning unless `is_founded`."""
+        """Raises Unavailable geo.relearning if this region lacks the objects from before the bucket became strong."""
         if not await self.is_founded(pact):
             raise Unavailable("geo.relearning", UNFOUNDED, hint="use another region; see `dwctl geo consistency`")
 
@@ -133,9 +133,10 @@ class QuorumClient:
         head_start_seconds: float = 0.0,
         deadline: float,
     ) -> tuple[list[A], str]:
-        """Returns what `act` gave for `needed` regions; or for fewer, with the reasons.
+        """Runs `act` until it succeeds for `needed` regions. Returns the results, possibly fewer, and the failure
+        reasons.
 
-        With a head start, each region has so long before the next is tried too, unless it fails sooner.
+        With `head_start_seconds`, the next region is tried only after that delay, or when the previous one finishes.
         """
         answers: list[A] = []
         missing = {region.name: "timed out" for region in regions}
@@ -150,7 +151,7 @@ class QuorumClient:
                 missing[region.name] = error.message
                 return
             del missing[region.name]
-            self._counted[region.number] = self._clock.monotonic()
+            self._answered_at[region.number] = self._clock.monotonic()
             if len(answers) >= needed:
                 for task in tasks:
                     task.cancel()

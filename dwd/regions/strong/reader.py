@@ -1,7 +1,7 @@
-"""Brings this region up to what was chosen, so that its own shards can answer a read.
+"""Applies chosen values to this region, so that its own shards can serve linearizable reads.
 
-Invariant: shards show only what was chosen, and never go back. So what they answer afterwards held at some moment
-of the request.
+Invariant: shards expose only chosen values, and never go backward. So their answer was current at some moment during
+the request.
 """
 
 from __future__ import annotations
@@ -43,71 +43,72 @@ class StrongReader:
         if await self._has_not_begun(pact):
             return
         chosen = await self._proposer.current(pact, key, ballot_min=ballot_min, deadline=deadline)
-        if chosen is not None and await self._unshown(pact, [KeyNews(key=key, ballot=chosen.ballot)], deadline):
+        if chosen is not None and await self._find_unapplied(pact, [KeyNews(key=key, ballot=chosen.ballot)], deadline):
             await self._payloads.show(pact, chosen, deadline=deadline)
 
     async def settle_range(self, pact: Pact, prefix: str, after: str, *, deadline: float) -> dict[str, Unavailable]:
-        away: dict[str, Unavailable] = {}
+        unavailable: dict[str, Unavailable] = {}
 
         async def settle(key: str) -> None:
             try:
                 await self.settle(pact, key, deadline=deadline)
             except Unavailable as error:
-                if error.code != "geo.bytes_away" or len(away) >= AWAY_KEYS_MAX:
+                if error.code != "geo.bytes_away" or len(unavailable) >= AWAY_KEYS_MAX:
                     raise
-                away[key] = error
+                unavailable[key] = error
 
         if await self._has_not_begun(pact):
-            return away
+            return unavailable
         query = replace(self._query(pact, after), prefix=prefix)
         while True:
             pages = await self._quorums.majority(pact, AskNews(query=query), deadline=deadline)
             # Only this region knows what it showed once and has lost since.
             pages.append(await self._quorums.ask(AskNews(query=query), self._quorums.federation().own))
-            news = first_page(one for page in pages for one in page.news)
-            keys = [one.key for one in await self._unshown(pact, news, deadline)]
+            changes = first_page(change for page in pages for change in page.news)
+            keys = [change.key for change in await self._find_unapplied(pact, changes, deadline)]
             at_once = min(len(keys), KEYS_AT_ONCE)
             await for_each_concurrent(keys, settle, at_once=at_once)
-            if len(news) < NEWS_MAX:
-                return away
-            query = replace(query, after=news[-1].key)
+            if len(changes) < NEWS_MAX:
+                return unavailable
+            query = replace(query, after=changes[-1].key)
 
     async def catch_up(self, pact: Pact, voter: Region, after: str, *, deadline: float) -> tuple[str, bool]:
-        """Settles a page of the voter's news, and has it forget them. Keys whose bytes are away stay for later.
+        """Applies a page of the voter's changed keys, and acknowledges them. Keys whose data is unreachable stay
+        pending.
 
-        Returns where the next page begins, empty after the last; and whether the voter has no news behind `after` now.
+        Returns the next cursor (empty after the last page), and whether the voter now has no changes past `after`.
         """
         request = AskNews(query=self._query(pact, after))
-        news = (await self._quorums.ask(request, voter)).news
-        if not news:
+        changes = (await self._quorums.ask(request, voter)).news
+        if not changes:
             return "", True
-        shown = list(news)
+        applied = list(changes)
 
-        async def settle(one: KeyNews) -> None:
+        async def settle(change: KeyNews) -> None:
             try:
-                await self.settle(pact, one.key, ballot_min=one.ballot, deadline=deadline)
+                await self.settle(pact, change.key, ballot_min=change.ballot, deadline=deadline)
             except Unavailable as error:
                 if error.code != "geo.bytes_away":
                     raise
                 if error.fields["lost"] and pact.state is PactState.CLOSING:
-                    _log.error("a write was lost with the removed regions", bucket=pact.bucket, key=one.key)
+                    _log.error("a write was lost with the removed regions", bucket=pact.bucket, key=change.key)
                 else:
-                    shown.remove(one)
+                    applied.remove(change)
 
-        await for_each_concurrent(await self._unshown(pact, news, deadline), settle, at_once=KEYS_AT_ONCE)
-        left = await self._quorums.ask(replace(request, shown=tuple(shown)), voter)
-        return news[-1].key if len(news) == NEWS_MAX else "", not left.news
+        await for_each_concurrent(await self._find_unapplied(pact, changes, deadline), settle, at_once=KEYS_AT_ONCE)
+        remaining = await self._quorums.ask(replace(request, shown=tuple(applied)), voter)
+        return changes[-1].key if len(changes) == NEWS_MAX else "", not remaining.news
 
     async def _has_not_begun(self, pact: Pact) -> bool:
         """Returns whether the bucket's config still waits for this region, so that it is active nowhere."""
         return pact.state is PactState.OPENING and not await self._quorums.is_founded(pact)
 
-    async def _unshown(self, pact: Pact, news: Sequence[KeyNews], deadline: float) -> list[KeyNews]:
-        found: list[KeyNews] = []
-        for group, some in by_shard(self._meta, pact.bucket, news).items():
-            query = SiftNews(bucket=pact.bucket, era=pact.era, news=tuple(some))
-            found += (await self._meta.read_group(group, query, deadline=deadline)).news
-        return found
+    async def _find_unapplied(self, pact: Pact, news: Sequence[KeyNews], deadline: float) -> list[KeyNews]:
+        unapplied: list[KeyNews] = []
+        for group, batch in by_shard(self._meta, pact.bucket, news).items():
+            query = SiftNews(bucket=pact.bucket, era=pact.era, news=tuple(batch))
+            unapplied += (await self._meta.read_group(group, query, deadline=deadline)).news
+        return unapplied
 
     def _query(self, pact: Pact, after: str) -> ListNews:
         return ListNews(bucket=pact.bucket, era=pact.era, region=self._quorums.federation().own.number, after=after)

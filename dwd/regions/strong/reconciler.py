@@ -1,4 +1,4 @@
-"""The worker that finishes what requests to strong buckets have left undone. No promise to clients depends on it."""
+"""The worker that finishes what requests to strong buckets left undone. No client guarantee depends on it."""
 
 from __future__ import annotations
 
@@ -51,17 +51,17 @@ class StrongReconciler:
             except DwError as error:  # the other chores need not wait for a region that is away
                 failures.append(error)
 
-        chores = self._chores()
+        chores = self._list_tasks()
         await for_each_concurrent(chores, run, at_once=min(len(chores), CHORES_AT_ONCE))
         if failures and not any(more):
             raise failures[0]
         return Progress.BUSY if any(more) else Progress.IDLE
 
-    def _chores(self) -> list[Callable[[float], Awaitable[bool]]]:
-        """Each takes a deadline, and returns whether it has more to do."""
+    def _list_tasks(self) -> list[Callable[[float], Awaitable[bool]]]:
+        """Returns the maintenance tasks. Each takes a deadline, and returns whether it has more to do."""
         meta, federation = self._meta, self._meta.view.federation()
         chores: list[Callable[[float], Awaitable[bool]]] = []
-        chores += [partial(self._tidy, group) for group in meta.shards() if meta.leads(group)]
+        chores += [partial(self._clean_up_shard, group) for group in meta.shards() if meta.leads(group)]
         if federation is not None and meta.leads(CONTROL_GROUP):
             chores.append(self._forget_counts)
             for pact in federation.charter.pacts:
@@ -72,7 +72,7 @@ class StrongReconciler:
                 if pact.state is not PactState.OPENING:
                     chores += [partial(self._found, pact), partial(self._count, pact)]
                     chores += [
-                        partial(self._catch_up, pact, one) for one in bucket_config.voters(federation.charter, pact)
+                        partial(self._catch_up, pact, voter) for voter in bucket_config.voters(federation.charter, pact)
                     ]
         return chores
 
@@ -99,7 +99,7 @@ class StrongReconciler:
                 return False
         return True
 
-    async def _tidy(self, group: GroupId, deadline: float) -> bool:
+    async def _clean_up_shard(self, group: GroupId, deadline: float) -> bool:
         query = GetPactChores(before=stamp_of(self._clock.unix_ms() - DRAFT_MS_MAX))
         chores = await self._meta.read_nearby(group, query, deadline=deadline)
         if chores.sweep:

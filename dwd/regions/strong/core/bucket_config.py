@@ -11,11 +11,11 @@ from dwd.base.strong_buckets import COPIES, PACTS_MAX, Pact, PactState, changing
 
 
 def drafted(charter: FederationConfig, bucket: str, identity: int, settings: Replication) -> Pact:
-    """Returns the bucket config that the next revision would open. Witnesses vote only as far as they help."""
+    """Returns the strong config for the next revision. A witness votes only to make the number of voters odd."""
     holders = tuple(region.number for region in charter.members() if settings.holds(region))
     witnesses = tuple(region.number for region in charter.members() if region.witness)
-    odd = witnesses[: 1 - len(holders) % 2]
-    return Pact(bucket=bucket, identity=identity, era=charter.revision + 1, holders=holders, witnesses=odd)
+    tiebreaker = witnesses[: 1 - len(holders) % 2]
+    return Pact(bucket=bucket, identity=identity, era=charter.revision + 1, holders=holders, witnesses=tiebreaker)
 
 
 def opened(charter: FederationConfig, *, bucket: str, identity: int, settings: Replication) -> FederationConfig:
@@ -48,7 +48,7 @@ def closed(charter: FederationConfig, *, bucket: str, identity: int) -> Federati
 
 
 def advanced(charter: FederationConfig, *, pact: Pact) -> FederationConfig:
-    """Moves the bucket's config to the next state, for which all regions are ready, unless it has changed."""
+    """Activates an opening config, or removes a closing one, unless it has changed. All regions must be ready."""
     return _with_state(charter, pact, PactState.ACTIVE if pact.state is PactState.OPENING else None)
 
 
@@ -63,22 +63,23 @@ def quorum(charter: FederationConfig, pact: Pact) -> int:
 
 
 def copies(charter: FederationConfig, pact: Pact, writer: Region) -> int:
-    """Returns how many regions must have the bytes of a write, the writer among them. Those that were given up as lost
-    are not waited for. A writer that was given up itself still needs another.
+    """Returns how many regions, including the writer, must store the data of a write.
+
+    Fenced regions do not count, but a fenced writer still needs a second region.
     """
     others = {region.number for region in _unfenced_voters(charter, pact)} - {writer.number}
     return min(COPIES, 1 + len(others.intersection(pact.holders)))
 
 
 def survival(charter: FederationConfig, pact: Pact) -> tuple[bool, str]:
-    """Returns whether the bucket survives the loss of any one more region, and in words what happens then."""
-    standing = _unfenced_voters(charter, pact)
-    holders = sum(region.number in pact.holders for region in standing)
-    if len(standing) < pact.majority:
+    """Returns whether the bucket survives the loss of one more region, and a description of what would happen."""
+    available = _unfenced_voters(charter, pact)
+    holders = sum(region.number in pact.holders for region in available)
+    if len(available) < pact.majority:
         return False, "a majority of its voters is no longer available"
     if holders < COPIES:
         return False, "new objects are stored in only one region"
-    if len(standing) == pact.majority:
+    if len(available) == pact.majority:
         return False, "losing a region loses no data, but stops reads and writes"
     if holders == COPIES:
         return True, "reads and deletions continue immediately; other writes resume once the lost region is failed over"
@@ -91,5 +92,5 @@ def _unfenced_voters(charter: FederationConfig, pact: Pact) -> list[Region]:
 
 def _with_state(charter: FederationConfig, pact: Pact, state: PactState | None) -> FederationConfig:
     if state is None:
-        return replace(charter, pacts=tuple(one for one in charter.pacts if one != pact))
-    return replace(charter, pacts=tuple(replace(one, state=state) if one == pact else one for one in charter.pacts))
+        return replace(charter, pacts=tuple(old for old in charter.pacts if old != pact))
+    return replace(charter, pacts=tuple(replace(old, state=state) if old == pact else old for old in charter.pacts))

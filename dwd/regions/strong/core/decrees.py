@@ -1,6 +1,7 @@
-"""The proposer's rules: which decree follows another, and what the votes of a majority prove.
+"""The Paxos proposer's rules: how a key's next value (`Decree`) is computed, and what a majority's votes prove.
 
-Invariants: a draft is judged at most once in any line of decrees; along such a line dots only rise.
+Invariants: in any sequence of values, a pending write (draft) is decided at most once, and write IDs only increase.
+
 Source: Rystsov 2018, "CASPaxos: replicated state machines without logs".
 """
 
@@ -24,7 +25,10 @@ ANY = Precondition()
 
 @frozen
 class Motion:
-    """Asks that a draft be judged. `etag` is None for a deletion; `seen` is the dot that the key must still have."""
+    """A proposal to decide a pending write.
+
+    `etag` is None for a deletion. `seen`, if set, is the write ID that the key must still have.
+    """
 
     draft: Stamp
     etag: str | None = None
@@ -34,30 +38,30 @@ class Motion:
 
 
 def next_ballot(highest: int, lot: int, lost: int) -> int:
-    """Returns a ballot above `highest`, the further the more rounds were `lost`. The `lot` only makes ties rare."""
+    """Returns a ballot above `highest`, skipping one more round for each one `lost`. `lot` is a random tiebreaker."""
     return ((highest >> BALLOT_RANDOM_BITS) + 1 + lost) << BALLOT_RANDOM_BITS | lot
 
 
 def newest(majority: Sequence[KeyVote]) -> KeyVote:
-    """Returns the vote whose decree includes all that was chosen before the majority answered."""
+    """Returns the newest vote. Its value includes everything chosen before the majority answered."""
     return max(majority, key=lambda vote: (vote.accepted, vote.chosen))
 
 
 def is_chosen(majority: Sequence[KeyVote]) -> bool:
-    """Returns whether the votes prove that their newest decree can never be undone.
+    """Returns whether the votes prove that their newest value is chosen.
 
-    A decree below its voter's promise proves nothing: it may have been relearned after that promise was given.
+    A value accepted below its voter's promise proves nothing, because it may have been relearned after that promise.
     """
     top = newest(majority)
     return top.chosen == top.accepted or all(vote.promised == vote.accepted == top.accepted for vote in majority)
 
 
 def amended(decree: Decree, motion: Motion) -> Decree:
-    """Returns the decree that has judged the motion. A refusal is kept too, so that the draft can be given up."""
+    """Returns the value after deciding the proposal. A rejection is recorded too, so the draft can be discarded."""
     if decree.is_done_with(motion.draft):
         return decree
-    fate = judge(decree, motion)
-    verdicts = (*decree.verdicts, DraftVerdict(draft=motion.draft, fate=fate))
+    outcome = judge(decree, motion)
+    verdicts = (*decree.verdicts, DraftVerdict(draft=motion.draft, fate=outcome))
     floor = max((decree.floor, *(verdict.draft for verdict in verdicts[:-VERDICTS_MAX])))
     decree = replace(decree, verdicts=verdicts[-VERDICTS_MAX:], floor=floor)
     if not changes(decree, motion):
@@ -68,12 +72,12 @@ def amended(decree: Decree, motion: Motion) -> Decree:
 
 
 def changes(decree: Decree, motion: Motion) -> bool:
-    """Returns whether the motion writes or deletes an object where the decree holds."""
+    """Returns whether the proposal would write or delete an object, given the key's current value."""
     return refusal(judge(decree, motion)) is None and (motion.etag is not None or decree.etag is not None)
 
 
 def judge(decree: Decree, motion: Motion) -> Fate:
-    """Returns what becomes of the motion where the decree holds. Conditions are those of RFC 9110 section 13.2.2."""
+    """Returns the proposal's outcome for the key's current value. Preconditions follow RFC 9110 section 13.2.2."""
     if motion.withdrawn:
         return Fate.WITHDRAWN
     if motion.seen not in {NO_DOT, decree.dot}:
@@ -87,7 +91,7 @@ def judge(decree: Decree, motion: Motion) -> Fate:
 
 
 def refusal(fate: Fate) -> DwError | None:
-    """Returns what the writer is told, as a shard would have told it. None: the write took effect."""
+    """Returns the error that a shard would raise for this outcome, or None if the write took effect."""
     match fate:
         case Fate.DONE_ON_NOTHING | Fate.DONE_ON_OBJECT:
             return None
