@@ -25,23 +25,23 @@ from dwd.meta.core.shard.commands import ShardCommand
 from dwd.meta.core.tx import INTEGER_MAX, INTEGER_MIN
 from dwd.meta.core.versions import NEWEST
 
-_EITHER: frozenset[type[Any]] = frozenset({RegisterSession, Checkpoint, SetVersion, LowerVersion, MigrateRows})
+_COMMON_COMMANDS: frozenset[type[Any]] = frozenset({RegisterSession, Checkpoint, SetVersion, LowerVersion, MigrateRows})
 _BY_KIND: dict[str, frozenset[type[Any]]] = {
-    "control": _EITHER | frozenset(typing.get_args(ControlCommand)),
-    "shard": _EITHER | frozenset(typing.get_args(ShardCommand)),
-    "audit": _EITHER | frozenset(typing.get_args(TrailCommand)),
+    "control": _COMMON_COMMANDS | frozenset(typing.get_args(ControlCommand)),
+    "shard": _COMMON_COMMANDS | frozenset(typing.get_args(ShardCommand)),
+    "audit": _COMMON_COMMANDS | frozenset(typing.get_args(TrailCommand)),
 }
 _NO_NUMBERS = frozenset({str, bytes, bool, types.NoneType, Ellipsis})
 
 
 def check_proposal(group: GroupId, payload: bytes) -> None:
-    """Checks that another node's proposal may go into a group's log, while it can still be refused.
+    """Validates another node's proposal before it enters a group's log.
 
-    What is in the log must be carried out by every replica, and what cannot be (bytes that are no command, a command of
-    another kind of group, numbers no database holds) would end the group on all of them at once. What a command may
-    or may not do is not judged here: that depends on the state it meets.
+    Every replica must apply every log entry, so an invalid entry would stop all replicas at once. Examples are
+    malformed bytes, a command for another kind of group, and integers too large for the database. Checks that depend on
+    the group's state happen when the command is applied.
 
-    Raises InvalidArgument, VersionRefused.
+    Raises InvalidArgument or VersionRefused.
     """
     if len(payload) > COMMAND_BYTES_MAX:
         raise InvalidArgument("meta.command_too_large", f"a command must be at most {COMMAND_BYTES_MAX} bytes")
@@ -53,7 +53,7 @@ def check_proposal(group: GroupId, payload: bytes) -> None:
 
 
 def check_envelope(group: GroupId, envelope: Envelope) -> None:
-    """Does `check_proposal` for the sender of a batch, who has the command decoded."""
+    """Runs the checks of `check_proposal` on an already decoded command."""
     if not 0 < envelope.version <= NEWEST:
         raise VersionRefused(
             "meta.command_version", f"unsupported command version {envelope.version} (newest supported: {NEWEST})"
@@ -63,24 +63,24 @@ def check_envelope(group: GroupId, envelope: Envelope) -> None:
         raise InvalidArgument("meta.wrong_group", f"{type(command).__name__} is not a valid command for group {group}")
     if isinstance(command, SetVersion) and command.version > NEWEST:
         raise VersionRefused("meta.version_newer", f"unsupported version {command.version} (supported: 1 to {NEWEST})")
-    if not (_storable(envelope) and envelope.session > 0 and envelope.lowest <= envelope.sequence):
+    if not (_is_storable(envelope) and envelope.session > 0 and envelope.lowest <= envelope.sequence):
         raise InvalidArgument("meta.command_malformed", f"{type(command).__name__} contains invalid numbers")
 
 
-def _storable(value: Any) -> bool:
-    """Whether a database can hold every number in it."""
+def _is_storable(value: Any) -> bool:
+    """Returns whether every integer in the value fits in the database."""
     if isinstance(value, int):
         return INTEGER_MIN <= value <= INTEGER_MAX
-    parts = value if isinstance(value, tuple) else [getattr(value, name) for name in _numbered(value.__class__)]
+    parts = value if isinstance(value, tuple) else [getattr(value, name) for name in _numeric_fields(value.__class__)]
     for part in parts:  # noqa: SIM110 - a loop takes half the time, and every commit pays it
-        if not _storable(part):
+        if not _is_storable(part):
             return False
     return True
 
 
 @functools.cache
-def _numbered(kind: type[Any]) -> tuple[str, ...]:
-    """The fields of a type that may hold numbers: looked up once, as most fields are text and bytes."""
+def _numeric_fields(kind: type[Any]) -> tuple[str, ...]:
+    """Returns the fields of a type that may contain integers. It is cached, since most fields are text or bytes."""
     if not dataclasses.is_dataclass(kind):
         return ()
     hints = typing.get_type_hints(kind)
@@ -92,6 +92,6 @@ def _may_hold_numbers(hint: Any) -> bool:
     if hint in _NO_NUMBERS or (isinstance(hint, type) and issubclass(hint, Enum)):
         return False
     if isinstance(hint, type) and dataclasses.is_dataclass(hint):
-        return bool(_numbered(hint))
+        return bool(_numeric_fields(hint))
     inner = typing.get_args(hint)
     return any(map(_may_hold_numbers, inner)) if inner else True

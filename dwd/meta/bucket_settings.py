@@ -1,7 +1,7 @@
-"""Changes bucket settings: in the control group first, under a new epoch, then at every shard that may hold keys of the
-bucket. From then on no shard accepts a command that is based on the older settings.
+"""Changes bucket settings in the control group under a new epoch, and then notifies the bucket's shards.
 
-Repeatable: whoever finds it changed already tells the shards again.
+After that, no shard accepts a command based on the old settings. A change can be retried: if the control group already
+has it, the shards are notified again.
 """
 
 from __future__ import annotations
@@ -22,8 +22,9 @@ class FollowingSteps(Steps, Protocol):
 async def change(
     steps: FollowingSteps, command: SetBucketAtRest | SetBucketDocument, *, tell: bool = True, deadline: float
 ) -> None:
-    """`tell`: no shard takes a write of who saw the bucket before. Raises what the command earns; Conflict
-    meta.bucket_stale: somebody else changes it at the same time.
+    """Applies a settings change. With `tell`, the shards then reject writes based on the old settings.
+
+    Raises the command's errors, or Conflict meta.bucket_stale on a concurrent change.
     """
     name = command.name if isinstance(command, SetBucketAtRest) else command.bucket
     if not steps.holders(name):
@@ -34,7 +35,7 @@ async def change(
 
 
 async def tell_shards(steps: FollowingSteps, bucket: str, command: ShardCommand, *, deadline: float) -> None:
-    """Sends a repeatable command to every shard of the bucket, also while shards split and merge."""
+    """Sends an idempotent command to every shard of the bucket, also while shards split and merge."""
 
     async def send() -> None:
         for group in steps.holders(bucket):

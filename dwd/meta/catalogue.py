@@ -1,4 +1,4 @@
-"""What repair and collection see of metadata: the block rows of the shards this node leads."""
+"""Gives repair and garbage collection access to the block rows of the shards that this node leads."""
 
 from __future__ import annotations
 
@@ -14,14 +14,14 @@ from dwd.meta.core.shard.rows import ShardCounts
 
 
 class BlockCatalogue(Protocol):
-    """Pages as the queries of the same names give them; updates are compare-and-swap."""
+    """Reads block rows in pages, like the queries of the same names, and updates them by compare-and-swap."""
 
     def groups(self) -> tuple[GroupId, ...]:
-        """Shards led by this node now: their pages are answered here, the rest is other nodes' work."""
+        """Returns the shards that this node leads now. Other nodes handle the rest."""
         ...
 
     def position(self, group: GroupId) -> LogIndex:
-        """What this node has applied of the shard: while it stays, no page changes but with time."""
+        """Returns the shard's locally applied log index. While it is constant, only elapsed time changes a page."""
         ...
 
     async def gc_page(
@@ -29,7 +29,7 @@ class BlockCatalogue(Protocol):
     ) -> GcAnswer: ...
 
     async def ack_gc(self, group: GroupId, blocks: tuple[BlockId, ...], *, deadline: float) -> int:
-        """Rows removed."""
+        """Removes collected blocks from the garbage queue, and returns the number of rows removed."""
         ...
 
     async def repair_page(self, group: GroupId, *, after: BlockId, limit: int, deadline: float) -> BlockPageAnswer: ...
@@ -43,30 +43,34 @@ class BlockCatalogue(Protocol):
     async def update_block(
         self, group: GroupId, old: StoredBlock, new: StoredBlock, *, made: Stamp = NEVER, deadline: float
     ) -> None:
-        """Raises NotFound meta.no_such_block (deleted meanwhile), Conflict meta.block_changed, meta.repair_too_old."""
+        """Replaces a block's row if it still equals `old`.
+
+        Raises NotFound meta.no_such_block if it was deleted, or Conflict meta.block_changed or meta.repair_too_old.
+        """
         ...
 
     async def update_blocks(self, group: GroupId, updates: tuple[UpdateBlock, ...], *, deadline: float) -> int:
-        """Make swaps in order up to the first that is refused, and return how many. A shard of an earlier version
-        makes none.
+        """Applies updates in order until one is rejected, and returns how many succeeded.
+
+        A shard whose version lacks this command applies none.
         """
         ...
 
     async def replace_block(self, group: GroupId, old: StoredBlock, new: StoredBlock, *, deadline: float) -> None:
-        """`new` takes the place of `old`, which goes to the collector. Raises as `update_block`."""
+        """Replaces `old` with `new`, and queues `old` for garbage collection. Raises like `update_block`."""
         ...
 
     async def advance(
         self, group: GroupId, blocks: tuple[StoredBlock, ...], epoch: LayoutEpoch, *, deadline: float
     ) -> int:
-        """Rows that name `epoch` from now on: those that did not change meanwhile."""
+        """Moves the blocks whose rows are unchanged to the layout `epoch`, and returns how many it moved."""
         ...
 
     async def counts(self, group: GroupId, *, deadline: float) -> ShardCounts: ...
 
 
 class ClientCatalogue:
-    """`BlockCatalogue` over the node's client."""
+    """Implements `BlockCatalogue` with the node's `MetaClient`."""
 
     def __init__(self, client: MetaClient) -> None:
         self._client = client

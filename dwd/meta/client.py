@@ -1,4 +1,4 @@
-"""The node's way to its metadata: proposes commands, answers queries, wherever the group's members are.
+"""The node's metadata client, which routes commands and queries to the right Raft group.
 
 Deadlines are absolute, on the injected clock's `monotonic`.
 """
@@ -56,14 +56,16 @@ from dwd.raft.core.types import ZERO_INDEX
 A = TypeVar("A")
 
 LEAVE_SECONDS = 1.5
-"""What requests in progress get to find a quorum once the node stops; with one they need milliseconds."""
+"""How long pending requests may wait for a quorum during shutdown. With a quorum they need milliseconds."""
 FOREIGN_LOOKS_MAX = 4
 _KEYED_QUERIES = get_args(KeyedQuery)
 
 
 class MetaClient:
-    """One a node. Every call raises Unavailable, Busy, DeadlineExceeded or OutcomeUnknown besides the errors its
-    command or query names. A command takes effect at most once, however often it had to be sent.
+    """A node's single client for all metadata groups. A command takes effect at most once, despite retries.
+
+    Any call may raise Unavailable, Busy, DeadlineExceeded or OutcomeUnknown, besides the errors of its command or
+    query.
     """
 
     def __init__(
@@ -78,7 +80,7 @@ class MetaClient:
         freshness: Freshness | None = None,
         check: Callable[[GroupId, Envelope], None] | None = None,
     ) -> None:
-        """On the running event loop. `check` may refuse a command before it is sent."""
+        """Requires a running event loop. `check` may reject a command before it is sent."""
         self._rng = rng
         self._host = host
         self._databases = databases
@@ -108,20 +110,22 @@ class MetaClient:
 
     @property
     def freshness(self) -> Freshness:
-        """Whether that copy may be gone by where it matters, as for who may do what."""
+        """Tracks whether `view` is fresh enough for decisions such as authorization."""
         return self._freshness
 
     async def control(self, command: ControlCommand, *, deadline: float, fence: Fence | None = None) -> Receipt:
-        """Propose to the control group. `fence`: on behalf of a job, under that lease only."""
-        if fence is None and not isinstance(command, RecordEvent):  # a job's like events would count as one
+        """Proposes a command to the control group. With `fence`, it applies only under that job lease."""
+        if fence is None and not isinstance(command, RecordEvent):  # a job's similar events would count as one
             fence = current_fence()
         return await self._proposer.propose(CONTROL_GROUP, command, deadline=deadline, fence=fence)
 
     async def keyed(
         self, command: KeyedCommand, *, deadline: float, once: Once | None = None, origin: RequestOrigin | None = None
     ) -> Receipt:
-        """Propose to the shard that owns the command's (bucket, key). `once`: unless another command of the same
-        request was carried out there before (Conflict meta.answered_before, see `dwd.meta.core.idempotency`).
+        """Proposes a command to the shard that owns its bucket and key.
+
+        With `once`, raises Conflict meta.answered_before if the shard already executed the same request. See
+        `dwd.meta.core.idempotency`.
         """
         owner, fence = partial(self._view.group_of, command.bucket, command.key), current_fence()
         return await self.following(
@@ -132,7 +136,7 @@ class MetaClient:
         )
 
     async def following(self, work: Callable[[], Awaitable[A]], *, deadline: float) -> A:
-        """Does `work`, which looks its shards up itself, once more whenever one of them turns out to be closed."""
+        """Runs `work`, and retries it whenever a shard was split or merged. `work` must look up its shards itself."""
         while True:
             try:
                 return await work()
@@ -142,7 +146,7 @@ class MetaClient:
     async def shard(
         self, group: GroupId, command: ShardCommand, *, deadline: float, fence: Fence | None = None
     ) -> Receipt:
-        """Propose to a shard by its group. `fence`: on behalf of a job, under that lease or a newer one only."""
+        """Proposes a command to a shard. With `fence`, the shard rejects it if that job lease is outdated."""
         return await self._proposer.propose(group, command, deadline=deadline, fence=fence or current_fence())
 
     async def trail(self, command: TrailCommand, *, deadline: float) -> Receipt:
@@ -150,11 +154,11 @@ class MetaClient:
         return await self._proposer.propose(AUDIT_GROUP, command, deadline=deadline)
 
     async def route(self, group: GroupId, payload: bytes, *, deadline: float) -> tuple[Outcome, bool]:
-        """Does `Router.propose` for another process of this node, which has encoded commands under its own session."""
+        """Proposes commands that another process of this node has encoded under its own session."""
         return await self._router.propose(group, payload, deadline=deadline)
 
     async def checkpoint(self, group: GroupId, *, deadline: float) -> Receipt:
-        """Have every replica record its state hash, at the index of the receipt."""
+        """Makes every replica record its state hash at the receipt's log index."""
         return await self._proposer.propose(group, Checkpoint(definition=DEFINITION), deadline=deadline)
 
     async def set_version(self, group: GroupId, version: int, *, deadline: float, by: str = "") -> Receipt:
@@ -164,11 +168,11 @@ class MetaClient:
     async def migrate(
         self, group: GroupId, command: SetVersion | MigrationCommand, *, active: int, deadline: float, fence: Fence
     ) -> Receipt:
-        """Propose a job's step to a group of any kind, which has just said that its version is `active`."""
+        """Proposes a migration step to any group. `active` is the version that the group just reported."""
         return await self._proposer.propose(group, command, deadline=deadline, fence=fence, seen_version=active)
 
     def version(self, group: GroupId) -> int:
-        """The group's active version, or an earlier one where this node has no copy."""
+        """Returns the group's active version, or possibly an earlier one if this node has no replica."""
         return self._databases.version(group)
 
     async def refresh_view(self, *, deadline: float) -> None:
@@ -184,20 +188,20 @@ class MetaClient:
         return await self._router.answer(CONTROL_GROUP, query, deadline=deadline)
 
     async def read_key(self, bucket: str, key: str, query: Query[A], *, deadline: float, nearby: bool = False) -> A:
-        """Answer of the shard that owns (bucket, key): linearizable, or as `read_nearby` gives it."""
+        """Reads from the shard that owns the key: linearizably, or like `read_nearby` if `nearby` is set."""
         read = self.read_nearby if nearby else self.read_group
         return await self.following(
             lambda: read(self._view.group_of(bucket, key), query, deadline=deadline), deadline=deadline
         )
 
     async def read_group(self, group: GroupId, query: Query[A], *, deadline: float) -> A:
-        """Linearizable answer of one group. Raises WrongShard where that was split or merged."""
+        """Reads linearizably from one group. Raises WrongShard if it was split or merged."""
         for _ in range(FOREIGN_LOOKS_MAX):
             answer = await self._router.answer(group, query, deadline=deadline)
             if not (foreign := foreign_blocks.foreign_in(answer)):
                 return answer
             with suppress(NotFound):  # the object was replaced between the two answers
-                return await self._completed(answer, foreign, deadline)
+                return await self._resolve_foreign_blocks(answer, foreign, deadline)
         raise Unavailable(
             "meta.foreign_blocks",
             "some blocks of the object are missing from the shard that owns them",
@@ -205,7 +209,7 @@ class MetaClient:
         )
 
     async def read_nearby(self, group: GroupId, query: Query[A], *, deadline: float) -> A:
-        """Answers from this node's replica however old it is, or as `read_group` does where there is no sound one."""
+        """Reads from the local replica, however stale. Falls back to `read_group` if that replica cannot answer."""
         if self._host.serves(group):
             with suppress(Unavailable, Corrupt, StorageFailed):
                 answer = await self._databases.readers(group).answer(query, index_min=ZERO_INDEX)
@@ -214,35 +218,37 @@ class MetaClient:
         return await self.read_group(group, query, deadline=deadline)
 
     async def list_objects(self, query: ListObjects, *, deadline: float) -> ListAnswer:
-        """A page over all shards that hold the bucket."""
+        """Returns a page of objects from the bucket's shards."""
         return await self.following(
             lambda: listings.list_objects(
-                query, self._holders(query.bucket, query.prefix, query.after), self._asker(deadline)
+                query, self._shards_for_prefix(query.bucket, query.prefix, query.after), self._make_reader(deadline)
             ),
             deadline=deadline,
         )
 
     async def list_versions(self, query: ListVersions, *, deadline: float) -> VersionsAnswer:
-        """A page over all shards that hold the bucket."""
+        """Returns a page of object versions from the bucket's shards."""
         return await self.following(
             lambda: listings.list_versions(
-                query, self._holders(query.bucket, query.prefix, query.after_key), self._asker(deadline)
+                query, self._shards_for_prefix(query.bucket, query.prefix, query.after_key), self._make_reader(deadline)
             ),
             deadline=deadline,
         )
 
     async def list_uploads(self, query: ListUploads, *, deadline: float) -> UploadsAnswer:
-        """A page over all shards that hold the bucket."""
+        """Returns a page of multipart uploads from the bucket's shards."""
         return await self.following(
             lambda: listings.list_uploads(
-                query, self._holders(query.bucket, query.prefix, query.after_key), self._asker(deadline)
+                query, self._shards_for_prefix(query.bucket, query.prefix, query.after_key), self._make_reader(deadline)
             ),
             deadline=deadline,
         )
 
     async def delete_bucket(self, name: str, *, deadline: float, begun_under: int = 0) -> None:
-        """Seal the shards, verify that nothing is left, remove. Raises NotFound, Conflict objects.bucket_not_empty.
-        `begun_under`: go on with the deletion of that epoch, or Conflict.
+        """Blocks writes to the bucket's shards, verifies that it is empty, and removes it.
+
+        Raises NotFound or Conflict objects.bucket_not_empty. `begun_under` resumes the deletion begun in that epoch,
+        and raises Conflict if it cannot.
         """
         delete = partial(deletion.delete_bucket, checks=self.deletion_checks, finalizers=self.deletion_finalizers)
         notifies = NOTIFICATION in self._view.documents(name)
@@ -252,14 +258,14 @@ class MetaClient:
                 await self._publish_notifications(name, deadline)
 
     async def set_bucket_at_rest(self, name: str, at_rest: AtRest, *, epoch: int = 0, deadline: float) -> None:
-        """How objects of the bucket lie from now on; done once every shard knows. Raises NotFound, Conflict."""
+        """Sets how the bucket stores new objects, and waits for every shard. Raises NotFound or Conflict."""
         command = SetBucketAtRest(name=name, at_rest=at_rest, epoch=epoch)
         await bucket_settings.change(self, command, deadline=deadline)
 
     async def set_bucket_document(
         self, name: str, kind: str, document: bytes, *, fenced: bool, replaces: bytes | None = None, deadline: float
     ) -> None:
-        """Keep a document of the bucket; a `fenced` one is kept once every shard knows. Raises NotFound, Busy."""
+        """Stores a bucket configuration document. If `fenced`, waits for every shard. Raises NotFound or Busy."""
         command = SetBucketDocument(bucket=name, kind=kind, document=document, fenced=fenced, replaces=replaces)
         await bucket_settings.change(self, command, tell=fenced, deadline=deadline)
         if kind == NOTIFICATION:
@@ -271,17 +277,17 @@ class MetaClient:
         if self.version(CONTROL_GROUP) < OUTBOX_VERSION:
             return
         revision = self._view.log_index()
-        row, kept = self._view.bucket(bucket), self._view.document(bucket, NOTIFICATION)
-        owner, rules = (row.owner, kept.document) if row and kept else ("", b"")
+        row, stored = self._view.bucket(bucket), self._view.document(bucket, NOTIFICATION)
+        owner, rules = (row.owner, stored.document) if row and stored else ("", b"")
         command = SetSubscription(bucket=bucket, revision=revision, owner=owner, rules=rules)
         await bucket_settings.tell_shards(self, bucket, command, deadline=deadline)
 
     def leads(self, group: GroupId) -> bool:
-        """Whether this node's replica leads the group now."""
+        """Returns whether this node's replica leads the group now."""
         return self._router.leads(group)
 
     def shards(self) -> tuple[GroupId, ...]:
-        """Returns all shard groups, or none until this node knows that the cluster is initialised."""
+        """Returns all shard groups, or none until this node knows that the cluster is initialized."""
         return tuple(dict.fromkeys(r.group for r in self._view.topology().shard_map.ranges))
 
     def has_trail(self) -> bool:
@@ -300,53 +306,53 @@ class MetaClient:
         return self._databases.stopped_unix_ms()
 
     def position(self, group: GroupId) -> LogIndex:
-        """What this node's replica of the group has applied; 0 without one."""
+        """Returns the log index that the local replica has applied, or 0 if there is no replica."""
         return self._host.applied(group)
 
     async def counts(self, group: GroupId, *, deadline: float) -> ShardCounts:
-        """`GetCounts` of a shard; while it is led here and has not changed, what was found before."""
+        """Returns a shard's counts. They are cached while the shard is led here and unchanged."""
         position = self.position(group) if self.leads(group) else ZERO_INDEX
-        known = self._counts.get(group)
-        if known is not None and known[0] == position and position:
-            return known[1]
-        found = await self.read_group(group, GetCounts(), deadline=deadline)
-        self._counts[group] = (position, found)
-        return found
+        cached = self._counts.get(group)
+        if cached is not None and cached[0] == position and position:
+            return cached[1]
+        counts = await self.read_group(group, GetCounts(), deadline=deadline)
+        self._counts[group] = (position, counts)
+        return counts
 
     async def last_counts(self, group: GroupId) -> ShardCounts:
-        """`GetCounts` by this node's copy, however old it is. Raises Unavailable where there is none."""
+        """Returns a shard's counts from the local replica, however stale. Raises Unavailable if there is none."""
         return await self._databases.readers(group).answer(GetCounts(), index_min=ZERO_INDEX)
 
     def holders(self, bucket: str) -> tuple[GroupId, ...]:
-        """The shards that hold keys of the bucket."""
-        return tuple(dict.fromkeys(self._holders(bucket, "", "")))
+        """Returns the shards that may hold keys of the bucket."""
+        return tuple(dict.fromkeys(self._shards_for_prefix(bucket, "", "")))
 
     def random_id(self) -> int:
-        """For `staged` of StageBlocks and PutPart."""
+        """Returns a random nonzero ID for the `staged` field of StageBlocks and PutPart."""
         return self._rng.bits(ID_BITS) | 1
 
     def leave(self, seconds: float) -> None:
-        """The node stops: calls that found no leader within `seconds` fail then, whatever their deadline."""
+        """Begins shutdown. Calls that find no leader within `seconds` fail, regardless of their deadline."""
         self._router.leave(seconds)
 
     def close(self) -> None:
         self._router.close()
 
-    async def _completed(self, answer: A, foreign: Sequence[PlacedBlock], deadline: float) -> A:
+    async def _resolve_foreign_blocks(self, answer: A, foreign: Sequence[PlacedBlock], deadline: float) -> A:
         return await self.following(
-            lambda: foreign_blocks.completed(answer, foreign, self._view.group_of, self._asker(deadline)),
+            lambda: foreign_blocks.completed(answer, foreign, self._view.group_of, self._make_reader(deadline)),
             deadline=deadline,
         )
 
-    def _asker(self, deadline: float) -> Callable[[GroupId, Query[A]], Awaitable[A]]:
+    def _make_reader(self, deadline: float) -> Callable[[GroupId, Query[A]], Awaitable[A]]:
         return lambda group, query: self._router.answer(group, query, deadline=deadline)
 
-    def _holders(self, bucket: str, prefix: str, after: str) -> Iterator[GroupId]:
-        """Groups whose range may hold keys of the bucket with the prefix, in order, from the one holding `after`."""
+    def _shards_for_prefix(self, bucket: str, prefix: str, after: str) -> Iterator[GroupId]:
+        """Yields the shards that may hold keys with the prefix, in key order, starting with the one for `after`."""
         first = shard_key(bucket, max(prefix, after) if after.startswith(prefix) else prefix)
         end = successor(shard_key(bucket, prefix))
         ranges = self._view.shard_ranges()
-        for at, held in enumerate(ranges):
-            next_start = ranges[at + 1].start if at + 1 < len(ranges) else None
-            if (next_start is None or next_start > first) and held.start < end:
-                yield held.group
+        for index, key_range in enumerate(ranges):
+            next_start = ranges[index + 1].start if index + 1 < len(ranges) else None
+            if (next_start is None or next_start > first) and key_range.start < end:
+                yield key_range.group

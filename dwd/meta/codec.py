@@ -1,4 +1,4 @@
-"""Between the values of dwd.meta.core and their protobuf messages, by name. Each type has one plan.
+"""Converts between the dataclasses of dwd.meta.core and their protobuf messages, with one `Plan` per type.
 
 A dataclass and its message have the same name and the same field names. A plan is made at its first use and refuses a
 difference, and a test makes them all. NewTypes are plain on the wire, tuples are repeated fields, and
@@ -109,19 +109,19 @@ _MESSAGES = (
     tree_pb2,
     voting_pb2,
 )
-"""Where messages are looked for by name."""
+"""The protobuf modules in which messages are looked up by name."""
 
 
 class _Field(NamedTuple):
     name: str
     to_wire: Convert | None
-    """None: as it is."""
+    """The encoder, or None if the value needs no conversion."""
     from_wire: Convert | None
     optional: bool
 
 
 class Plan:
-    """How values of one dataclass become messages and come back."""
+    """Converts one dataclass to and from its protobuf message."""
 
     def __init__(self, kind: type[Any], message: type[Message]) -> None:
         self.kind = kind
@@ -131,25 +131,27 @@ class Plan:
         wire = {field.name for field in message.DESCRIPTOR.fields}
         if set(names) != wire:
             raise InvariantViolation(f"{kind.__name__} and its message differ in {sorted(set(names) ^ wire)}")
-        fields = tuple(_field(name, hints[name]) for name in names)
+        fields = tuple(_plan_field(name, hints[name]) for name in names)
         self._names = tuple(names)
-        self._get: Callable[[Any], tuple[Any, ...]] = attrgetter(*names) if len(names) > 1 else _getter(names)
+        self._get: Callable[[Any], tuple[Any, ...]] = (
+            attrgetter(*names) if len(names) > 1 else _make_tuple_getter(names)
+        )
         self._to_wire = {field.name: field.to_wire for field in fields if field.to_wire is not None}
         self._from_wire = tuple((field.name, field.from_wire) for field in fields if field.from_wire is not None)
         self._optional = tuple(field.name for field in fields if field.optional)
         self._empty: Any = None
 
     def to_wire(self, value: Any) -> dict[str, Any]:
-        """The message's fields: protobuf builds nested messages from dicts faster than from messages."""
+        """Returns the message's fields as a dict. Protobuf builds nested messages faster from dicts."""
         converters = self._to_wire
         return {
-            name: converters[name](found) if name in converters else found
-            for name, found in zip(self._names, self._get(value), strict=True)
-            if found is not None
+            name: converters[name](item) if name in converters else item
+            for name, item in zip(self._names, self._get(value), strict=True)
+            if item is not None
         }
 
     def from_wire_nested(self, message: Message) -> Any:
-        """Most preconditions and the like are empty: values do not change, so one stands for all of them."""
+        """Decodes a nested message. Empty ones are common and values are immutable, so they share one instance."""
         if message.ByteSize():
             return self.from_wire(message)
         if self._empty is None:
@@ -167,8 +169,8 @@ class Plan:
         return self.kind(**arguments)
 
 
-def _getter(names: list[str]) -> Callable[[Any], tuple[Any, ...]]:
-    """Like attrgetter of several names, which for one name gives no tuple."""
+def _make_tuple_getter(names: list[str]) -> Callable[[Any], tuple[Any, ...]]:
+    """Returns a getter like `attrgetter`, except that it returns a tuple even for a single name."""
     return lambda value: tuple(getattr(value, name) for name in names)
 
 
@@ -176,21 +178,21 @@ _plans: dict[type[Any], Plan] = {}
 
 
 def plan_of(kind: type[Any]) -> Plan:
-    """Made once a type. Raises InvariantViolation when there is no such message, or it differs."""
-    known = _plans.get(kind)
-    if known is None:
+    """Returns a type's cached plan. Raises InvariantViolation if its message is missing or has different fields."""
+    plan = _plans.get(kind)
+    if plan is None:
         messages = [getattr(module, kind.__name__) for module in _MESSAGES if hasattr(module, kind.__name__)]
         if len(messages) != 1:
             raise InvariantViolation(f"{len(messages)} messages stand for {kind.__name__}")
-        known = _plans[kind] = Plan(kind, messages[0])
-    return known
+        plan = _plans[kind] = Plan(kind, messages[0])
+    return plan
 
 
-def _field(name: str, hint: Any) -> _Field:
+def _plan_field(name: str, hint: Any) -> _Field:
     origin = typing.get_origin(hint)
     if origin is tuple:
         to_wire, from_wire = _converters(typing.get_args(hint)[0])
-        return _Field(name, _each(to_wire), _tuple_of(from_wire), optional=False)
+        return _Field(name, _make_list_encoder(to_wire), _make_tuple_decoder(from_wire), optional=False)
     if origin in (types.UnionType, typing.Union):
         (inner,) = (part for part in typing.get_args(hint) if part is not types.NoneType)
         return _Field(name, *_converters(inner), optional=True)
@@ -202,11 +204,11 @@ def _converters(hint: Any) -> tuple[Convert | None, Convert | None]:
         plan = plan_of(hint)
         return plan.to_wire, plan.from_wire_nested
     if isinstance(hint, type) and issubclass(hint, IntEnum):
-        return int, _enum(hint)
+        return int, _make_enum_decoder(hint)
     return None, None
 
 
-def _enum(kind: type[IntEnum]) -> Convert:
+def _make_enum_decoder(kind: type[IntEnum]) -> Convert:
     def convert(value: int) -> IntEnum:
         try:
             return kind(value)
@@ -218,16 +220,16 @@ def _enum(kind: type[IntEnum]) -> Convert:
     return convert
 
 
-def _each(convert: Convert | None) -> Convert | None:
+def _make_list_encoder(convert: Convert | None) -> Convert | None:
     return None if convert is None else lambda values: [convert(value) for value in values]
 
 
-def _tuple_of(convert: Convert | None) -> Convert:
+def _make_tuple_decoder(convert: Convert | None) -> Convert:
     return tuple if convert is None else lambda values: tuple([convert(value) for value in values])
 
 
 class _Union:
-    """Values of several types in one oneof of `message`; the case is named after the type, in snake case."""
+    """Encodes several types as one oneof of `message`. Each case is named after its type, in snake case."""
 
     def __init__(self, message: type[Message], oneof: str, kinds: tuple[type[Any], ...]) -> None:
         self._message = message
@@ -247,7 +249,7 @@ class _Union:
         return self._message(**others, **{case: wire}).SerializeToString()
 
     def parse(self, encoded: bytes) -> tuple[Any, Any]:
-        """The message and the value in it. Raises Corrupt, VersionRefused for a case that is not known."""
+        """Returns the parsed message and its value. Raises Corrupt, or VersionRefused for an unknown case."""
         message = self._message()
         try:
             message.ParseFromString(encoded)
@@ -269,9 +271,9 @@ def _query_kinds(*modules: types.ModuleType) -> tuple[type[Any], ...]:
 
 
 def answer_of(kind: type[Any]) -> type[Any]:
-    """The answer's type that a query, or a request to another region, names in its base."""
-    found: type[Any] = typing.get_args(kind.__orig_bases__[0])[0]
-    return found
+    """Returns the reply type that a query or inter-region request declares in its generic base class."""
+    reply_type: type[Any] = typing.get_args(kind.__orig_bases__[0])[0]
+    return reply_type
 
 
 _QUERIES = _query_kinds(
@@ -304,16 +306,16 @@ _COMMANDS: tuple[type[Any], ...] = (
     *typing.get_args(shard_commands.ShardCommand),
     *typing.get_args(trail_commands.TrailCommand),
 )
-_fences = plan_of(Fence)
-_origins = plan_of(RequestOrigin)
-_onces = plan_of(Once)
+_fence_plan = plan_of(Fence)
+_origin_plan = plan_of(RequestOrigin)
+_once_plan = plan_of(Once)
 _commands = _Union(meta_pb2.Envelope, "command", _COMMANDS)
 _questions = _Union(meta_pb2.Question, "question", _QUERIES)
 _answers = _Union(meta_pb2.Answer, "answer", tuple(dict.fromkeys(answer_of(kind) for kind in _QUERIES)))
 
 
 def encode_envelope(envelope: Envelope) -> bytes:
-    """Raises InvariantViolation for a command past COMMAND_BYTES_MAX: whoever made it must keep its parts bounded."""
+    """Encodes a command for the log. Raises InvariantViolation above COMMAND_BYTES_MAX; callers must bound its size."""
     fence, once = envelope.fence, envelope.once
     encoded = _commands.encode(
         envelope.command,
@@ -321,9 +323,9 @@ def encode_envelope(envelope: Envelope) -> bytes:
         sequence=envelope.sequence,
         lowest=envelope.lowest,
         version=envelope.version,
-        fence=None if fence is None else _fences.to_wire(fence),
-        once=None if once is None else _onces.to_wire(once),
-        origin=None if envelope.origin is None else _origins.to_wire(envelope.origin),
+        fence=None if fence is None else _fence_plan.to_wire(fence),
+        once=None if once is None else _once_plan.to_wire(once),
+        origin=None if envelope.origin is None else _origin_plan.to_wire(envelope.origin),
     )
     if len(encoded) > COMMAND_BYTES_MAX:
         raise InvariantViolation(f"{type(envelope.command).__name__} is too large ({len(encoded)} bytes)")
@@ -331,18 +333,18 @@ def encode_envelope(envelope: Envelope) -> bytes:
 
 
 def decode_envelope(encoded: bytes) -> Envelope:
-    """Raises Corrupt, VersionRefused."""
+    """Decodes a command from the log. Raises Corrupt or VersionRefused."""
     message, command = _commands.parse(encoded)
-    found: Command = command
+    typed_command: Command = command
     return Envelope(
         session=message.session,
         sequence=message.sequence,
         lowest=message.lowest,
         version=message.version,
-        command=found,
-        fence=_fences.from_wire(message.fence) if message.HasField("fence") else None,
-        once=_onces.from_wire(message.once) if message.HasField("once") else None,
-        origin=_origins.from_wire(message.origin) if message.HasField("origin") else None,
+        command=typed_command,
+        fence=_fence_plan.from_wire(message.fence) if message.HasField("fence") else None,
+        once=_once_plan.from_wire(message.once) if message.HasField("once") else None,
+        origin=_origin_plan.from_wire(message.origin) if message.HasField("origin") else None,
     )
 
 
@@ -351,9 +353,9 @@ def encode_question(query: Query[Any]) -> bytes:
 
 
 def decode_question(encoded: bytes) -> Query[Any]:
-    """Raises Corrupt, VersionRefused."""
-    found: Query[Any] = _questions.parse(encoded)[1]
-    return found
+    """Decodes a query. Raises Corrupt or VersionRefused."""
+    query: Query[Any] = _questions.parse(encoded)[1]
+    return query
 
 
 def encode_answer(answer: object) -> bytes:
@@ -361,21 +363,21 @@ def encode_answer(answer: object) -> bytes:
 
 
 def decode_answer(encoded: bytes) -> Any:
-    """Raises Corrupt, VersionRefused."""
+    """Decodes a query's result. Raises Corrupt or VersionRefused."""
     return _answers.parse(encoded)[1]
 
 
 def encode_value(value: object) -> bytes:
-    """A value as the message of its name."""
+    """Encodes a dataclass as the protobuf message of the same name."""
     plan = plan_of(type(value))
     return plan.message(**plan.to_wire(value)).SerializeToString()
 
 
 def decode_value(kind: type[V], encoded: bytes) -> V:
-    """Raises Corrupt, VersionRefused."""
+    """Decodes a message into the dataclass `kind`. Raises Corrupt or VersionRefused."""
     plan = plan_of(kind)
     try:
-        found: V = plan.from_wire(plan.message.FromString(encoded))
+        value: V = plan.from_wire(plan.message.FromString(encoded))
     except DecodeError as error:
         raise Corrupt("meta.message_malformed", f"cannot decode the {kind.__name__}") from error
-    return found
+    return value

@@ -19,7 +19,7 @@ LAG = gauge(
 
 @dataclass(slots=True)
 class CopyStatus:
-    """The worker updates it in place."""
+    """The state of the metadata copy, which the worker updates in place."""
 
     clock: Clock
     complete_at: float | None = None

@@ -1,4 +1,4 @@
-"""What operators have announced about a node: it is in maintenance, failed over, or relieved of leading.
+"""Node absences declared by operators: maintenance, failover, or exclusion from leadership.
 
 Each announcement is a row among the settings of the control group, so every node reads it from memory:
 
@@ -23,24 +23,24 @@ from dwd.meta.core.control.rows import SettingRow
 
 PREFIX = "absence."
 VERSION = 15
-"""From this version of the control group on, every node heeds absences and survival goals."""
+"""The first control group version in which every node honors absences and survival goals."""
 FAILOVER_JOBS = "failover."
-"""How the kinds of the jobs begin that fail over inside a region."""
+"""The name prefix of the job kinds that fail over within a region."""
 REASON_CHARACTERS_MAX = 100
 
 
 class AbsenceKind(StrEnum):
     MAINTENANCE = "maintenance"
-    """What it holds is not rebuilt while it is down."""
+    """The node's data is not rebuilt while it is down."""
     FAILOVER = "failover"
-    """It leads nothing and serves no clients."""
+    """The node leads no group and serves no clients."""
     RELIEF = "relief"
-    """The balancer gives it nothing to lead."""
+    """The balancer gives the node no group to lead."""
 
 
 @frozen
 class Notice:
-    """What is announced. `seconds` None means until further notice. `closed`: a failover refuses clients by now.
+    """The details of an absence. `seconds` is None if it is indefinite. `closed` means that clients are now refused.
 
     `asked_ms` only tells two equal notices apart, so that removing the first cannot remove the second.
     """
@@ -55,7 +55,7 @@ class Notice:
 
 @frozen
 class Absence:
-    """A notice as the control group keeps it. `stored` is the text of its row."""
+    """An absence as stored in the control group. `stored` is the text of its row."""
 
     kind: AbsenceKind
     node: NodeId
@@ -71,32 +71,34 @@ class Absence:
         return self.until_ms is None or now_ms < self.until_ms
 
     def withdrawal(self) -> SetSetting:
-        """Returns the command that removes this notice. It is refused where another has taken its place."""
+        """Returns the command that removes this notice. It fails if another notice has replaced this one."""
         return SetSetting(name=key_of(self.kind, self.node), value="", expected=self.stored)
 
 
 def announcement(kind: AbsenceKind, node: NodeId, notice: Notice) -> SetSetting:
-    """Returns the command that puts the notice in the place of any other of its kind."""
+    """Returns the command that stores the notice, replacing the node's previous one of that kind."""
     return SetSetting(name=key_of(kind, node), value=json.dumps(asdict(notice), ensure_ascii=False))
 
 
 def absences(topology: Topology, kind: AbsenceKind) -> dict[NodeId, Absence]:
-    """Returns all of a kind, also those that have run out. A row that cannot be read counts as none."""
+    """Returns all absences of a kind by node, including expired ones. Unreadable rows are skipped."""
     prefix = f"{PREFIX}{kind}."
-    found = (
+    parsed = (
         _read(kind, row, row.name.removeprefix(prefix)) for row in topology.settings if row.name.startswith(prefix)
     )
-    return {one.node: one for one in found if one is not None}
+    return {absence.node: absence for absence in parsed if absence is not None}
 
 
 def not_leading(topology: Topology, now_ms: int) -> frozenset[NodeId]:
-    """Returns the nodes that are to be given no leadership now."""
+    """Returns the nodes that must not be given leadership now."""
     kinds = (AbsenceKind.FAILOVER, AbsenceKind.RELIEF)
-    return frozenset(one.node for kind in kinds for one in absences(topology, kind).values() if one.holds(now_ms))
+    return frozenset(
+        absence.node for kind in kinds for absence in absences(topology, kind).values() if absence.holds(now_ms)
+    )
 
 
 def check_reason(reason: str) -> str:
-    """Returns the reason as it is kept. Raises InvalidArgument."""
+    """Validates a reason and returns its stored form. Raises InvalidArgument."""
     return kept_remark(reason, "node.bad_reason", most=REASON_CHARACTERS_MAX)
 
 
@@ -106,8 +108,8 @@ def key_of(kind: AbsenceKind, node: NodeId) -> str:
 
 def _read(kind: AbsenceKind, row: SettingRow, node: str) -> Absence | None:
     try:
-        told = json.loads(row.value)
-        notice = Notice(**{name: told.get(name, default) for name, default in asdict(Notice()).items()})
+        fields = json.loads(row.value)
+        notice = Notice(**{name: fields.get(name, default) for name, default in asdict(Notice()).items()})
         return Absence(
             kind=kind, node=NodeId(parse_hex_id(node)), notice=notice, since_ms=stamp_ms(row.changed), stored=row.value
         )

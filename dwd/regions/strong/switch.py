@@ -3,8 +3,8 @@
 Invariants:
 * a strong config becomes active only after every shard of every region refuses plain writes, and all earlier ones have
   reached all holders, whose trees are equal. So all holders start from the same objects;
-* by then each region has told the holders a watermark. So they notice all disks that would take plain writes;
-* a strong config ends only after no voter takes drafts any more, and every holder shows all that was accepted.
+* by then each region has sent the holders a watermark. So they detect any stale disk that would accept plain writes;
+* a strong config ends only after no voter accepts new writes, and every holder has applied all accepted ones.
 """
 
 from __future__ import annotations
@@ -42,7 +42,10 @@ ROLL_CALL_SECONDS = 3.0
 
 
 class Switch:
-    """`follow` returns once every shard here follows a federation config, or a later one."""
+    """Enables and disables strong consistency for buckets.
+
+    `follow` returns once every local shard has applied a federation config, or a later one.
+    """
 
     def __init__(
         self,
@@ -62,20 +65,23 @@ class Switch:
         quorums.serve(AskPactReadiness, self._answer)
 
     async def turn_on(self, bucket: str, settings: Replication, *, deadline: float) -> None:
-        """Opens a strong config. Raises InvalidArgument; Unavailable while a region is away, as writes would block."""
+        """Starts enabling strong consistency for a bucket.
+
+        Raises InvalidArgument, or Unavailable if a region is unreachable, since writes would then block.
+        """
         charter, identity = self._quorums.federation().charter, self._meta.view.shared_bucket(bucket)
         if not identity:
             raise not_shared(bucket)
         amend = partial(bucket_config.opened, bucket=bucket, identity=identity, settings=settings)
         if amend(charter) != charter:
             pact = bucket_config.drafted(charter, bucket, identity, settings)
-            if what := incompatible_setting(charter, pact, self._meta.view.documents(bucket)):
-                raise not_offered(bucket, what)
+            if setting := incompatible_setting(charter, pact, self._meta.view.documents(bucket)):
+                raise not_offered(bucket, setting)
             await self._require_all(charter, pact, deadline)
         await self._paxos.change(amend, deadline=deadline)
 
     async def turn_off(self, pact: Pact, *, deadline: float) -> None:
-        """Starts to close a strong config. Raises Unavailable while a voter is away."""
+        """Starts disabling strong consistency for a bucket. Raises Unavailable if a voter is unreachable."""
         if pact.state is PactState.ACTIVE:
             await self._require_all(self._quorums.federation().charter, pact, deadline)
         await self._paxos.change(
@@ -106,9 +112,9 @@ class Switch:
         return await self._ask_all(charter, pact, 0, deadline) or await self._ask_all(charter, pact, pact.era, deadline)
 
     async def absent(self, pact: Pact, *, relearn_without: Sequence[str] = ()) -> str:
-        """Returns which voters take no part now, and why. Those that relearn go on without the voters that are named.
+        """Describes the voters that cannot vote now, and why. Raises InvalidArgument.
 
-        Raises InvalidArgument.
+        Voters that are relearning may skip the regions in `relearn_without`.
         """
         federation = self._quorums.federation()
         voters = bucket_config.voters(federation.charter, pact)
@@ -122,18 +128,18 @@ class Switch:
         if federation.own.number not in pact.voters:
             return ""
         request = AskMemory(bucket=pact.bucket, era=pact.era, without=without)
-        return await self._obstacles(request, voters, self._clock.monotonic() + ROLL_CALL_SECONDS)
+        return await self._collect_blockers(request, voters, self._clock.monotonic() + ROLL_CALL_SECONDS)
 
     async def found(self, pact: Pact, *, deadline: float) -> None:
-        """Lets a holder with disks older than the strong config serve again, once its objects match the others'."""
+        """Lets a region whose disks predate the strong config serve again, once its objects match the others'."""
         if not await self._quorums.is_founded(pact):
-            await self._unsent(self._quorums.federation(), pact, deadline)
+            await self._check_replicated(self._quorums.federation(), pact, deadline)
 
     async def learn_pacts(self, peer: Region) -> None:
         """Applies the peer's strong configs to every shard. A majority confirms those that are still opening."""
         quorums = self._quorums
         await self._paxos.greet(peer, quorums.federation().charter, deadline=quorums.soon())
-        if any(one.state is PactState.OPENING for one in quorums.federation().charter.pacts):
+        if any(config.state is PactState.OPENING for config in quorums.federation().charter.pacts):
             await self._paxos.change(lambda charter: charter, deadline=quorums.soon())
         await self._follow(encode_charter(quorums.federation().charter), peer)
 
@@ -148,11 +154,13 @@ class Switch:
     async def _ask_all(self, charter: FederationConfig, pact: Pact, era: int, deadline: float) -> str:
         request = AskPactReadiness(charter=encode_charter(charter), era=era)
         # A region that held the bucket once may have writes that it has not sent.
-        writers = pact.state is PactState.OPENING
-        regions = [one for one in charter.members() if one.number in pact.voters or (writers and not one.witness)]
-        return await self._obstacles(request, regions, deadline)
+        opening = pact.state is PactState.OPENING
+        regions = [peer for peer in charter.members() if peer.number in pact.voters or (opening and not peer.witness)]
+        return await self._collect_blockers(request, regions, deadline)
 
-    async def _obstacles(self, request: AskPactReadiness | AskMemory, regions: list[Region], deadline: float) -> str:
+    async def _collect_blockers(
+        self, request: AskPactReadiness | AskMemory, regions: list[Region], deadline: float
+    ) -> str:
         async def ask(region: Region) -> None:
             if obstacle := (await self._quorums.ask(request, region)).obstacle:
                 raise Conflict("geo.strong_changing", obstacle)
@@ -162,50 +170,53 @@ class Switch:
 
     async def _answer(self, asking: Region, request: AskPactReadiness) -> PactReadiness:
         federation = await self._follow(request.charter, asking)
-        pact = next((one for one in federation.charter.pacts if one.era == request.era), None)
+        pact = next((config for config in federation.charter.pacts if config.era == request.era), None)
         if pact is not None and pact.state is PactState.OPENING and federation.own.number in pact.voters:
             await self._memory.relearn(pact)  # there are no votes yet, but only the others can say so
         if pact is None or pact.state is PactState.ACTIVE or federation.own.witness:
             return PactReadiness(obstacle="")
-        judge = self._unsent if pact.state is PactState.OPENING else self._unshown
-        obstacle = await judge(federation, pact, self._quorums.soon())
+        check = self._check_replicated if pact.state is PactState.OPENING else self._check_applied
+        obstacle = await check(federation, pact, self._quorums.soon())
         if pact.state is PactState.OPENING and not obstacle:
             for holder in self._quorums.other_holders(pact):
                 await self._watermarks.advance(holder)
         return PactReadiness(obstacle=obstacle)
 
-    async def _unsent(self, federation: Federation, pact: Pact, deadline: float) -> str:
+    async def _check_replicated(self, federation: Federation, pact: Pact, deadline: float) -> str:
         view, row = self._meta.view, self._meta.view.bucket(pact.bucket)
         if row is None or view.shared_bucket(pact.bucket) != pact.identity:
             return "it does not have the bucket yet" if federation.own.number in pact.holders else ""
-        if what := incompatible_setting(federation.charter, pact, view.documents(pact.bucket)):
-            return f"its bucket settings require {what}"
+        if setting := incompatible_setting(federation.charter, pact, view.documents(pact.bucket)):
+            return f"its bucket settings require {setting}"
         wanted = shard_config.wanted_share(view, federation, row)
         for group in self._meta.holders(pact.bucket):
             share = (await shard_config.shares_of(self._meta, group, bucket=row.name, deadline=deadline)).get(row.name)
             if share is None or share.adopting or not shard_config.is_as_wanted(share, wanted):
                 return "it is still preparing the bucket for replication"
-        behind = await backlogs(self._meta, bucket=pact.bucket, deadline=deadline)
-        owed = sum(one.operations for one in behind if one.region in pact.holders)
-        if owed:
-            return f"it has {counted(owed, 'change')} to replicate; run `dwctl geo lag` there"
-        return await self._unequal(pact) if federation.own.number in pact.holders else ""
+        lags = await backlogs(self._meta, bucket=pact.bucket, deadline=deadline)
+        unsent = sum(lag.operations for lag in lags if lag.region in pact.holders)
+        if unsent:
+            return f"it has {counted(unsent, 'change')} to replicate; run `dwctl geo lag` there"
+        return await self._check_trees_equal(pact) if federation.own.number in pact.holders else ""
 
-    async def _unequal(self, pact: Pact) -> str:
-        """Compares trees, since feed state misses what a region lost after acknowledging it. That is sent again."""
+    async def _check_trees_equal(self, pact: Pact) -> str:
+        """Compares Merkle trees and resends what is missing. Returns the reason if they differ.
+
+        The feeds alone do not show what a region lost after acknowledging it.
+        """
         clock, trees = self._clock, Trees(self._meta, self._clock)
-        for other in self._quorums.other_holders(pact):
-            found = BucketDiff(bucket=pact.bucket, region=other)
+        for peer in self._quorums.other_holders(pact):
+            diff = BucketDiff(bucket=pact.bucket, region=peer)
             comparison = Comparison(
-                trees=trees, links=self._links, clock=clock, identity=pact.identity, mend=True, found=found
+                trees=trees, links=self._links, clock=clock, identity=pact.identity, mend=True, found=diff
             )
             await comparison.run(0, pause_at=clock.monotonic() + COMPARE_SECONDS)
-            if found.here != found.there:
-                return f"its objects differ from those in {other.name}; see `dwctl geo consistency`"
+            if diff.here != diff.there:
+                return f"its objects differ from those in {peer.name}; see `dwctl geo consistency`"
         await self._quorums.mark(pact, PactMark.FOUNDED)
         return ""
 
-    async def _unshown(self, federation: Federation, pact: Pact, deadline: float) -> str:
+    async def _check_applied(self, federation: Federation, pact: Pact, deadline: float) -> str:
         for voter in bucket_config.voters(federation.charter, pact):
             _, clear = await self._reading.catch_up(pact, voter, "", deadline=deadline)
             if not clear:

@@ -34,7 +34,7 @@ class Counted:
 
 @dataclass(slots=True, kw_only=True)
 class _Pass:
-    """`positions` are those of the bucket's shards when it began."""
+    """The progress of one count. `positions` holds the shards' log positions when it began."""
 
     positions: dict[GroupId, int]
     left: list[GroupId]
@@ -43,7 +43,7 @@ class _Pass:
 
 
 class UnusedVotes:
-    """The control leader counts, and every node reads the result from its copy of the control state."""
+    """Tracks the deleted keys of strong buckets. The control leader counts, and every node reads the result locally."""
 
     def __init__(self, meta: MetaClient, clock: Clock) -> None:
         self._meta = meta
@@ -54,13 +54,13 @@ class UnusedVotes:
         """Returns the error for a new key, if the bucket has reached its limit."""
         if not 0 < self._limit(pact) <= self._rows(pact):
             return None
-        return PermissionDenied("meta.quota_exceeded", self._described(pact), hint=_REMEDY)
+        return PermissionDenied("meta.quota_exceeded", self._describe_count(pact), hint=_REMEDY)
 
     def warnings(self) -> Iterator[str]:
         """Yields a line for each bucket that has used half of its limit, or of DEFAULT_ROWS without a limit."""
         for pact in self._strong_configs():
             if 2 * self._rows(pact) >= (self._limit(pact) or DEFAULT_ROWS):
-                yield f"{self._described(pact)}: {_REMEDY}"
+                yield f"{self._describe_count(pact)}: {_REMEDY}"
 
     async def count(self, pact: Pact, deadline: float) -> None:
         """Counts one page in each shard at most. A pass begins unless the shards are known to be unchanged."""
@@ -70,7 +70,7 @@ class UnusedVotes:
         positions: dict[GroupId, int] = {group: meta.position(group) for group in meta.holders(pact.bucket)}
         state = self._passes.get(pact.era)
         if state is not None and not state.left and state.positions == positions and all(positions.values()):
-            await self._keep(pact, state.rows)
+            await self._store_count(pact, state.rows)
             return
         if state is None or not state.left or state.positions.keys() != positions.keys():
             state = self._passes[pact.era] = _Pass(positions=positions, left=list(positions))
@@ -81,41 +81,43 @@ class UnusedVotes:
             if page.last:
                 return
             del state.left[0]
-        await self._keep(pact, state.rows)
+        await self._store_count(pact, state.rows)
 
     async def forget_ended(self) -> None:
         """Removes the counts of strong configs that have ended."""
-        pacts = self._strong_configs()
-        self._passes = {one.era: self._passes[one.era] for one in pacts if one.era in self._passes}
-        for name in {one.name for one in self._counts.known(self._meta.view)}.difference(map(_name, pacts)):
+        configs = self._strong_configs()
+        self._passes = {config.era: self._passes[config.era] for config in configs if config.era in self._passes}
+        for name in {record.name for record in self._counts.known(self._meta.view)}.difference(
+            map(_record_name, configs)
+        ):
             await self._counts.remove(name)
 
-    async def _keep(self, pact: Pact, rows: int) -> None:
+    async def _store_count(self, pact: Pact, rows: int) -> None:
         if rows != self._rows(pact):
-            await self._counts.put(_name(pact), Counted(rows=rows))
+            await self._counts.put(_record_name(pact), Counted(rows=rows))
 
     def _rows(self, pact: Pact) -> int:
-        known = self._counts.known(self._meta.view, _name(pact))
-        return next((one.value.rows for one in known if one.name == _name(pact)), 0)
+        records = self._counts.known(self._meta.view, _record_name(pact))
+        return next((record.value.rows for record in records if record.name == _record_name(pact)), 0)
 
-    def _described(self, pact: Pact) -> str:
+    def _describe_count(self, pact: Pact) -> str:
         limit = f", and rejects new keys at {self._limit(pact)}" if self._limit(pact) else ""
         return f"the strong bucket {pact.bucket} tracks {counted(self._rows(pact), 'deleted key')}{limit}"
 
     def _limit(self, pact: Pact) -> int:
-        """Returns 0 for a bucket to which neither the setting nor a quota applies."""
+        """Returns the bucket's limit on deleted keys, or 0 if neither the setting nor a quota applies."""
         view = self._meta.view
         if (limit := DELETED_KEYS_MAX.of(view.topology())) or (row := view.bucket(pact.bucket)) is None:
             return limit
         holders = ((Holder.BUCKET, row.name), (Holder.USER, row.owner))
         quotas = [find(*holder) for holder in holders for find in (view.quota, view.federal_quota)]
-        if all(one == NO_QUOTA for one in quotas):
+        if all(quota == NO_QUOTA for quota in quotas):
             return 0
-        return max(DEFAULT_ROWS, min((one.objects for one in quotas if one.objects), default=0))
+        return max(DEFAULT_ROWS, min((quota.objects for quota in quotas if quota.objects), default=0))
 
     def _strong_configs(self) -> tuple[Pact, ...]:
         return () if (federation := self._meta.view.federation()) is None else federation.charter.pacts
 
 
-def _name(pact: Pact) -> str:
+def _record_name(pact: Pact) -> str:
     return f"{pact.era}-{pact.identity}"

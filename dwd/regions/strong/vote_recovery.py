@@ -3,10 +3,10 @@
 Old disks look like good ones, so only a running process can know that nothing was lost.
 
 Invariants:
-* a node is sure of a bucket's votes once it has relearned, or a sure node of its region has vouched since it started;
+* a node trusts its votes once it has relearned, or a recovered node of its region confirmed them after it started;
 * every other holder aborts its running vote counts before any vote is copied. So a majority that includes a lost
   vote was complete by then, and another of its voters reports it;
-* a voter reports what it has even while it is unsure, so regions that start together do not wait for each other.
+* a voter reports what it has even while it is recovering, so regions that start together do not wait for each other.
 Source: Michael et al. 2017, "Recovering shared objects without stable storage".
 Hazard: a vote is lost if all who cast it go back to old disks before one of them has relearned.
 """
@@ -35,7 +35,7 @@ from dwd.runtime.concurrency import for_each_concurrent
 from dwd.runtime.worker import Progress
 
 GRACE_SECONDS = 3.0
-"""For so long after a node has asked to be vouched for, requests wait instead of being refused."""
+"""How long requests wait, instead of failing, after a node has asked another to confirm its votes."""
 AGAIN_SECONDS = 0.1
 PACTS_AT_ONCE = 16
 
@@ -48,7 +48,7 @@ class _RecoveryState:
 
     sure: bool = False
     doubted: int = 0
-    """The log index at which it asked to be vouched for."""
+    """The log index at which this node asked another to confirm its votes."""
     grace_until: float = 0.0
     recounting: set[RegionId] = field(default_factory=set)
     after: dict[RegionId, str] = field(default_factory=dict)
@@ -58,7 +58,7 @@ class _RecoveryState:
 
 
 class VoteRecovery:
-    """Implements `Worker`. Every node vouches; the one that leads the bucket's first shard relearns."""
+    """A `Worker` that recovers votes. The leader of the bucket's first shard relearns; any recovered node confirms."""
 
     name = "strong.relearn"
     idle_seconds = 1.0
@@ -68,7 +68,7 @@ class VoteRecovery:
         self._recalls: defaultdict[int, _RecoveryState] = defaultdict(_RecoveryState)
 
     async def require(self, pact: Pact) -> None:
-        """Returns if this region may vote. Raises Unavailable geo.relearning."""
+        """Waits briefly until this region may vote. Raises Unavailable geo.relearning otherwise."""
         while obstacle := await self.obstacle(pact):
             if self._clock.monotonic() >= self._recalls[pact.era].grace_until:
                 raise Unavailable(
@@ -79,50 +79,50 @@ class VoteRecovery:
             await asyncio.sleep(AGAIN_SECONDS)
 
     async def obstacle(self, pact: Pact) -> str:
-        """Returns why this region may not vote; nothing if it may."""
-        recall = self._recalls[pact.era]
-        if not recall.sure and not recall.doubted:
-            recall.doubted = await self._quorums.mark(pact, PactMark.DOUBTED)
-            recall.grace_until = self._clock.monotonic() + GRACE_SECONDS
-        if recall.sure or (await self._quorums.marks(pact)).vouched > recall.doubted:
-            recall.sure = True
+        """Returns why this region may not vote, or an empty string if it may."""
+        state = self._recalls[pact.era]
+        if not state.sure and not state.doubted:
+            state.doubted = await self._quorums.mark(pact, PactMark.DOUBTED)
+            state.grace_until = self._clock.monotonic() + GRACE_SECONDS
+        if state.sure or (await self._quorums.marks(pact)).vouched > state.doubted:
+            state.sure = True
             return ""
-        trouble = f" ({recall.trouble})" if recall.trouble else ""
-        return f"the region has restarted and must relearn its votes from all other voters{trouble}"
+        detail = f" ({state.trouble})" if state.trouble else ""
+        return f"the region has restarted and must relearn its votes from all other voters{detail}"
 
     def excuse(self, pact: Pact, regions: tuple[RegionId, ...]) -> None:
-        """Lets this process relearn without those of the regions that fail to answer."""
+        """Allows this process to relearn without the given regions if they do not answer."""
         self._recalls[pact.era].excused.update(set(regions).intersection(pact.voters))
 
     async def work(self) -> Progress:
         federation, more = self._quorums.federation(), []
-        pacts = {one.era: one for one in federation.charter.pacts if federation.own.number in one.voters}
-        for era in self._recalls.keys() - pacts.keys():
+        configs = {config.era: config for config in federation.charter.pacts if federation.own.number in config.voters}
+        for era in self._recalls.keys() - configs.keys():
             del self._recalls[era]
 
-        async def tend(pact: Pact) -> None:
+        async def advance(pact: Pact) -> None:
             try:
-                more.append(await self._tend(pact))
+                more.append(await self._advance_recovery(pact))
             except InvariantViolation:
                 raise
-            except DwError as error:  # a worker that fails would rest, while other nodes wait for its word
+            except DwError as error:  # a worker that fails backs off, while other nodes wait for it
                 self._recalls[pact.era].trouble = error.message
 
-        await for_each_concurrent(pacts.values(), tend, at_once=min(len(pacts), PACTS_AT_ONCE))
+        await for_each_concurrent(configs.values(), advance, at_once=min(len(configs), PACTS_AT_ONCE))
         return Progress.BUSY if any(more) else Progress.IDLE
 
     async def relearn(self, pact: Pact) -> None:
-        """Copies a page of votes from each other voter, and becomes sure after the last. Raises Unavailable."""
-        recall = self._recalls[pact.era]
-        if not recall.sure:
-            await self._with_others(pact, recall, self._interrupt)
-            await self._with_others(pact, recall, self._copy)
-            recall.trouble = ""
-            if not self._left(pact, recall):
+        """Copies a page of votes from each other voter. Recovery ends after the last page. Raises Unavailable."""
+        state = self._recalls[pact.era]
+        if not state.sure:
+            await self._for_remaining_voters(pact, state, self._request_recount)
+            await self._for_remaining_voters(pact, state, self._copy_votes)
+            state.trouble = ""
+            if not self._left(pact, state):
                 await self._quorums.mark(pact, PactMark.VOUCHED)
-                recall.sure = True
+                state.sure = True
 
-    async def _tend(self, pact: Pact) -> bool:
+    async def _advance_recovery(self, pact: Pact) -> bool:
         group = self._quorums.first_shard(pact)
         if not await self.obstacle(pact):
             query = GetPactMarks(bucket=pact.bucket, era=pact.era)
@@ -139,42 +139,42 @@ class VoteRecovery:
         done = {federation.own.number, *recall.done}
         return [region for region in bucket_config.voters(federation.charter, pact) if region.number not in done]
 
-    async def _with_others(
-        self, pact: Pact, recall: _RecoveryState, step: Callable[[Pact, _RecoveryState, Region], Awaitable[None]]
+    async def _for_remaining_voters(
+        self, pact: Pact, state: _RecoveryState, step: Callable[[Pact, _RecoveryState, Region], Awaitable[None]]
     ) -> None:
-        left = self._left(pact, recall)
+        remaining = self._left(pact, state)
 
-        async def take(region: Region) -> None:
+        async def run_step(region: Region) -> None:
             try:
-                await step(pact, recall, region)
+                await step(pact, state, region)
             except InvariantViolation:
                 raise
             except DwError as error:
-                if region.number not in recall.excused:
+                if region.number not in state.excused:
                     raise Unavailable("geo.relearning", f"waiting for {region.name}: {error.message}") from error
                 _log.warning("relearning votes without one voter", bucket=pact.bucket, region=region.name)
-                recall.done.add(region.number)
+                state.done.add(region.number)
 
-        await for_each_concurrent(left, take, at_once=len(left))
+        await for_each_concurrent(remaining, run_step, at_once=len(remaining))
 
-    async def _interrupt(self, pact: Pact, recall: _RecoveryState, region: Region) -> None:
-        if region.number in pact.holders and region.number not in recall.recounting:
+    async def _request_recount(self, pact: Pact, state: _RecoveryState, region: Region) -> None:
+        if region.number in pact.holders and region.number not in state.recounting:
             # A region whose answers get lost must not be interrupted again and again.
             await self._quorums.ask(AskMemory(bucket=pact.bucket, era=pact.era), region)
             await self._quorums.ask(AskToRecount(bucket=pact.bucket, era=pact.era), region)
-            recall.recounting.add(region.number)
+            state.recounting.add(region.number)
 
-    async def _copy(self, pact: Pact, recall: _RecoveryState, region: Region) -> None:
-        query = ListVotes(bucket=pact.bucket, era=pact.era, after=recall.after.get(region.number, ""))
+    async def _copy_votes(self, pact: Pact, state: _RecoveryState, region: Region) -> None:
+        query = ListVotes(bucket=pact.bucket, era=pact.era, after=state.after.get(region.number, ""))
         votes = (await self._quorums.ask(AskVotes(query=query), region)).votes
         by_shard: defaultdict[GroupId, list[NamedVote]] = defaultdict(list)
-        for one in votes:
-            by_shard[self._meta.view.group_of(pact.bucket, one.key)].append(one)
+        for vote in votes:
+            by_shard[self._meta.view.group_of(pact.bucket, vote.key)].append(vote)
         own = self._quorums.federation().own.number
-        for group, some in by_shard.items():
-            command = AdoptVotes(bucket=pact.bucket, era=pact.era, region=own, votes=tuple(some))
+        for group, batch in by_shard.items():
+            command = AdoptVotes(bucket=pact.bucket, era=pact.era, region=own, votes=tuple(batch))
             await self._meta.shard(group, command, deadline=self._quorums.soon())
         if votes:
-            recall.after[region.number] = votes[-1].key
+            state.after[region.number] = votes[-1].key
         else:
-            recall.done.add(region.number)
+            state.done.add(region.number)

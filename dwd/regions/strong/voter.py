@@ -1,4 +1,4 @@
-"""This region as a voter. Any node answers; its shards remember."""
+"""This region's Paxos acceptor for strong buckets. Any node answers, and the shards store the votes."""
 
 from __future__ import annotations
 
@@ -30,22 +30,22 @@ from dwd.regions.strong.vote_recovery import VoteRecovery
 
 
 class Voter:
-    """Answers the holders of a strong config, among them this region, and voters that relearn."""
+    """Serves the regions that store a strong bucket, including this one, and voters that are relearning."""
 
     def __init__(self, *, meta: MetaClient, quorums: QuorumClient, memory: VoteRecovery) -> None:
         self._meta, self._quorums, self._memory = meta, quorums, memory
 
     def serve(self) -> None:
-        """Begins to answer."""
-        self._quorums.serve(AskVote, self._tell)
+        """Registers the request handlers."""
+        self._quorums.serve(AskVote, self._report_vote)
         self._quorums.serve(AskToVote, self._vote)
-        self._quorums.serve(AskToEnact, self._enact)
+        self._quorums.serve(AskToEnact, self._apply_chosen)
         self._quorums.serve(AskNews, self._news)
-        self._quorums.serve(AskMemory, self._readiness)
+        self._quorums.serve(AskMemory, self._report_readiness)
         self._quorums.serve(AskToRecount, self._recount)
-        self._quorums.serve(AskVotes, self._votes)
+        self._quorums.serve(AskVotes, self._list_votes)
 
-    async def _tell(self, asking: Region, request: AskVote) -> KeyVote:
+    async def _report_vote(self, asking: Region, request: AskVote) -> KeyVote:
         await self._memory.require(self._admit(asking, request, request.query.bucket, request.query.era))
         return await self._read(request.query)
 
@@ -58,7 +58,7 @@ class Voter:
         vote = await self._read(GetVote(bucket=command.bucket, key=command.key, era=command.era))
         return VoterReply(granted=vote.accepted < vote.promised == command.ballot, vote=vote)
 
-    async def _enact(self, asking: Region, request: AskToEnact) -> VoterReply:
+    async def _apply_chosen(self, asking: Region, request: AskToEnact) -> VoterReply:
         pact = self._admit(asking, request, request.command.bucket, request.command.era)
         if self._quorums.federation().own.number in pact.holders:  # a write without a vote would pass for a later one
             await self._quorums.require_founded(pact)
@@ -75,7 +75,7 @@ class Voter:
             news += (await self._meta.read_group(group, query, deadline=deadline)).news
         return NewsPage(news=first_page(news))
 
-    async def _readiness(self, asking: Region, request: AskMemory) -> PactReadiness:
+    async def _report_readiness(self, asking: Region, request: AskMemory) -> PactReadiness:
         pact = self._admit(asking, request, request.bucket, request.era, witnesses=not request.without)
         self._memory.excuse(pact, request.without)
         if self._quorums.federation().own.number in pact.holders and not await self._quorums.is_founded(pact):
@@ -87,19 +87,19 @@ class Voter:
         await self._quorums.mark(pact, PactMark.RECOUNT)
         return VoterReply(granted=True)
 
-    async def _votes(self, asking: Region, request: AskVotes) -> VotesPage:
+    async def _list_votes(self, asking: Region, request: AskVotes) -> VotesPage:
         query, deadline = request.query, self._quorums.soon()
         self._admit(asking, request, query.bucket, query.era, witnesses=True)
         votes: list[NamedVote] = []
         for group in self._meta.holders(query.bucket):
             votes += (await self._meta.read_group(group, query, deadline=deadline)).votes
-        return VotesPage(votes=tuple(sorted(votes, key=lambda one: one.key)[:VOTES_MAX]))
+        return VotesPage(votes=tuple(sorted(votes, key=lambda vote: vote.key)[:VOTES_MAX]))
 
     async def _read(self, query: GetVote) -> KeyVote:
         return await self._meta.read_key(query.bucket, query.key, query, deadline=self._quorums.soon())
 
     def _admit(self, asking: Region, request: object, bucket: str, era: int, *, witnesses: bool = False) -> Pact:
-        pact = next((one for one in self._quorums.federation().charter.pacts if one.era == era), None)
+        pact = next((config for config in self._quorums.federation().charter.pacts if config.era == era), None)
         if pact is None:
             raise changing(bucket)
         if asking.number not in (pact.voters if witnesses else pact.holders):
@@ -110,14 +110,14 @@ class Voter:
 
 
 def by_shard(meta: MetaClient, bucket: str, news: Iterable[KeyNews]) -> dict[GroupId, list[KeyNews]]:
-    """Returns the news that each shard of this region is concerned with."""
-    found: defaultdict[GroupId, list[KeyNews]] = defaultdict(list)
-    for one in news:
-        found[meta.view.group_of(bucket, one.key)].append(one)
-    return found
+    """Groups changed keys by the local shard that owns them."""
+    groups: defaultdict[GroupId, list[KeyNews]] = defaultdict(list)
+    for change in news:
+        groups[meta.view.group_of(bucket, change.key)].append(change)
+    return groups
 
 
 def first_page(news: Iterable[KeyNews]) -> tuple[KeyNews, ...]:
-    """Returns several pages that begin at the same key as one, with the highest ballot of each key."""
-    highest = {one.key: one for one in sorted(news, key=lambda one: (one.key, one.ballot))}
+    """Merges pages that begin at the same key into one page, keeping each key's highest ballot."""
+    highest = {change.key: change for change in sorted(news, key=lambda change: (change.key, change.ballot))}
     return tuple(highest.values())[:NEWS_MAX]

@@ -1,4 +1,4 @@
-"""Writes to a strong bucket: stores a draft here, copies its bytes to a second region, then runs the vote.
+"""Writes to a strong bucket: stores a pending write (draft), copies its data to a second region, then runs Paxos.
 
 Invariant: a draft is proposed only once its bytes are safe. So whoever finds the accepted value can finish the write.
 """
@@ -44,11 +44,11 @@ class StrongWriter:
             raise changing(row.name)
         if row.versioning is not Versioning.OFF:
             raise not_offered(row.name, "versioning")
-        command, seen = await self._draftable(pact, change, deadline)
+        command, seen = await self._make_draft_command(pact, change, deadline)
         key, condition = command.key, command.precondition
         if (once is not None or not isinstance(command, DeleteObject)) and (full := self._unused.refusal(pact)):
-            footing = await self._proposer.footing(pact, key, deadline=deadline)
-            if not footing.promised and footing.shown.etag is None:
+            local = await self._proposer.footing(pact, key, deadline=deadline)
+            if not local.promised and local.shown.etag is None:
                 raise full
         if once is not None:  # what is remembered is a draft, which means nothing outside of its strong config
             once = replace(once, key=hashlib.sha256(once.key + pact.era.to_bytes(8)).digest())
@@ -65,7 +65,7 @@ class StrongWriter:
         motion = Motion(draft=draft_dot(receipt.count), condition=condition, seen=seen)
         resumable = once is not None or isinstance(command, CompleteUpload)
         try:
-            existed = await self._move(pact, row, key, motion, resumable=resumable, deadline=deadline)
+            existed = await self._commit_draft(pact, row, key, motion, resumable=resumable, deadline=deadline)
         except DwError as error:
             error.fields[DRAFTED_FIELD] = True
             raise
@@ -77,82 +77,82 @@ class StrongWriter:
         if pact.state is not PactState.ACTIVE:
             raise changing(row.name)
         motion = Motion(draft=draft_dot(name), condition=condition)
-        return await self._move(pact, row, key, motion, resumable=True, deadline=deadline)
+        return await self._commit_draft(pact, row, key, motion, resumable=True, deadline=deadline)
 
-    async def _draftable(self, pact: Pact, change: Change, deadline: float) -> tuple[Draftable, Stamp]:
-        """Returns the command that makes the draft, and the dot that the key must still have."""
+    async def _make_draft_command(self, pact: Pact, change: Change, deadline: float) -> tuple[Draftable, Stamp]:
+        """Returns the command that creates the draft, and the write ID that the key must still have."""
         if isinstance(change, CompleteUpload) and change.precondition != decrees.ANY:
-            # A draft uses the upload up. It stays where its condition plainly fails.
+            # A draft consumes the upload, so check first: an upload whose precondition already fails is kept.
             before = (await self._proposer.footing(pact, change.key, deadline=deadline)).shown
             chosen = await self._proposer.current(pact, change.key, deadline=deadline)
             motion = Motion(draft=NO_DOT, condition=change.precondition)
-            _require_done(decrees.judge(before if chosen is None else chosen.decree, motion))
+            _raise_if_rejected(decrees.judge(before if chosen is None else chosen.decree, motion))
         if isinstance(change, Draftable):
             return change, NO_DOT
         deletion = DeleteObject(bucket=change.bucket, key=change.key, bucket_epoch=change.bucket_epoch)
         if isinstance(change, DeleteSeen):
-            footing = await self._proposer.footing(pact, change.key, deadline=deadline)
-            if footing.changed != change.seen:
-                _require_done(Fate.NOT_AS_SEEN)
-            return deletion, footing.shown.dot
+            local = await self._proposer.footing(pact, change.key, deadline=deadline)
+            if local.changed != change.seen:
+                _raise_if_rejected(Fate.NOT_AS_SEEN)
+            return deletion, local.shown.dot
         if not isinstance(change, DeleteVersion):
             raise not_offered(change.bucket, "editing an object's tags or ACL; upload the object again instead")
         if change.version != NULL_VERSION:
             raise not_offered(change.bucket, "versioning")
         return deletion, NO_DOT
 
-    async def _move(
+    async def _commit_draft(
         self, pact: Pact, row: BucketRow, key: str, motion: Motion, *, resumable: bool, deadline: float
     ) -> bool:
-        """Returns whether an object existed before. Other requests may be proposing a `resumable` draft too."""
-        moved = asyncio.Event()
+        """Commits a draft and returns whether the object existed. Others may also propose a `resumable` draft."""
+        proposed = asyncio.Event()
         try:
-            fate = await self._fate(pact, row, key, motion, moved, resumable=resumable, deadline=deadline)
+            outcome = await self._decide_draft(pact, row, key, motion, proposed, resumable=resumable, deadline=deadline)
         except InvariantViolation:
             raise
         except DwError as error:
-            if resumable or moved.is_set():
+            if resumable or proposed.is_set():
                 message = f"the write may or may not take effect: {error.message}"
                 raise OutcomeUnknown(
                     "geo.quorum_incomplete", message, hint="retry the write, or read the key to check"
                 ) from error
-            await self._drop(row, key, motion.draft, deadline)
+            await self._drop_draft(row, key, motion.draft, deadline)
             raise
-        _require_done(fate)
-        return fate is Fate.DONE_ON_OBJECT
+        _raise_if_rejected(outcome)
+        return outcome is Fate.DONE_ON_OBJECT
 
-    async def _fate(
+    async def _decide_draft(
         self,
         pact: Pact,
         row: BucketRow,
         key: str,
         motion: Motion,
-        moved: asyncio.Event,
+        proposed: asyncio.Event,
         *,
         resumable: bool,
         deadline: float,
     ) -> Fate:
-        footing = await self._proposer.footing(pact, key, motion.draft, deadline=deadline)
-        motion = replace(motion, etag=footing.draft_etag, withdrawn=not footing.has_draft)
-        is_read = not (resumable or footing.promised or decrees.changes(footing.shown, motion))
+        local = await self._proposer.footing(pact, key, motion.draft, deadline=deadline)
+        motion = replace(motion, etag=local.draft_etag, withdrawn=not local.has_draft)
+        is_read = not (resumable or local.promised or decrees.changes(local.shown, motion))
         if is_read and await self._proposer.current(pact, key, deadline=deadline) is None:
-            await self._drop(row, key, motion.draft, deadline)  # a vote would leave a row in every voter
-            return decrees.judge(footing.shown, motion)
+            await self._drop_draft(row, key, motion.draft, deadline)  # a vote would leave a row in every voter
+            return decrees.judge(local.shown, motion)
         if motion.etag is not None:
             await self._payloads.secure(pact, row, key, motion.draft, deadline=deadline)
-        chosen = await self._proposer.decide(pact, key, motion, moved=moved.set, deadline=deadline)
-        with suppress(DwError):  # it holds all the same, and the next read shows it
+        chosen = await self._proposer.decide(pact, key, motion, moved=proposed.set, deadline=deadline)
+        with suppress(DwError):  # the value is chosen anyway, and the next read applies it
             await self._meta.keyed(chosen, deadline=deadline)
-        fate = chosen.decree.fate_of(motion.draft)
-        if fate is None:
+        outcome = chosen.decree.fate_of(motion.draft)
+        if outcome is None:
             raise contended()
-        return fate
+        return outcome
 
-    async def _drop(self, row: BucketRow, key: str, draft: Stamp, deadline: float) -> None:
+    async def _drop_draft(self, row: BucketRow, key: str, draft: Stamp, deadline: float) -> None:
         with suppress(DwError):  # else the reconciler withdraws it
             await self._meta.keyed(DropDraft(bucket=row.name, key=key, draft=draft), deadline=deadline)
 
 
-def _require_done(fate: Fate) -> None:
+def _raise_if_rejected(fate: Fate) -> None:
     if (error := decrees.refusal(fate)) is not None:
         raise error
