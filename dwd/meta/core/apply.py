@@ -1,4 +1,4 @@
-"""The apply engine: one batch of decoded commands after another on one group's database.
+"""Applies batches of decoded commands to one Raft group's database.
 
 Invariants:
 * what an entry does depends on the entry and the database alone, never on the batch it came in;
@@ -43,35 +43,37 @@ from dwd.meta.core.shard.state import Shard
 from dwd.meta.core.tx import At, Tx
 from dwd.meta.core.versions import KNOWN, Versions
 
-_OF_VERSIONS = (SetVersion, LowerVersion, MigrateRows)
+_VERSION_COMMANDS = (SetVersion, LowerVersion, MigrateRows)
 
 
 @frozen
 class RegisterSession:
-    """The first command of a session. Its envelope's `sequence` and `lowest` are an index of the log that had been
-    applied when the session's id was chosen; 0 for none.
+    """The first command of a session.
+
+    Its envelope's `sequence` and `lowest` hold a log index that was applied when the session ID was chosen, or 0.
     """
 
 
 @frozen
 class Checkpoint:
-    """Every replica records its state hash by this definition, as of all entries before this one."""
+    """Makes every replica hash its state as of the preceding entry. `definition` selects how it is hashed."""
 
     definition: int
 
 
 Command = ControlCommand | ShardCommand | TrailCommand | RegisterSession | Checkpoint | SetVersion | MigrationCommand
 Upgraded = Callable[[int], None]
-"""Called with the new active version once the tables are as it wants them."""
+"""Called with the new active version after the tables have been migrated."""
 Record = Callable[[int], None]
-"""Called with a checkpoint's definition once every row is as it is to be compared."""
+"""Called with a checkpoint's definition after all rows have been flushed and can be hashed."""
 
 
 @frozen
 class Envelope:
-    """A command and who sent it. `lowest` is the least sequence the session has no answer for yet, `version` the least
-    active version of a group that does all that is asked: every binary refuses it before, also one that would not see
-    what it lacks.
+    """A command with the session that sent it.
+
+    `lowest` is the session's lowest unanswered sequence number. `version` is the minimum group version that fully
+    supports the command. Below it every binary refuses the command, even one that would not notice what it lacks.
     """
 
     session: int
@@ -80,38 +82,38 @@ class Envelope:
     version: int
     command: Command
     fence: Fence | None = None
-    """Of a step of a job: under which lease it is sent."""
+    """The job lease under which the command is sent, if it is a step of a job."""
     once: Once | None = None
-    """Of a request whose client may send it again, as another command."""
+    """The idempotency key, if the client may repeat the request as a new command."""
     origin: RequestOrigin | None = None
     """The request behind a change of a bucket that has notification rules."""
 
 
 class Commands(Protocol):
-    """What one kind of group does with its commands."""
+    """Applies the commands of one kind of group."""
 
     def apply(self, command: Command, at: At) -> Receipt:
-        """Raises the DwError the command earned."""
+        """Applies the command, or raises DwError to reject it."""
         ...
 
     def is_closed(self) -> bool:
-        """Whether the group has handed its rows on, so that none may change any more."""
+        """Returns whether the group has moved its rows to other groups, so that none may change."""
         ...
 
     def check_fence(self, fence: Fence) -> None:
-        """Raises Conflict job.fenced for a command of a lease that is not the present one."""
+        """Raises Conflict job.fenced if the job lease is outdated."""
         ...
 
     def keep_fence(self, fence: Fence) -> None:
-        """A command was carried out, or refused, under a lease that passed the check."""
+        """Records a lease that passed `check_fence`, after its command was applied or rejected."""
         ...
 
     def flush(self) -> None:
-        """End of a batch: write what was summed up."""
+        """Writes the accumulated changes at the end of a batch."""
         ...
 
     def reload(self) -> None:
-        """The tables were changed by an upgrade, after a `flush`: forget what was taken from them."""
+        """Discards cached state after a migration has changed the tables. `flush` was called before."""
         ...
 
 
@@ -119,7 +121,7 @@ class ControlCommands:
     def __init__(self, tx: Tx) -> None:
         self.control = Control(tx)
         self._fence: Fence | None = None
-        """The lease of the command in hand, from `check_fence` until `keep_fence`: its job is the cause of events."""
+        """The current command's job lease, from `check_fence` until `keep_fence`. Events are attributed to its job."""
 
     def apply(self, command: Command, at: At) -> Receipt:
         if not isinstance(command, ControlCommand):
@@ -197,7 +199,7 @@ class AuditCommands:
 
 
 class Engine:
-    """One group's state machine without its file."""
+    """One group's state machine, independent of its database file."""
 
     def __init__(
         self, tx: Tx, commands: Commands, record: Record, upgraded: Upgraded, *, versions: Versions = KNOWN
@@ -208,12 +210,12 @@ class Engine:
         self._upgraded = upgraded
         self._versions = versions
         self.version: int = (tx.row("SELECT version FROM position") or (versions.oldest,))[0]
-        """The group's active version: the one thing to branch on where versions of a command differ."""
+        """The group's active version. Version-dependent behavior must branch only on this."""
         self._sessions = Sessions()
         self._sessions.load(tx)
 
     def apply(self, envelope: Envelope, at: At) -> Outcome:
-        """Raises FATAL errors only."""
+        """Applies a command at most once, and returns its receipt or error. Only FATAL errors are raised."""
         refusal = bounds.closed() if self._commands.is_closed() else self._too_early(envelope)
         if refusal is not None:
             return refusal
@@ -234,12 +236,12 @@ class Engine:
         return outcome
 
     def flush(self) -> None:
-        """End of a batch."""
+        """Writes the accumulated changes and sessions at the end of a batch."""
         self._commands.flush()
         self._sessions.flush(self._tx)
 
     def _too_early(self, envelope: Envelope) -> Conflict | None:
-        """Nothing is kept of such a refusal, so binaries may word it differently."""
+        """Returns an error if the command needs a later version. It is not stored, so its wording may change."""
         needed = max(envelope.version, needed_version(envelope.command))
         if envelope.version > 0 and needed <= self.version:
             return None
@@ -258,23 +260,23 @@ class Engine:
 
     def _execute(self, envelope: Envelope, at: At) -> Outcome:
         if envelope.fence is None:
-            return self._carry_out(envelope.command, at)
+            return self._run_command(envelope.command, at)
         try:
             self._commands.check_fence(envelope.fence)
         except FATAL:
             raise
         except DwError as error:
             return error
-        outcome = self._carry_out(envelope.command, at)
+        outcome = self._run_command(envelope.command, at)
         self._commands.keep_fence(envelope.fence)
         return outcome
 
-    def _carry_out(self, command: Command, at: At) -> Outcome:
+    def _run_command(self, command: Command, at: At) -> Outcome:
         if isinstance(command, Checkpoint):
             self.flush()
             self._record(command.definition)
             return Receipt(index=at.index, stamp=at.stamp)
-        if isinstance(command, _OF_VERSIONS):
+        if isinstance(command, _VERSION_COMMANDS):
             return self._migrate(command, at)
         before = self._tx.changes()
         try:
@@ -287,7 +289,7 @@ class Engine:
             return error
 
     def _migrate(self, command: SetVersion | MigrationCommand, at: At) -> Outcome:
-        """These commands change tables behind the back of what the other commands keep in memory."""
+        """Applies a version or migration command. These bypass the caches, so they are flushed and reloaded."""
         self.flush()
         try:
             receipt, version = versioning.apply(self._tx, self._versions, self.version, command, at)

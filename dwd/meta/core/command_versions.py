@@ -110,9 +110,7 @@ def needed_version(command: object, *, once: bool = False) -> int:
 
 
 def require_version(command: object, active: int, *, once: bool = False) -> None:
-    """Raises Conflict if a group at version `active` may have members that do not know the command or, with `once`,
-    idempotency keys.
-    """
+    """Raises Conflict if the group version `active` does not support the command or, with `once`, idempotency keys."""
     needed = needed_version(command, once=once)
     if active < needed:
         raise too_early("an idempotency key" if once else type(command).__name__, needed)
@@ -120,7 +118,7 @@ def require_version(command: object, active: int, *, once: bool = False) -> None
 
 def too_early(what: str, needed: int) -> Conflict:
     """Returns the error for a feature that needs a later version. The first series of versions needs no finalizing."""
-    series = next((one.name for one in SERIES if one.version >= needed), "")
+    series = next((release.name for release in SERIES if release.version >= needed), "")
     hint = f"upgrade every node to {f'dwd {series}' if series else 'a newer dwd'}, then run `dwctl upgrade finalize`"
     if series == SERIES[0].name:
         hint = "upgrade every node, then retry; the version is activated automatically"

@@ -1,4 +1,4 @@
-"""Carries out the commands of the group `audit`.
+"""Applies the commands of the `audit` group.
 
 Invariants:
 * a chunk lies in one span, and a span under one root, so trimming cuts neither;
@@ -64,13 +64,13 @@ class _Chain:
     def __init__(self, tx: Tx) -> None:
         self._tx = tx
         self.row = row = audit_log_row(tx)
-        peaks = (row.peaks[at : at + HASH_BYTES] for at in range(0, len(row.peaks), HASH_BYTES))
+        peaks = (row.peaks[start : start + HASH_BYTES] for start in range(0, len(row.peaks), HASH_BYTES))
         self._tree = Tree(row.last - row.cut, peaks)
         newest = tx.row("SELECT * FROM spans ORDER BY first DESC LIMIT 1")
         self._span = _Span(*newest) if newest and newest[1] > row.cut else None
 
     def add(self, acts: Sequence[bytes], stamp: Stamp, node: int) -> None:
-        """Appends one chunk."""
+        """Appends one chunk of events, and extends the hash chain."""
         row = self.row
         if self._tree.size + len(acts) > ROOT_RECORDS_MAX or _hour(stamp) != _hour(row.stamp):
             self.cut()
@@ -78,13 +78,13 @@ class _Chain:
             "INSERT INTO chunks VALUES (?, ?, ?, ?, ?)", (row.last + 1, stamp, node, row.hash, join_events(acts))
         )
         digest, add_leaf = row.hash, self._tree.add
-        for sequence, act in enumerate(acts, row.last + 1):
-            digest = record_hash(sequence, stamp, node, digest, act)
+        for sequence, event in enumerate(acts, row.last + 1):
+            digest = record_hash(sequence, stamp, node, digest, event)
             add_leaf(digest)
         row.last, row.hash, row.stamp = row.last + len(acts), digest, stamp
 
     def index(self, times: Sequence[int], terms: Sequence[bytes]) -> None:
-        """Enters the chunk that was just added into the newest span."""
+        """Adds the last chunk's times and search terms to the newest span, the unit of the search index."""
         if self._span is not None and self._span.last - self._span.first + 1 >= SPAN_RECORDS:
             self._close_span()
         if self._span is None:
@@ -95,7 +95,7 @@ class _Chain:
         span.terms += b"".join([term for term in terms if term not in span.terms])
 
     def cut(self) -> None:
-        """Makes a root of the records that have none, if there are any."""
+        """Creates a Merkle root over the records that have none, if there are any."""
         row, number = self.row, roots_made(self._tx) + 1
         if row.last == row.cut:
             return
@@ -120,12 +120,12 @@ class _Chain:
 
 
 def _append(tx: Tx, chain: _Chain, command: AppendActs, at: At) -> bool:
-    """Returns whether the batch is new."""
-    known = tx.row("SELECT number FROM streams WHERE stream = ?", (command.stream,))
-    if known is not None and command.number <= known[0]:
+    """Appends a batch unless it is a duplicate, and returns whether it was new."""
+    last_batch = tx.row("SELECT number FROM streams WHERE stream = ?", (command.stream,))
+    if last_batch is not None and command.number <= last_batch[0]:
         return False
     try:
-        chunks = [(acts, *summary_of(acts)) for acts in in_chunks(command.acts)]
+        chunks = [(events, *summary_of(events)) for events in in_chunks(command.acts)]
     except ValueError as error:
         raise InvalidArgument(
             "audit.malformed",
@@ -136,11 +136,11 @@ def _append(tx: Tx, chain: _Chain, command: AppendActs, at: At) -> bool:
             "audit.malformed",
             "a batch of the audit trail is refused: a time means nothing",  # stored text
         )
-    for acts, times, terms in chunks:
-        chain.add(acts, at.stamp, command.node)
+    for events, times, terms in chunks:
+        chain.add(events, at.stamp, command.node)
         chain.index(times, terms)
     tx.run("INSERT OR REPLACE INTO streams VALUES (?, ?, ?)", (command.stream, command.number, at.index))
-    if known is None:
+    if last_batch is None:
         oldest = "SELECT stream FROM streams ORDER BY used DESC LIMIT -1 OFFSET ?"
         tx.run_many("DELETE FROM streams WHERE stream = ?", list(tx.rows(oldest, (STREAMS_MAX,))))
     return True
@@ -159,7 +159,7 @@ def _sign(tx: Tx, chain: _Chain, command: SignRoot) -> None:
 
 
 def _trim(tx: Tx, chain: _Chain, number: int) -> bool:
-    """Returns whether records under that root are left."""
+    """Deletes the oldest spans up to a signed root. Returns whether more remain to be deleted."""
     root = root_numbered(tx, number)
     if root is None or number > chain.row.signed:
         raise InvalidArgument("audit.no_such_root", f"the trail has no signed root {number}")  # stored text

@@ -19,7 +19,7 @@ from dwd.base.units import KIB
 
 CHUNK_RECORDS = 32
 CHUNK_BYTES = 32 * KIB
-"""A chunk ends at either limit. Whoever reads one record of it hashes them all."""
+"""A chunk ends at either limit. Reading one record requires hashing its whole chunk."""
 INDEXED = tuple(
     TEXT_FIELDS.index(name)
     for name in ("kind", "outcome", "action", "user", "credential", "address", "bucket", "request_id")
@@ -31,27 +31,27 @@ PACKED_HEAD = struct.Struct(">QQQ32s32sI")
 
 def in_chunks(acts: Sequence[bytes]) -> Iterator[Sequence[bytes]]:
     start = size = 0
-    for end, act in enumerate(acts, 1):
-        size += len(act)
+    for end, event in enumerate(acts, 1):
+        size += len(event)
         if end - start == CHUNK_RECORDS or size >= CHUNK_BYTES or end == len(acts):
             yield acts[start:end]
             start, size = end, 0
 
 
 def join_events(acts: Iterable[bytes]) -> bytes:
-    return b"".join([_LENGTH.pack(len(act)) + act for act in acts])
+    return b"".join([_LENGTH.pack(len(event)) + event for event in acts])
 
 
 def split_events(joined: bytes) -> list[bytes]:
-    """Raises Corrupt."""
-    acts, end = [], 0
+    """Splits a chunk into its encoded events. Raises Corrupt."""
+    events, end = [], 0
     while end + _LENGTH.size < len(joined):
         start = end + _LENGTH.size
         end = start + _LENGTH.unpack_from(joined, end)[0]
-        acts.append(joined[start:end])
-    if end != len(joined) or not acts:
+        events.append(joined[start:end])
+    if end != len(joined) or not events:
         raise Corrupt("audit.malformed", "these bytes are no run of acts")  # stored text
-    return acts
+    return events
 
 
 def term_of(text: bytes) -> bytes:
@@ -61,16 +61,16 @@ def term_of(text: bytes) -> bytes:
 def summary_of(acts: Iterable[bytes]) -> tuple[list[int], list[bytes]]:
     """Returns the events' times, and their terms in a fixed order. Raises ValueError for a malformed event."""
     times, texts = [], dict[bytes, None]()
-    for act in acts:
-        if len(act) < ACT_HEAD.size:
+    for event in acts:
+        if len(event) < ACT_HEAD.size:
             raise ValueError("an act is too short")  # stored text
-        _, at_ms, *lengths = ACT_HEAD.unpack_from(act)
+        _, at_ms, *lengths = ACT_HEAD.unpack_from(event)
         ends = list(accumulate(lengths, initial=ACT_HEAD.size))
-        if ends[-1] != len(act):
+        if ends[-1] != len(event):
             raise ValueError("the lengths of an act do not add up")  # stored text
         times.append(at_ms)
-        for at in INDEXED:
-            texts[act[ends[at] : ends[at + 1]]] = None
+        for field in INDEXED:
+            texts[event[ends[field] : ends[field + 1]]] = None
     return times, [term_of(text) for text in texts if text]
 
 

@@ -8,11 +8,11 @@ from dwd.base.ids import LogIndex, NodeId, Stamp
 from dwd.meta.core.query import StaleQuery
 
 VERSION = 17
-"""The group begins at this version, once the control group has it."""
+"""The control group version from which the audit group can be created."""
 RENEWAL_VERSION = 19
-"""From this version of the control group on, every node follows a new key, a restart, and a new folder of segments."""
+"""The first control group version in which all nodes support key changes, log restarts and new segment folders."""
 FOUNDED_KIND = "trail-group"
-"""The control group has such a record once the group exists. Until then it accepts no members or records."""
+"""The kind of control record that marks the audit group as created. Until then it accepts no members or records."""
 
 
 @frozen
@@ -29,14 +29,14 @@ class AppendActs:
 
 @frozen
 class CutRoot:
-    """Makes an unsigned root of all records that have none, unless the record `through` has one."""
+    """Creates an unsigned Merkle root over all uncovered records, unless the record `through` is already covered."""
 
     through: int
 
 
 @frozen
 class SignRoot:
-    """Signs the oldest unsigned root. It changes nothing of a signed one. Refused: Conflict audit.other_root."""
+    """Signs the oldest unsigned root, and ignores a signed one. Fails with Conflict audit.other_root."""
 
     number: int
     digest: bytes
@@ -57,7 +57,7 @@ TrailCommand = AppendActs | CutRoot | SignRoot | TrimTrail
 
 @frozen
 class TrailHead:
-    """The row of the table `trail`, as of the log index `index`."""
+    """The head of the audit log (the row of the table `trail`), as of the Raft log index `index`."""
 
     index: LogIndex
     holders: tuple[NodeId, ...]
@@ -75,12 +75,12 @@ class TrailHead:
 
 @frozen
 class GetTrailHead(StaleQuery[TrailHead]):
-    """Raises Corrupt unless the newest records lead to the head's hash."""
+    """Reads the head of the audit log. Raises Corrupt if the newest records do not match its hash."""
 
 
 @frozen
 class Selection:
-    """`records` are packed as `dwd.meta.core.audit.chunks` says. `cursor` is where to go on, or 0."""
+    """A page of records, packed as in `dwd.meta.core.audit.chunks`. `cursor` is the next record, or 0 at the end."""
 
     records: bytes
     digest: bytes
@@ -91,7 +91,7 @@ class Selection:
 class SelectRecords(StaleQuery[Selection]):
     """Asks for the records from `first` to `last` that match. All replicas that have them give the same answer.
 
-    Raises NotFound audit.trimmed, and Corrupt where a row does not fit the chain.
+    Raises NotFound audit.trimmed, and Corrupt if a row breaks the hash chain.
     """
 
     first: int

@@ -22,7 +22,7 @@ from dwd.meta.core.query import Query
 from dwd.meta.core.tx import INTEGER_MAX, Reader, Row
 
 LONG = (SelectRecords, ListRoots)
-"""These are answered off the event loop."""
+"""The slow queries, which run off the event loop."""
 SELECTED_MAX = 4_096
 SELECTED_BYTES = 2 * MIB
 """A selection ends with the record that reaches either limit."""
@@ -50,7 +50,7 @@ def answer(reader: Reader, query: Query[Any]) -> Any:
         case SelectRecords():
             return _Selector(reader, query).select()
         case ListRoots():
-            return _roots(reader, query)
+            return _list_roots(reader, query)
         case _:
             raise InvalidArgument("meta.wrong_group", f"{type(query).__name__} is not an audit log query")
 
@@ -76,7 +76,7 @@ def _head(reader: Reader) -> TrailHead:
     )
 
 
-def _roots(reader: Reader, query: ListRoots) -> RootsAnswer:
+def _list_roots(reader: Reader, query: ListRoots) -> RootsAnswer:
     first, last = query.first, min(query.last, query.first + ROOTS_MAX - 1)
     if query.covering:
         row = reader.row("SELECT number FROM roots WHERE last >= ? ORDER BY last LIMIT 1", (query.covering,))
@@ -95,7 +95,7 @@ class _Selector:
             self._low = max(query.first, query.last - RANGE_MAX + 1)
         else:
             self._high = min(query.last, query.first + RANGE_MAX - 1)
-        self._wanted = [(at, text) for at, text in enumerate(query.texts[: len(TEXT_FIELDS)]) if text]
+        self._wanted = [(field, text) for field, text in enumerate(query.texts[: len(TEXT_FIELDS)]) if text]
         self._needle = max((query.target_prefix, *query.texts), key=len).encode()
         self._filters = bool(self._needle or query.since_ms or query.until_ms)
         self._until_ms = query.until_ms or INTEGER_MAX
@@ -106,7 +106,7 @@ class _Selector:
         query, first = self._query, self._trail.first
         if query.first < first:
             raise NotFound("audit.trimmed", f"the audit log starts at record {first}", first=first)
-        after = self._walk() + self._step
+        after = self._scan_range() + self._step
         records = b"".join(self._packed)
         return Selection(
             records=b"" if query.digest_only else records,
@@ -114,12 +114,12 @@ class _Selector:
             cursor=after if query.first <= after <= query.last else 0,
         )
 
-    def _walk(self) -> int:
-        """Returns the last record that was dealt with."""
+    def _scan_range(self) -> int:
+        """Collects matches until a limit is reached, and returns the last sequence number examined."""
         if not self._filters:
             return self._take(self._low, self._high) or self._end(self._low, self._high)
         opened = 0
-        for first, last in self._spans():
+        for first, last in self._find_candidate_spans():
             low, high = max(first, self._low), min(last, self._high)
             if full_at := self._take(low, high):
                 return full_at
@@ -131,48 +131,50 @@ class _Selector:
     def _end(self, low: int, high: int) -> int:
         return low if self._query.newest_first else high
 
-    def _spans(self) -> list[Row]:
+    def _find_candidate_spans(self) -> list[Row]:
         """Returns the spans that may hold a match."""
         start = self._reader.row("SELECT max(first) FROM spans WHERE first <= ?", (self._low,))
         if start is None or start[0] is None:
             raise _broken(self._low)
-        terms = [term_of(text.encode()) for at, text in self._wanted if at in INDEXED]
+        terms = [term_of(text.encode()) for field, text in self._wanted if field in INDEXED]
         order = "DESC" if self._query.newest_first else "ASC"
         statement = _SPANS.format(terms="AND instr(terms, ?) " * len(terms), order=order)
         bounds = (start[0], self._high, self._query.since_ms, self._until_ms)
         return list(self._reader.rows(statement, (*bounds, *terms, SPANS_READ_MAX + 1)))
 
     def _take(self, low: int, high: int) -> int:
-        """Takes the matches among these records. Returns the one that filled the selection, or 0."""
+        """Collects the matches in a range. Returns the sequence number at which the page became full, or 0."""
         start = self._reader.row("SELECT max(first) FROM chunks WHERE first <= ?", (low,))
         if start is None or start[0] is None:
             raise _broken(low)
         for chunk in self._reader.rows(_BY_ORDER[self._query.newest_first], (start[0], high)):
-            if self._needle in chunk[4] and (full_at := self._take_from(chunk, low, high)):
+            if self._needle in chunk[4] and (full_at := self._collect_from_chunk(chunk, low, high)):
                 return full_at
         return 0
 
-    def _take_from(self, chunk: Row, low: int, high: int) -> int:
+    def _collect_from_chunk(self, chunk: Row, low: int, high: int) -> int:
         first, stamp, node = chunk[:3]
-        acts, hashes = _checked(self._reader, self._trail, chunk)
+        events, hashes = _checked(self._reader, self._trail, chunk)
         limit = min(self._query.limit, SELECTED_MAX)
-        for at in range(max(low - first, 0), min(high - first + 1, len(acts)))[:: self._step]:
-            act = acts[at]
-            if self._filters and not self._matches(act):
+        for index in range(max(low - first, 0), min(high - first + 1, len(events)))[:: self._step]:
+            event = events[index]
+            if self._filters and not self._matches(event):
                 continue
-            self._packed.append(PACKED_HEAD.pack(first + at, stamp, node, hashes[at], hashes[at + 1], len(act)) + act)
-            self._bytes += len(act)
+            self._packed.append(
+                PACKED_HEAD.pack(first + index, stamp, node, hashes[index], hashes[index + 1], len(event)) + event
+            )
+            self._bytes += len(event)
             if len(self._packed) >= limit or self._bytes >= SELECTED_BYTES:
-                return int(first + at)
+                return int(first + index)
         return 0
 
-    def _matches(self, act: bytes) -> bool:
-        if self._needle not in act:
+    def _matches(self, event: bytes) -> bool:
+        if self._needle not in event:
             return False
-        at_ms, texts = split_event(act)
+        at_ms, texts = split_event(event)
         return (
             self._query.since_ms <= at_ms < self._until_ms
-            and all(texts[at] == text for at, text in self._wanted)
+            and all(texts[field] == text for field, text in self._wanted)
             and texts[_TARGET].startswith(self._query.target_prefix)
         )
 
@@ -182,15 +184,17 @@ def _checked(reader: Reader, trail: AuditLogRow, chunk: Row) -> tuple[list[bytes
     first, stamp, node, digest, joined = chunk
     if min(first, stamp, node) < 0:
         raise _broken(first)
-    acts, hashes = split_events(joined), [digest]
-    for sequence, act in enumerate(acts, first):
-        digest = record_hash(sequence, stamp, node, digest, act)
+    events, hashes = split_events(joined), [digest]
+    for sequence, event in enumerate(events, first):
+        digest = record_hash(sequence, stamp, node, digest, event)
         hashes.append(digest)
-    after = first + len(acts)
-    named = (trail.hash,) if after > trail.last else reader.row("SELECT previous FROM chunks WHERE first = ?", (after,))
-    if named != (digest,) or len(hashes[0]) != len(digest):
+    after = first + len(events)
+    expected = (
+        (trail.hash,) if after > trail.last else reader.row("SELECT previous FROM chunks WHERE first = ?", (after,))
+    )
+    if expected != (digest,) or len(hashes[0]) != len(digest):
         raise _broken(first)
-    return acts, hashes
+    return events, hashes
 
 
 def _broken(sequence: int) -> Corrupt:

@@ -28,7 +28,7 @@ class AuditLogRow:
 
 @frozen
 class AuditLogSize:
-    """The bytes of one replica's pages in use and of its free pages, and the voters that have such a replica."""
+    """The used and free bytes of one audit log replica, and the voters that have a replica."""
 
     used: int = 0
     reusable: int = 0
@@ -36,7 +36,7 @@ class AuditLogSize:
 
 
 def audit_log_size(reader: Reader) -> AuditLogSize:
-    """Replicas differ in this, so no command may depend on it."""
+    """Returns the size of this replica. Replicas differ in size, so no command may depend on it."""
     (pages,), (free,) = reader.row("PRAGMA page_count") or (0,), reader.row("PRAGMA freelist_count") or (0,)
     (page_bytes,) = reader.row("PRAGMA page_size") or (0,)
     return AuditLogSize(used=(pages - free) * page_bytes, reusable=free * page_bytes, voters=voters_of(reader))
@@ -44,7 +44,7 @@ def audit_log_size(reader: Reader) -> AuditLogSize:
 
 def voters_of(reader: Reader) -> tuple[NodeId, ...]:
     (members,) = reader.row("SELECT configuration FROM position") or (b"",)
-    return tuple(one.node for one in decode_configuration(members).members if one.role is MemberRole.VOTER)
+    return tuple(member.node for member in decode_configuration(members).members if member.role is MemberRole.VOTER)
 
 
 def audit_log_row(reader: Reader) -> AuditLogRow:

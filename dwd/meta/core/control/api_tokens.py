@@ -1,7 +1,7 @@
-"""API tokens: rows that say who may call the REST API, and the upgrade that makes their table.
+"""Stores the API tokens that authorize calls to the REST API.
 
-Invariants: a token of a reader or writer acts as a user that exists; a user's tokens go with the user, so that a later
-one of the same name inherits none.
+Invariants: a reader or writer token acts as an existing user. Tokens are deleted with their user, so a later user with
+the same name inherits none.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ VERSION = 6
 """The first version of the control group that has API tokens."""
 TOKENS_MAX = 10_000
 SINGLE_SIGN_ON = "oidc/"
-"""Begins `created_by` of a token that a sign-in yielded. The provider and the subject follow."""
+"""The prefix of `created_by` for tokens issued by single sign-on. The provider and the subject follow."""
 SIGN_ON_RECORDS = "operator.sign_on"
 """The kind of record that says who may sign in through a provider."""
 SCOPES_MAX = 32
@@ -49,19 +49,19 @@ _COLUMNS = "token, name, role, user, scopes, digest, expires_unix_ms, standing, 
 
 
 def upgrade(tx: Tx) -> None:
-    """Make the table. Shards have none."""
+    """Creates the token table in the control group. Does nothing in other groups."""
     if is_control(tx):
         tx.run(_TABLE)
         tx.run("CREATE INDEX api_tokens_by_user ON api_tokens (user)")
 
 
 def are_known(reader: Reader) -> bool:
-    """Whether this control has API tokens: it is of VERSION or a later one."""
+    """Returns whether the control group's version supports API tokens."""
     return has_version(reader, VERSION)
 
 
 def apply(control: Control, command: ApiTokenCommand, at: At) -> Receipt:
-    """Raises the DwError the command earned, before its first write."""
+    """Applies an API token command, or raises DwError before the first write."""
     match command:
         case CreateApiToken():
             return create_api_token(control, command, at)
@@ -78,7 +78,7 @@ def create_api_token(control: Control, command: CreateApiToken, at: At) -> Recei
         raise NotFound("meta.no_such_user", f"there is no user {command.user}", hint="`dwctl user list` shows them")
     if tx.row("SELECT 1 FROM api_tokens WHERE token = ?", (command.token,)) is not None:
         raise AlreadyExists("meta.api_token_exists", "the token's id is taken")
-    _make_room(tx, at)
+    _prune_if_full(tx, at)
     scopes = json.dumps([[s.bucket, s.prefix, int(s.access)] for s in command.scopes], separators=(",", ":"))
     tx.run(
         f"INSERT INTO api_tokens ({_COLUMNS}) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
@@ -114,7 +114,7 @@ def revoke_api_token(control: Control, command: RevokeApiToken, at: At) -> Recei
 
 
 def delete_tokens_of(control: Control, user: str) -> None:
-    """The user goes, and what acted in that name."""
+    """Deletes the tokens of a user who is being deleted."""
     if are_known(control.tx):
         control.tx.run("DELETE FROM api_tokens WHERE user = ?", (user,))
         control.touched.add(Part.API_TOKENS)
@@ -129,15 +129,15 @@ def end_sign_on(control: Control, provider: str) -> None:
 
 
 def api_token(reader: Reader, token: str) -> ApiTokenAnswer:
-    """None where control has no such token, or no tokens yet."""
+    """Looks up a token. The answer holds None if it does not exist, or the group has no token table yet."""
     if not are_known(reader):
         return ApiTokenAnswer(token=None)
     row = reader.row(f"SELECT {_COLUMNS} FROM api_tokens WHERE token = ?", (token,))
-    return ApiTokenAnswer(token=None if row is None else _row(row))
+    return ApiTokenAnswer(token=None if row is None else _decode_token(row))
 
 
 def api_tokens(reader: Reader, query: ListApiTokens) -> ApiTokensAnswer:
-    """A page, by id."""
+    """Returns a page of tokens, ordered by ID."""
     if not are_known(reader):
         return ApiTokensAnswer(tokens=(), more=False)
     limit = max(1, min(query.limit, PAGE_MAX))
@@ -147,16 +147,16 @@ def api_tokens(reader: Reader, query: ListApiTokens) -> ApiTokensAnswer:
             (query.after, limit + 1),
         )
     )
-    return ApiTokensAnswer(tokens=tuple(_row(row) for row in rows[:limit]), more=len(rows) > limit)
+    return ApiTokensAnswer(tokens=tuple(_decode_token(row) for row in rows[:limit]), more=len(rows) > limit)
 
 
 def admin_tokens(reader: Reader, limit: int) -> tuple[ApiTokenRow, ...]:
-    """Returns the tokens with the role admin that are not revoked, those that end last first."""
+    """Returns the admin tokens that are not revoked, latest expiry first."""
     statement = (
         f"SELECT {_COLUMNS} FROM api_tokens WHERE role = ? AND standing = ? ORDER BY expires_unix_ms DESC LIMIT ?"
     )
-    wanted = (TokenRole.ADMIN, Standing.ENABLED, limit)
-    return tuple(map(_row, reader.rows(statement, wanted))) if are_known(reader) else ()
+    parameters = (TokenRole.ADMIN, Standing.ENABLED, limit)
+    return tuple(map(_decode_token, reader.rows(statement, parameters))) if are_known(reader) else ()
 
 
 def _check(command: CreateApiToken, at: At) -> None:
@@ -179,20 +179,20 @@ def _check(command: CreateApiToken, at: At) -> None:
             raise InvalidArgument("meta.token_scopes", f"a prefix has at most {KEY_BYTES_MAX} bytes")
 
 
-def _make_room(tx: Tx, at: At) -> None:
-    """Forget tokens that were revoked or have expired, where there are too many. Raises Busy."""
+def _prune_if_full(tx: Tx, at: At) -> None:
+    """Deletes revoked and expired tokens if the table is full. Raises Busy if there are none."""
     count = tx.row("SELECT count(*) FROM api_tokens") or (0,)
     if count[0] < TOKENS_MAX:
         return
-    gone = (Standing.DISABLED, stamp_ms(at.stamp))
+    parameters = (Standing.DISABLED, stamp_ms(at.stamp))
     where = "WHERE standing = ? OR expires_unix_ms < ?"
-    useless = tx.row(f"SELECT count(*) FROM api_tokens {where}", gone) or (0,)
-    if not useless[0]:
+    prunable = tx.row(f"SELECT count(*) FROM api_tokens {where}", parameters) or (0,)
+    if not prunable[0]:
         raise Busy("meta.api_tokens", f"there may be {TOKENS_MAX} tokens", hint="revoke some: `dwctl token list`")
-    tx.run(f"DELETE FROM api_tokens {where}", gone)
+    tx.run(f"DELETE FROM api_tokens {where}", parameters)
 
 
-def _row(row: Row) -> ApiTokenRow:
+def _decode_token(row: Row) -> ApiTokenRow:
     return ApiTokenRow(
         token=row[0],
         name=row[1],

@@ -64,7 +64,7 @@ _NodeCommand = (
 
 
 def apply(control: Control, command: commands.ControlCommand, at: At, fence: Fence | None = None) -> Receipt:
-    """Raises the DwError the command earned, before its first write. `fence` names the job that sent it."""
+    """Applies a command, or raises DwError before the first write. `fence` identifies the job that sent it."""
     if isinstance(command, RecordEvent):
         return table.record_event(control, command, at, fence)
     if isinstance(command, FederationCommand):
@@ -72,18 +72,18 @@ def apply(control: Control, command: commands.ControlCommand, at: At, fence: Fen
     if isinstance(command, commands.ChangeIam):
         return change_iam(control, command, at)
     implied, protected = local_changes.implied_by(control, command), protections.touched_by(control.tx, command)
-    happening, before = implied_events.implied_by(control.tx, command, at), control.tx.changes()
-    receipt = _apply_here(control, command, at)
-    if control.tx.changes() != before:
-        _ = table.write(control, happening, at, fence)
-    for done in (*implied, command):
-        local_changes.track(control, done, at)
-    for one in protected:
-        protections.complete(control, one, at)
+    events, changes_before = implied_events.implied_by(control.tx, command, at), control.tx.changes()
+    receipt = _dispatch(control, command, at)
+    if control.tx.changes() != changes_before:
+        _ = table.write(control, events, at, fence)
+    for applied in (*implied, command):
+        local_changes.track(control, applied, at)
+    for protection in protected:
+        protections.complete(control, protection, at)
     return receipt
 
 
-def _apply_here(  # noqa: C901, PLR0911, PLR0912 - a table
+def _dispatch(  # noqa: C901, PLR0911, PLR0912 - a table
     control: Control, command: commands.ClusterCommand, at: At
 ) -> Receipt:
     if isinstance(command, JobCommand):

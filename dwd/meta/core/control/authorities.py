@@ -1,7 +1,7 @@
-"""The authorities beside the one that signs: a new one that everybody is to trust first, old ones that go last.
+"""Stores the extra certificate authorities of a CA rotation: the staged new one, and old ones still trusted.
 
-The one that signs stands in the row of the cluster. While a new one is staged the keyring is not rotated, so its key
-stays encrypted with the present version; of an old one no key is kept.
+The signing CA is in the cluster's row. The keyring is not rotated while a new CA is staged, so that CA's key stays
+encrypted with the current version. The keys of old CAs are not kept.
 """
 
 from __future__ import annotations
@@ -19,12 +19,12 @@ from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.tx import At, Reader, Tx, has_table
 
 BESIDE_MAX = 6
-"""Beside the one that signs; `dwd.net.pki.trust` takes two more."""
+"""The maximum number of CAs besides the signing one. `dwd.net.pki.trust` accepts two more."""
 _NAME = re.compile(r"[0-9a-f]{16}")
 
 
 def add_table(tx: Tx) -> None:
-    """The upgrade of a control group; a shard has nothing to do with it."""
+    """Creates the table of CAs in the control group. Does nothing in other groups."""
     if has_table(tx, "cluster"):
         tx.run(
             "CREATE TABLE authorities (name TEXT PRIMARY KEY, certificate BLOB NOT NULL, sealed_key BLOB NOT NULL,"
@@ -33,15 +33,15 @@ def add_table(tx: Tx) -> None:
 
 
 def rows(reader: Reader) -> tuple[AuthorityRow, ...]:
-    """Oldest first; none in a group of an earlier version."""
+    """Returns the non-signing CAs, oldest first, or nothing if the group does not have the table yet."""
     if not has_table(reader, "authorities"):
         return ()
-    found = reader.rows("SELECT name, certificate, sealed_key, state, since FROM authorities ORDER BY since, name")
+    stored = reader.rows("SELECT name, certificate, sealed_key, state, since FROM authorities ORDER BY since, name")
     return tuple(
         AuthorityRow(
             name=name, certificate=certificate, sealed_key=key, state=AuthorityState(state), since=Stamp(since)
         )
-        for name, certificate, key, state, since in found
+        for name, certificate, key, state, since in stored
     )
 
 
@@ -50,7 +50,7 @@ def staged(reader: Reader) -> AuthorityRow | None:
 
 
 def apply(control: Control, command: AuthorityCommand, at: At) -> Receipt:
-    """Raises the DwError the command earned, before its first write."""
+    """Applies a CA rotation command, or raises DwError before the first write."""
     match command:
         case StageAuthority():
             return _stage(control, command, at)
@@ -66,13 +66,13 @@ def _stage(control: Control, command: StageAuthority, at: At) -> Receipt:
     if _NAME.fullmatch(command.name) is None:
         raise InvalidArgument("meta.authority_name", "an authority's name has 16 hex digits")
     check_blob(command.certificate, command.sealed_key)
-    known = rows(control.tx)
-    if any(row.name == command.name for row in known):
+    existing = rows(control.tx)
+    if any(row.name == command.name for row in existing):
         return Receipt(index=at.index, stamp=at.stamp, existed=True)
     if staged(control.tx) is not None:
         raise Conflict("meta.authority_staged", "another new authority is there already")
     require_present(control, command.sealed_key)
-    if len(known) >= BESIDE_MAX:
+    if len(existing) >= BESIDE_MAX:
         raise Busy("meta.authorities", f"there may be {BESIDE_MAX} authorities beside the one that signs")
     _put(control, command.name, command.certificate, command.sealed_key, AuthorityState.NEW, at)
     return Receipt(index=at.index, stamp=at.stamp)
@@ -109,7 +109,7 @@ def _put(control: Control, name: str, certificate: bytes, key: bytes, state: Aut
 
 
 def _require_members(control: Control, nodes: tuple[NodeId, ...]) -> None:
-    """A member that joined meanwhile may not know the authority, so the caller must check again."""
+    """Raises Conflict if a node joined since the caller's check, because it may not trust the CA yet."""
     members = {row[0] for row in control.tx.rows("SELECT node FROM nodes")}
     if not members <= set(nodes):
         raise Conflict("meta.authority_changed", "nodes came meanwhile")

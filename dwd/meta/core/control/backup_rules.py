@@ -1,4 +1,4 @@
-"""Whether backups hold a table of the control group or a kind of record, and if not, why."""
+"""Declares whether backups include a control group table or a kind of record, and if not, why."""
 
 from __future__ import annotations
 
@@ -8,32 +8,32 @@ from dwd.base.frozen import frozen
 
 
 class Resumed(Enum):
-    """When a restored record begins to act. Until then it is paused, so that a rehearsal disturbs nobody."""
+    """When a restored record takes effect. Until then it is paused, so that a test restore has no side effects."""
 
     AT_ONCE = "at once"
     ON_CONNECT = "on connect"
-    """It sends to other servers."""
+    """For records that send data to other servers."""
     ON_TAKE_OVER = "on take-over"
-    """It writes to the repositories of the lost cluster."""
+    """For records that write to the lost cluster's backup repositories."""
 
 
 @frozen(kw_only=False)
 class Saved:
-    """Backups hold it. Records are copied with their secrets, and `noun` is what people call one."""
+    """Marks data that backups include, with its secrets. `noun` names one item in messages."""
 
     noun: str
     resumed: Resumed = Resumed.AT_ONCE
     progress: tuple[str, ...] = ()
-    """Fields that change by themselves. They are not saved, so that control is not archived again for them."""
+    """Fields that change automatically. They are omitted, so that they do not trigger a new control group archive."""
     bucket_stamp: str = ""
-    """The field that holds the `created` of a bucket. A restore puts that of the restored bucket there."""
+    """The field that holds a bucket's creation timestamp. A restore sets it to that of the restored bucket."""
     merged: bool = False
-    """Control adds what is written to what the record has, so it is restored also where there is one."""
+    """Whether writes are merged into the record. If so, it is restored even if it already exists."""
 
 
 @frozen(kw_only=False)
 class LeftOut:
-    """Backups lack it. Where the lost cluster had some, a restore tells operators `to_do`."""
+    """Marks data that backups omit. If the lost cluster had any, a restore shows `to_do` to the operator."""
 
     reason: str
     to_do: str = ""

@@ -1,4 +1,4 @@
-"""CreateBucket, SetBucketAtRest, SetBucketPolicy, and the three steps of deleting one: begin, then cancel or finish."""
+"""Applies the commands that create, configure and delete buckets. A deletion begins, then is canceled or finished."""
 
 from __future__ import annotations
 
@@ -70,12 +70,12 @@ def create_bucket(control: Control, command: CreateBucket, at: At) -> Receipt:
 def set_bucket_policy(control: Control, command: SetBucketPolicy, at: At) -> Receipt:
     if not command.profile or len(command.profile) > PROFILE_CHARACTERS_MAX:
         raise InvalidArgument("meta.bucket_profile", "not a profile")
-    state, epoch = _require(control, command.name)
-    wished = (command.profile, command.tier, command.criticality, int(command.allow_fallback))
+    state, epoch = _require_bucket(control, command.name)
+    policy = (command.profile, command.tier, command.criticality, int(command.allow_fallback))
     present = control.tx.row(
         "SELECT profile, tier, criticality, allow_fallback FROM buckets WHERE name = ?", (command.name,)
     )
-    if present == wished:
+    if present == policy:
         return Receipt(index=at.index, stamp=at.stamp, count=epoch, existed=True)
     if state != BucketState.ACTIVE:
         raise Busy("meta.bucket_sealed", f"bucket {command.name} is being deleted")
@@ -83,7 +83,7 @@ def set_bucket_policy(control: Control, command: SetBucketPolicy, at: At) -> Rec
         raise Conflict("meta.bucket_changed", f"bucket {command.name} changed meanwhile", epoch=epoch)
     control.tx.run(
         "UPDATE buckets SET profile = ?, tier = ?, criticality = ?, allow_fallback = ?, epoch = ? WHERE name = ?",
-        (*wished, at.index, command.name),
+        (*policy, at.index, command.name),
     )
     control.touched.add(Part.BUCKETS)
     return Receipt(index=at.index, stamp=at.stamp, count=at.index)
@@ -119,12 +119,14 @@ def _check_at_rest(control: Control, at_rest: AtRest) -> None:
 
 
 def begin_delete_bucket(control: Control, command: BeginDeleteBucket, at: At) -> Receipt:
-    """Each deletion has an epoch of its own: the seal covers every write that saw the bucket before, and an unseal that
-    an earlier, cancelled deletion sent late cannot open what this one has closed.
+    """Marks a bucket as being deleted, under a new epoch.
+
+    The epoch lets shards block every write based on the earlier state. It also stops a late unseal command from a
+    canceled deletion from reopening the bucket.
     """
     if command.epoch:
         _require_deleting(control, command.name, command.epoch)
-    state, epoch = _require(control, command.name)
+    state, epoch = _require_bucket(control, command.name)
     if state != BucketState.DELETING:
         epoch = at.index
         control.tx.run(
@@ -156,8 +158,8 @@ def finish_delete_bucket(control: Control, command: FinishDeleteBucket, at: At) 
     return Receipt(index=at.index, stamp=at.stamp, existed=True)
 
 
-def _require(control: Control, name: str) -> tuple[int, int]:
-    """(state, epoch)."""
+def _require_bucket(control: Control, name: str) -> tuple[int, int]:
+    """Returns the bucket's state and epoch. Raises NotFound."""
     row = control.tx.row("SELECT state, epoch FROM buckets WHERE name = ?", (name,))
     if row is None:
         raise NotFound("objects.no_such_bucket", f"there is no bucket {name}")
@@ -165,6 +167,6 @@ def _require(control: Control, name: str) -> tuple[int, int]:
 
 
 def _require_deleting(control: Control, name: str, epoch: int) -> None:
-    state, present = _require(control, name)
+    state, present = _require_bucket(control, name)
     if state != BucketState.DELETING or present != epoch:
         raise Conflict("meta.bucket_not_deleting", f"bucket {name} changed meanwhile", epoch=present)

@@ -1,4 +1,4 @@
-"""InitialiseCluster, SetSetting, SetShardMap."""
+"""Applies the commands that initialize the cluster, store a setting, and replace the shard map."""
 
 from __future__ import annotations
 
