@@ -1,6 +1,7 @@
-"""Commands of the control group. Each is judged in full before its first write; a refusal is committed and
-remembered like any other result. Repeating one that already took effect changes nothing and succeeds, where that
-can be told apart from a different request.
+"""The commands of the control group.
+
+Each is fully validated before its first write. A refusal is committed and stored like any other result. Repeating a
+command that already took effect succeeds without changes, if it can be recognized as a repeat.
 """
 
 from __future__ import annotations
@@ -39,7 +40,7 @@ from dwd.meta.core.control.slo_counters.commands import AddTallies
 
 @frozen
 class InitialiseCluster:
-    """The first command of a cluster's life. Same cluster id again: nothing happens. Refused: AlreadyExists."""
+    """Creates the cluster. Repeating it with the same cluster ID does nothing. Refused: AlreadyExists."""
 
     cluster: ClusterId
     name: str
@@ -51,8 +52,10 @@ class InitialiseCluster:
 
 @frozen
 class AddNode:
-    """Admit a node. The same node with the same name again updates it. Refused: AlreadyExists (name taken),
-    PermissionDenied meta.node_removed (a removed node comes back only as a newcomer, with another id).
+    """Adds a node, or updates it if its ID and name already exist.
+
+    Refused: AlreadyExists if the name is taken; PermissionDenied meta.node_removed, since a removed node must rejoin
+    with a new ID.
     """
 
     node: NodeId
@@ -62,14 +65,12 @@ class AddNode:
     sealing_key: bytes
     sealed_keyring: bytes
     keyring_version: int = 0
-    """The active one of the encrypted ring. Refused: Busy meta.keyring_stale unless it is the present one."""
+    """The active version in `sealed_keyring`. It must be the current one, or the error is Busy meta.keyring_stale."""
 
 
 @frozen
 class UpdateNode:
-    """What a node says of itself at start. `version_newest` 0 (of a node that says nothing of it): the oldest.
-    Refused: NotFound.
-    """
+    """Stores what a node reports at startup. A `version_newest` of 0 means the oldest. Refused: NotFound."""
 
     node: NodeId
     addresses: NodeAddresses
@@ -79,8 +80,9 @@ class UpdateNode:
 
 @frozen
 class RemoveNode:
-    """Its rows go, its id is remembered as removed. Refused: SafetyRefused while it has devices that are not LOST or
-    RETIRED, or while it is ACTIVE. Receipt.existed.
+    """Deletes a node and records its ID as removed. Receipt.existed says whether it existed.
+
+    Refused: SafetyRefused while the node is ACTIVE, or has devices that are not LOST or RETIRED.
     """
 
     node: NodeId
@@ -88,7 +90,7 @@ class RemoveNode:
 
 @frozen
 class SetNodeLiveness:
-    """A transition, not a heartbeat. Refused: NotFound."""
+    """Records that a node went up or down. It is not a heartbeat. Refused: NotFound."""
 
     node: NodeId
     liveness: Liveness
@@ -96,8 +98,9 @@ class SetNodeLiveness:
 
 @frozen
 class SetNodeStanding:
-    """ACTIVE -> DRAINING -> DRAINED, and back to ACTIVE from both. Refused: NotFound; Conflict meta.node_not_draining
-    (DRAINED of one that is ACTIVE); SafetyRefused meta.last_active_node.
+    """Moves a node from ACTIVE to DRAINING to DRAINED, or back to ACTIVE.
+
+    Refused: NotFound; Conflict meta.node_not_draining if it skips DRAINING; SafetyRefused meta.last_active_node.
     """
 
     node: NodeId
@@ -106,8 +109,9 @@ class SetNodeStanding:
 
 @frozen
 class AddDevice:
-    """The same device on the same node again updates weight, capacity, rack and zone. Refused: NotFound (node),
-    Conflict.
+    """Adds a device to a node, or updates its weight, capacity, rack and zone.
+
+    Refused: NotFound if the node is unknown; Conflict.
     """
 
     device: DeviceId
@@ -120,8 +124,10 @@ class AddDevice:
 
 @frozen
 class SetDeviceState:
-    """What a device is able to do. Refused: NotFound; Conflict meta.device_gone (only ReturnDevice ends LOST and
-    RETIRED); InvalidArgument: DRAINING is requested separately (SetDeviceDraining).
+    """Sets a device's health state.
+
+    Refused: NotFound; Conflict meta.device_gone if it is LOST or RETIRED (use ReturnDevice); InvalidArgument for
+    DRAINING (use SetDeviceDraining).
     """
 
     device: DeviceId
@@ -131,9 +137,7 @@ class SetDeviceState:
 
 @frozen
 class SetDeviceDraining:
-    """What an operator wants of a device; it holds until it is taken back. Refused: NotFound; Conflict
-    meta.device_gone.
-    """
+    """Sets or clears an operator's request to drain a device. Refused: NotFound; Conflict meta.device_gone."""
 
     device: DeviceId
     draining: bool
@@ -158,8 +162,9 @@ class ReturnDevice:
 
 @frozen
 class StageLayout:
-    """A layout to be looked at before it is applied; takes the place of another one that is staged. Compare-and-swap
-    on `epoch` as ApplyLayout. Refused: Conflict meta.layout_epoch.
+    """Stages a layout for review, replacing any staged one.
+
+    Refused: Conflict meta.layout_epoch unless `epoch` is one more than the newest.
     """
 
     epoch: LayoutEpoch
@@ -168,14 +173,15 @@ class StageLayout:
 
 @frozen
 class DropStagedLayout:
-    """Receipt.existed."""
+    """Discards the staged layout. Receipt.existed says whether there was one."""
 
 
 @frozen
 class ApplyLayout:
-    """Compare-and-swap: `epoch` must be one more than the newest, and with a `staged_hash` the SHA-256 of what is
-    staged must be it: that is applied then, and `layout` is empty. Whatever was staged is staged no more.
-    Refused: Conflict meta.layout_epoch / meta.layout_staged, Busy.
+    """Activates a layout and clears the staged one. `epoch` must be one more than the newest.
+
+    With `staged_hash`, `layout` is empty and the staged layout is applied, provided that its SHA-256 matches. Refused:
+    Conflict meta.layout_epoch or meta.layout_staged; Busy.
     """
 
     epoch: LayoutEpoch
@@ -185,8 +191,10 @@ class ApplyLayout:
 
 @frozen
 class RetireLayouts:
-    """Layouts below `below` hold no data any more: every shard is fenced and reports no block of them. The newest
-    is never retired; of the retired ones the newest is kept, to go back to. Receipt.count.
+    """Retires the layouts before `below`, once every shard is fenced and reports no blocks in them.
+
+    The newest layout is never retired, and the newest retired one is kept for rollback. Receipt.count is the number
+    retired.
     """
 
     below: LayoutEpoch
@@ -194,7 +202,10 @@ class RetireLayouts:
 
 @frozen
 class CreateBucket:
-    """Refused: AlreadyExists objects.bucket_owned_by_you / objects.bucket_exists, NotFound (owner), Busy."""
+    """Creates a bucket.
+
+    Refused: AlreadyExists objects.bucket_owned_by_you or objects.bucket_exists; NotFound for the owner; Busy.
+    """
 
     name: str
     owner: str
@@ -208,9 +219,12 @@ class CreateBucket:
 
 @frozen
 class SetBucketAtRest:
-    """Of objects stored from now on, under a new epoch (Receipt.count) that the shards are to be told; nothing happens
-    where it is so already. Refused: NotFound; Conflict meta.bucket_changed (`epoch`, if given, is not the present one,
-    or the bucket is being deleted); NotFound objects.no_such_named_key.
+    """Sets the compression and encryption of a bucket's new objects.
+
+    A change starts a new bucket epoch (Receipt.count), which the caller must send to the shards.
+
+    Refused: NotFound for the bucket or the named key; Conflict meta.bucket_changed if a given `epoch` is outdated or
+    the bucket is being deleted.
     """
 
     name: str
@@ -220,9 +234,12 @@ class SetBucketAtRest:
 
 @frozen
 class SetBucketPolicy:
-    """How the bucket's data is stored from now on, under a new epoch (Receipt.count), which the shards must be told
-    (UnsealBucket). What it is already changes nothing and gives the present epoch. Refused: NotFound; Busy
-    meta.bucket_sealed; Conflict meta.bucket_changed unless the bucket is at `expected_epoch`, if given.
+    """Sets a bucket's storage policy.
+
+    Receipt.count is the bucket's epoch. A change starts a new one, which the caller must send to the shards with
+    UnsealBucket.
+
+    Refused: NotFound; Busy meta.bucket_sealed; Conflict meta.bucket_changed if a given `expected_epoch` is outdated.
     """
 
     name: str
@@ -235,18 +252,23 @@ class SetBucketPolicy:
 
 @frozen
 class BeginDeleteBucket:
-    """State DELETING under a new epoch, which the shards are to be sealed with. Repeatable: a bucket that is DELETING
-    keeps its epoch. Receipt.count: the epoch. Refused: NotFound; Conflict unless DELETING under `epoch`, if given.
+    """Marks a bucket as DELETING under a new epoch (Receipt.count), with which the caller then seals the shards.
+
+    A bucket that is already DELETING keeps its epoch. Refused: NotFound; Conflict if `epoch` is given and the bucket is
+    not DELETING under it.
     """
 
     name: str
     epoch: int = 0
-    """To go on with a deletion that somebody else began; 0: whatever the bucket is."""
+    """The epoch of a deletion to resume, or 0 to accept the bucket in any state."""
 
 
 @frozen
 class CancelDeleteBucket:
-    """Back to ACTIVE under a new epoch (Receipt.count), which the shards must be told. Refused: NotFound, Conflict."""
+    """Makes a bucket ACTIVE again under a new epoch (Receipt.count), which the caller must send to the shards.
+
+    Refused: NotFound; Conflict.
+    """
 
     name: str
     epoch: int
@@ -254,7 +276,7 @@ class CancelDeleteBucket:
 
 @frozen
 class FinishDeleteBucket:
-    """Remove a bucket that is DELETING under `epoch`. Repeatable. Refused: Conflict."""
+    """Removes a bucket that is DELETING under `epoch`. It is idempotent. Refused: Conflict."""
 
     name: str
     epoch: int
@@ -262,7 +284,7 @@ class FinishDeleteBucket:
 
 @frozen
 class CreateUser:
-    """Refused: AlreadyExists meta.user_exists."""
+    """Creates a user. Refused: AlreadyExists meta.user_exists."""
 
     name: str
     admin: bool = False
@@ -270,7 +292,7 @@ class CreateUser:
 
 @frozen
 class SetUserState:
-    """Refused: NotFound."""
+    """Enables or disables a user. Refused: NotFound."""
 
     name: str
     standing: Standing
@@ -278,14 +300,14 @@ class SetUserState:
 
 @frozen
 class DeleteUser:
-    """With its access keys. Refused: NotFound; Conflict meta.user_owns_buckets."""
+    """Deletes a user and their access keys. Refused: NotFound; Conflict meta.user_owns_buckets."""
 
     name: str
 
 
 @frozen
 class CreateAccessKey:
-    """Refused: NotFound (user); AlreadyExists; Busy (more than a user may have)."""
+    """Creates an access key. Refused: NotFound for the user; AlreadyExists; Busy if the user has too many."""
 
     access_key: str
     user: str
@@ -294,7 +316,7 @@ class CreateAccessKey:
 
 @frozen
 class SetAccessKeyState:
-    """Refused: NotFound."""
+    """Enables or disables an access key. Refused: NotFound."""
 
     access_key: str
     standing: Standing
@@ -313,14 +335,14 @@ class ChangeIam:
 
 @frozen
 class DeleteAccessKey:
-    """Receipt.existed."""
+    """Deletes an access key. Receipt.existed says whether it existed."""
 
     access_key: str
 
 
 @frozen
 class CreateJoinToken:
-    """`digest` is SHA-256 of the token's secret half. Expired tokens are swept by the same command. Refused: Busy."""
+    """Stores a join token and deletes expired ones. `digest` is the SHA-256 of its secret. Refused: Busy."""
 
     token: str
     digest: bytes
@@ -329,8 +351,9 @@ class CreateJoinToken:
 
 @frozen
 class UseJoinToken:
-    """Consume a token for one node; the same node may use it again. Refused: PermissionDenied
-    meta.token_unknown / meta.token_expired / meta.token_used.
+    """Consumes a join token. Only the same node may use it again.
+
+    Refused: PermissionDenied meta.token_unknown, meta.token_expired or meta.token_used.
     """
 
     token: str
@@ -339,19 +362,20 @@ class UseJoinToken:
 
 @frozen
 class SetSetting:
-    """Keeps a text without history: what operators set goes by `ChangeSettings`. An empty value removes it.
-    Refused: Busy (too many); Conflict meta.setting_changed.
+    """Stores a setting without history, or removes it if `value` is empty. Operators' changes use `ChangeSettings`.
+
+    Refused: Busy if there are too many; Conflict meta.setting_changed.
     """
 
     name: str
     value: str
     expected: str | None = None
-    """Compare-and-swap: the value it must have now, empty for not set. None: whatever it has."""
+    """The required current value, for compare-and-swap. An empty string means unset, and None skips the check."""
 
 
 @frozen
 class SetShardMap:
-    """Compare-and-swap: `epoch` must be one more than the present one. Refused: Conflict meta.shard_epoch."""
+    """Replaces the shard map. Refused: Conflict meta.shard_epoch unless `epoch` is the current one plus 1."""
 
     epoch: ShardEpoch
     ranges: tuple[ShardRange, ...]
@@ -362,10 +386,12 @@ class SetShardMap:
 
 @frozen
 class SetBucketDocument:
-    """Keep a document of the bucket, in place of the one of that kind; empty: remove it. `fenced`: objects depend on
-    it, so the bucket gets a new epoch (Receipt.count), which the shards must be told. What it is already changes
-    nothing.
-    Receipt.existed: there was one. Refused: NotFound; Busy meta.bucket_sealed; InvalidArgument meta.blob_length.
+    """Replaces a bucket's configuration document of one kind, or removes it if `document` is empty.
+
+    Set `fenced` if objects depend on the document. A change then starts a new bucket epoch (Receipt.count), which the
+    caller must send to the shards. Receipt.existed says whether there was a document.
+
+    Refused: NotFound; Busy meta.bucket_sealed; InvalidArgument meta.blob_length.
     """
 
     bucket: str
@@ -373,8 +399,9 @@ class SetBucketDocument:
     document: bytes
     fenced: bool = False
     replaces: bytes | None = None
-    """Unless the present document is this one, the command is refused: Conflict meta.document_changed. Daemons before
-    version 17 do not know the field, so it is set only from then on.
+    """The required current document; a mismatch gives Conflict meta.document_changed.
+
+    It is set only from version 17 on, because earlier daemons ignore it.
     """
 
 
@@ -391,7 +418,7 @@ class Holder(IntEnum):
 
     BUCKET = 0
     USER = 1
-    """Of all buckets that the user owns, together."""
+    """The quota covers the total of all buckets that the user owns."""
 
 
 @frozen
@@ -407,15 +434,15 @@ NO_QUOTA = Quota()
 
 @frozen
 class SetQuota:
-    """Receipt.existed: there was one. Refused: NotFound; InvalidArgument."""
+    """Sets a quota. Receipt.existed says whether there was one. Refused: NotFound; InvalidArgument."""
 
     holder: Holder
     name: str
     quota: Quota
     all_regions: bool = False
-    """It is the quota of the federation, which holds beside that of this region."""
+    """Whether to set the federation-wide quota, which applies in addition to this region's."""
     replaces: Quota | None = None
-    """Unless this is the present quota: Conflict meta.quota_changed. It is set from REPLACES_VERSION on."""
+    """The required current quota, from REPLACES_VERSION on. A mismatch gives Conflict meta.quota_changed."""
 
 
 QuotaCommand = SetQuota
@@ -426,7 +453,7 @@ QuotaCommand = SetQuota
 
 @frozen
 class CreateNamedKey:
-    """Refused: AlreadyExists; Busy (too many; meta.keyring_stale)."""
+    """Creates a named encryption key. Refused: AlreadyExists; Busy if there are too many or the keyring is stale."""
 
     name: str
     sealed_key: bytes = field(repr=False)
@@ -434,7 +461,7 @@ class CreateNamedKey:
 
 @frozen
 class SetNamedKeyState:
-    """Refused: NotFound."""
+    """Enables or disables a named encryption key. Refused: NotFound."""
 
     name: str
     standing: Standing
@@ -442,9 +469,10 @@ class SetNamedKeyState:
 
 @frozen
 class RotateKeyring:
-    """A new version of the cluster's keys: every node's copy of the ring at once, compare-and-swap. Boxes encrypted
-    with an older version are refused from here on. Refused: Conflict meta.keyring_changed (`version` is not one more
-    than the present one, or `rings` does not name the nodes there are).
+    """Atomically replaces every node's keyring with a new version. New secrets must then use that version.
+
+    Refused: Conflict meta.keyring_changed if `version` is not the current one plus 1, or `rings` does not match the
+    current nodes.
     """
 
     version: int
@@ -453,8 +481,10 @@ class RotateKeyring:
 
 @frozen
 class RewrapBoxes:
-    """Put boxes of the present version in the place of older ones that hold the same. What changed meanwhile, or is
-    gone, is left alone. Receipt.count: how many were. Refused: Busy meta.keyring_stale.
+    """Replaces encrypted secrets (boxes) with copies encrypted under the current keyring version.
+
+    Secrets that were changed or deleted meanwhile are skipped. Receipt.count is the number replaced. Refused: Busy
+    meta.keyring_stale.
     """
 
     boxes: tuple[BoxChange, ...] = field(repr=False)
@@ -462,8 +492,10 @@ class RewrapBoxes:
 
 @frozen
 class RetireKeys:
-    """Every node's ring without the versions before `version`, the present one. Refused: Conflict meta.keyring_in_use
-    while a box names one of them, meta.keyring_changed as RotateKeyring.
+    """Replaces every node's keyring with one that lacks the versions before the current `version`.
+
+    Refused: Conflict meta.keyring_in_use while a secret uses an older version; meta.keyring_changed as for
+    RotateKeyring.
     """
 
     version: int
@@ -481,8 +513,9 @@ AUTHORITIES_VERSION = 2
 
 @frozen
 class StageAuthority:
-    """Everybody trusts it from here on, beside the one that signs. Staged already: nothing happens. Refused: Conflict
-    meta.authority_staged (another one is); Busy (too many, meta.keyring_stale).
+    """Adds a CA that all nodes trust but that does not sign yet. It is idempotent.
+
+    Refused: Conflict meta.authority_staged if another is staged; Busy if there are too many or the keyring is stale.
     """
 
     name: str
@@ -492,8 +525,10 @@ class StageAuthority:
 
 @frozen
 class SwitchAuthority:
-    """The staged authority `name` signs from here on, and `old`, which did, is only trusted. `nodes` trust the new one:
-    they must be all there are. Done already: nothing happens. Refused: NotFound; Conflict meta.authority_changed.
+    """Makes the staged CA `name` the signer. The previous signer stays trusted as `old`. It is idempotent.
+
+    `nodes` lists the nodes that trust the new CA, and must include every member. Refused: NotFound; Conflict
+    meta.authority_changed.
     """
 
     name: str
@@ -503,8 +538,10 @@ class SwitchAuthority:
 
 @frozen
 class DropAuthority:
-    """Nobody trusts it any more: one that signed before, or one that was staged. `nodes` have certificates of another:
-    they must be all there are. Not there: nothing happens. Refused: Conflict meta.authority_changed.
+    """Stops trusting an old or staged CA. It is idempotent.
+
+    `nodes` lists the nodes with certificates from another CA, and must include every member. Refused: Conflict
+    meta.authority_changed.
     """
 
     name: str
@@ -519,12 +556,13 @@ AuthorityCommand = StageAuthority | SwitchAuthority | DropAuthority
 
 @frozen
 class AddOperator:
-    """Admit an operator by `key`, SHA-256 of its public key. The same name, role and key again renews it
-    (Receipt.existed); a revoked name may come back with another key. `replace`: also a name that is in force, whose
-    former key is out of force from then on.
+    """Adds an operator. `key` is the SHA-256 of the operator's public key.
 
-    Refused: AlreadyExists meta.operator_exists; Conflict meta.operator_key_revoked; Busy (too many); SafetyRefused
-    meta.last_admin (a replacement that leaves none).
+    Repeating the same name, role and key renews the operator (Receipt.existed). A revoked name may be reused with
+    another key. With `replace`, an active name may be reused too, which invalidates its old key.
+
+    Refused: AlreadyExists meta.operator_exists; Conflict meta.operator_key_revoked; Busy if there are too many;
+    SafetyRefused meta.last_admin if no admin would remain.
     """
 
     name: str
@@ -537,8 +575,9 @@ class AddOperator:
 
 @frozen
 class RenewOperator:
-    """A new certificate for the same key. Refused: NotFound; PermissionDenied meta.operator_revoked / meta.operator_key
-    (the name goes by another key now).
+    """Records a new certificate for an operator's existing key.
+
+    Refused: NotFound; PermissionDenied meta.operator_revoked, or meta.operator_key if the key has changed.
     """
 
     name: str
@@ -548,8 +587,9 @@ class RenewOperator:
 
 @frozen
 class RevokeOperator:
-    """Its certificates are refused from then on, wherever this is known. Receipt.existed: they were already. Refused:
-    NotFound; SafetyRefused meta.last_admin.
+    """Revokes an operator. Each node rejects the operator's certificates once it has applied this.
+
+    Receipt.existed means that they were already revoked. Refused: NotFound; SafetyRefused meta.last_admin.
     """
 
     name: str
@@ -563,7 +603,10 @@ OperatorCommand = AddOperator | RenewOperator | RevokeOperator
 
 @frozen
 class CreateApiToken:
-    """Refused: InvalidArgument; AlreadyExists meta.api_token_exists; NotFound meta.no_such_user; Busy (too many)."""
+    """Creates an API token.
+
+    Refused: InvalidArgument; AlreadyExists meta.api_token_exists; NotFound meta.no_such_user; Busy (too many).
+    """
 
     token: str
     name: str
@@ -577,7 +620,10 @@ class CreateApiToken:
 
 @frozen
 class RevokeApiToken:
-    """The token is refused from then on, wherever this is known. Receipt.existed: it was already. Refused: NotFound."""
+    """Revokes an API token. Each node rejects it once it has applied this.
+
+    Receipt.existed means that it was already revoked. Refused: NotFound.
+    """
 
     token: str
 
@@ -590,8 +636,10 @@ ApiTokenCommand = CreateApiToken | RevokeApiToken
 
 @frozen
 class SetRemote:
-    """Adds or updates a remote: jobs that use it go on with the new keys. Receipt.existed. Refused: Busy (too
-    many; meta.keyring_stale), InvalidArgument.
+    """Adds or updates a remote server. Running jobs continue with the new keys.
+
+    Receipt.existed says whether it existed. Refused: Busy if there are too many or the keyring is stale;
+    InvalidArgument.
     """
 
     name: str
@@ -608,7 +656,7 @@ class SetRemote:
 
 @frozen
 class RemoveRemote:
-    """Forget a remote and its keys. Refused: NotFound; Conflict meta.remote_in_use while a live job names it."""
+    """Deletes a remote and its keys. Refused: NotFound; Conflict meta.remote_in_use while a live job uses it."""
 
     name: str
 
@@ -623,7 +671,7 @@ SHARD_BUSY = "shard.busy"
 
 @frozen
 class BeginResharding:
-    """Reserves one shard to be cut at `cut`, or two neighbours to be joined, and group ids for the children.
+    """Reserves one shard to split at `cut`, or two neighbors to merge, and allocates the new shards' group IDs.
 
     Repeatable for one job. Receipt.count names the resharding. Refused: Conflict SHARD_BUSY, NotFound shard.unknown,
     InvalidArgument.
@@ -637,7 +685,7 @@ class BeginResharding:
 
 @frozen
 class NoteResharding:
-    """Says that a voter is ready for the parents to close, or with `born` that it runs the children."""
+    """Records that a voter is ready for the old shards to close or, with `born`, that it runs the new ones."""
 
     resharding: int
     node: NodeId
@@ -646,14 +694,14 @@ class NoteResharding:
 
 @frozen
 class PublishResharding:
-    """Puts the children in their parents' place in the map. Each has committed under a leader of its own."""
+    """Replaces the old shards with the new ones in the map. Each must have committed under its own leader."""
 
     resharding: int
 
 
 @frozen
 class EndResharding:
-    """Forgets a resharding that is published, or that its first parent has called off."""
+    """Deletes a resharding that was published, or that its first parent shard has aborted."""
 
     resharding: int
 
@@ -666,8 +714,10 @@ MapCommand = BeginResharding | NoteResharding | PublishResharding | EndReshardin
 
 @frozen
 class CreateJob:
-    """Receipt.count: the job's id; Receipt.existed: a live job of this kind with these arguments, which stays as it
-    is. The oldest jobs that are over are forgotten. Refused: InvalidArgument (bounds; job.plan_hash), Busy job.live.
+    """Creates a job, and prunes the oldest finished ones. Receipt.count is the job's ID.
+
+    If a live job has the same kind and arguments, it stays unchanged and Receipt.existed is set. Refused:
+    InvalidArgument for exceeded limits or job.plan_hash; Busy job.live.
     """
 
     kind: str
@@ -679,9 +729,10 @@ class CreateJob:
 
 @frozen
 class LeaseJob:
-    """`node` runs the job for `lease_ms` from this entry's stamp on; a lease that expired, or whose node is DOWN, is
-    taken over. Receipt.count: the lease's epoch.
-    Refused: NotFound; Conflict job.leased (another holds it), job.not_leasable (paused or over).
+    """Leases a job to `node` for `lease_ms` from this entry's timestamp. Receipt.count is the lease's epoch.
+
+    A lease that has expired, or whose node is DOWN, is taken over. Refused: NotFound; Conflict job.leased if another
+    node holds it, or job.not_leasable if the job is paused or finished.
     """
 
     job: JobId
@@ -707,7 +758,7 @@ class ReportJob:
 
 @frozen
 class FinishJob:
-    """`state` DONE, or FAILED with its error, or CANCELLED once undone. Refused: Conflict job.fenced."""
+    """Ends a job as DONE, FAILED, or CANCELLED after its work was undone. Refused: Conflict job.fenced."""
 
     job: JobId
     epoch: int
@@ -719,8 +770,10 @@ class FinishJob:
 
 @frozen
 class AskJob:
-    """An operator's request. It takes the lease away: the runner notices, and nothing it still sends takes effect.
-    Repeating it changes nothing. Refused: NotFound; Conflict job.over, job.cancelling.
+    """Pauses, resumes or cancels a job, as `wish` says. It is idempotent.
+
+    It revokes the lease, so nothing that the runner still sends takes effect. Refused: NotFound; Conflict job.over or
+    job.cancelling.
     """
 
     job: JobId

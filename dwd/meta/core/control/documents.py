@@ -1,4 +1,4 @@
-"""Documents of buckets: what S3 calls their configurations (policy, CORS, lifecycle, versioning ...).
+"""Stores bucket configuration documents, such as the policy, CORS, lifecycle and versioning.
 
     bucket_documents   bucket, kind | document, changed
 
@@ -23,14 +23,14 @@ VERSION = 5
 VERSIONING = "versioning"
 OBJECT_LOCK = "object-lock"
 ENABLED, SUSPENDED = b"enabled", b"suspended"
-"""What a document of the kind VERSIONING says."""
+"""The possible contents of a VERSIONING document."""
 RULES = "rules"
-"""What the bucket asks of its objects; every row of a bucket tells when they changed."""
+"""The kind of document with a bucket's content rules. The bucket's row reports when they last changed."""
 RULES_VERSION = 10
-"""From which on every node judges what it stores by them."""
+"""The first version in which every node enforces content rules."""
 DOCUMENT_BYTES_MAX = 256 * 1024
 KINDS_MAX = 64
-"""Documents of one bucket."""
+"""The maximum number of documents per bucket."""
 _TABLE = """
 CREATE TABLE bucket_documents (
     bucket TEXT NOT NULL,
@@ -43,17 +43,17 @@ CREATE TABLE bucket_documents (
 
 
 def upgrade(tx: Tx) -> None:
-    """Make the table; shards have none."""
+    """Creates the document table in the control group. Does nothing in other groups."""
     if is_control(tx):
         tx.run(_TABLE)
 
 
 def judge_by_rules(_: Tx) -> None:
-    """Version 10 changes no table."""
+    """Does nothing, because the upgrade to RULES_VERSION changes no table."""
 
 
 def are_kept(reader: Reader) -> bool:
-    """Whether the active version of the control group has documents."""
+    """Returns whether the control group's version supports bucket documents."""
     return has_version(reader, VERSION)
 
 
@@ -75,8 +75,8 @@ def set_document(control: Control, command: DocumentCommand, at: At) -> Receipt:
         return Receipt(index=at.index, stamp=at.stamp, existed=old is not None, count=row[1])
     if command.replaces not in {None, b"" if old is None else old[0]}:
         raise Conflict("meta.document_changed", f"the {command.kind} of bucket {command.bucket} changed meanwhile")
-    held = control.tx.row("SELECT count(*) FROM bucket_documents WHERE bucket = ?", (command.bucket,)) or (0,)
-    if old is None and held[0] >= KINDS_MAX:
+    count = control.tx.row("SELECT count(*) FROM bucket_documents WHERE bucket = ?", (command.bucket,)) or (0,)
+    if old is None and count[0] >= KINDS_MAX:
         raise Busy("meta.documents", f"a bucket has at most {KINDS_MAX} documents")
     if command.document:
         control.tx.run(
@@ -93,29 +93,36 @@ def set_document(control: Control, command: DocumentCommand, at: At) -> Receipt:
 
 
 def _check_lock(control: Control, command: DocumentCommand) -> None:
-    """A bucket with object lock keeps versions, and both for ever. Raises Conflict, InvalidArgument."""
+    """Checks that object lock has versioning, and that neither is then turned off.
+
+    Raises Conflict or InvalidArgument.
+    """
     if command.kind == OBJECT_LOCK:
         if not command.document:
             raise InvalidArgument("objects.object_lock", "object lock cannot be taken from a bucket again")
-        if _kept(control, command.bucket, VERSIONING) != ENABLED:
+        if _read_document(control, command.bucket, VERSIONING) != ENABLED:
             raise Conflict("objects.versioning_needed", "Versioning must be 'Enabled' on the bucket for object lock")
-    if command.kind == VERSIONING and command.document == SUSPENDED and _kept(control, command.bucket, OBJECT_LOCK):
+    if (
+        command.kind == VERSIONING
+        and command.document == SUSPENDED
+        and _read_document(control, command.bucket, OBJECT_LOCK)
+    ):
         raise Conflict("objects.locked_bucket", "versioning cannot be suspended while the bucket has object lock")
 
 
-def _kept(control: Control, bucket: str, kind: str) -> bytes:
+def _read_document(control: Control, bucket: str, kind: str) -> bytes:
     row = control.tx.row("SELECT document FROM bucket_documents WHERE bucket = ? AND kind = ?", (bucket, kind))
     return b"" if row is None else bytes(row[0])
 
 
 def forget(control: Control, bucket: str) -> None:
-    """The bucket is no more."""
+    """Deletes the documents of a deleted bucket."""
     if are_kept(control.tx):
         control.tx.run("DELETE FROM bucket_documents WHERE bucket = ?", (bucket,))
 
 
 def holders(reader: Reader, kind: str) -> tuple[str, ...]:
-    """The buckets that have a document of that kind, by name."""
+    """Returns the sorted names of the buckets that have a document of this kind."""
     if not are_kept(reader):
         return ()
     rows = reader.rows("SELECT bucket FROM bucket_documents WHERE kind = ? ORDER BY bucket", (kind,))
@@ -123,10 +130,10 @@ def holders(reader: Reader, kind: str) -> tuple[str, ...]:
 
 
 def documents(reader: Reader, bucket: str) -> BucketDocumentsAnswer:
-    """By kind."""
+    """Returns a bucket's documents, ordered by kind."""
     if not are_kept(reader):
         return BucketDocumentsAnswer(documents=())
     rows = reader.rows("SELECT kind, document, changed FROM bucket_documents WHERE bucket = ? ORDER BY kind", (bucket,))
     return BucketDocumentsAnswer(
-        documents=tuple(BucketDocument(kind=kind, document=text, changed=Stamp(at)) for kind, text, at in rows)
+        documents=tuple(BucketDocument(kind=kind, document=text, changed=Stamp(stamp)) for kind, text, stamp in rows)
     )

@@ -1,4 +1,4 @@
-"""Events as values, the command that records one, and the questions about them."""
+"""The event types, the command that records an event, and the event queries."""
 
 from __future__ import annotations
 
@@ -18,9 +18,10 @@ class Severity(IntEnum):
 
 @frozen
 class Cause:
-    """Names the latest event that is `about` a subject (empty: any) and of one of the `kinds` (none: any).
+    """Selects an event's cause: the latest event `about` a subject and of one of the `kinds`.
 
-    A kind also stands for those below it: "node" for "node.down". `within_ms` 0 accepts an event of any age.
+    An empty field matches anything. A kind includes its subkinds, so "node" matches "node.down". If `within_ms` is 0,
+    the event may have any age.
     """
 
     about: str = ""
@@ -30,24 +31,25 @@ class Cause:
 
 @frozen
 class RecordEvent:
-    """Adds an event to the history. Receipt.count: its number; Receipt.existed: one with this `key` is there already.
+    """Adds an event to the history, truncating a long text. Receipt.count is the event's number.
 
-    Too long a text is cut. Refused: InvalidArgument event.kind, event.subjects.
+    Receipt.existed means that an event with this `key` already exists. Refused: InvalidArgument event.kind or
+    event.subjects.
     """
 
     kind: str
-    """Lower case with dots, the thing first: "node.down"."""
+    """A dotted lowercase name that starts with the type of subject, such as "node.down"."""
     text: str
     """One sentence without a full stop."""
     about: tuple[str, ...] = ()
     """Subjects, as `dwd.base.subjects` names them."""
     severity: Severity = Severity.INFO
     causes: tuple[Cause, ...] = ()
-    """The first of these that names an event gives the cause. Without one, a job that sent the command is the cause."""
+    """The possible causes. The first match is used; if none matches, the cause is the job that sent the command."""
     by: str = ""
     """Who asked for it."""
     key: str = ""
-    """Makes it safe to record again. A job needs none: it records one event of a kind about the same subjects."""
+    """An idempotency key. Jobs need none, since their events are deduplicated by kind and subjects."""
 
 
 @frozen
@@ -66,7 +68,7 @@ class EventRow:
 
 @frozen
 class EventsAnswer:
-    """`events` are in their order. `oldest` and `newest` are the ends of the whole history, 0 while it is empty."""
+    """A page of events in order. `oldest` and `newest` bound the whole history, and are 0 if it is empty."""
 
     events: tuple[EventRow, ...] = ()
     more: bool = False
@@ -80,21 +82,21 @@ class ListEvents(Query[EventsAnswer]):
 
     after: int = 0
     before: int = 0
-    """0: up to the newest."""
+    """The exclusive upper bound on event numbers, or 0 for none."""
     since_unix_ms: int = 0
     about: tuple[str, ...] = ()
     """An event has to be about all of these."""
     kinds: tuple[str, ...] = ()
-    """As in `Cause`."""
+    """The kinds to include, with their subkinds. An empty tuple matches all."""
     severity: Severity = Severity.INFO
-    """The least."""
+    """The minimum severity."""
     latest: bool = False
     limit: int = PAGE_MAX
 
 
 @frozen
 class EventAnswer:
-    """`causes` lead up to the event, the first cause first. `effects` follow from it, directly or not, in order."""
+    """An event with its chain of `causes`, root cause first, and its direct and indirect `effects` in order."""
 
     event: EventRow | None = None
     causes: tuple[EventRow, ...] = ()

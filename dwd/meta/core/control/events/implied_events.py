@@ -1,4 +1,4 @@
-"""Says which events a command of the control group implies, by the rows as they are before it.
+"""Derives the events that a control group command causes, from the state before it is applied.
 
 Invariant: a command that is refused, or that writes nothing, leaves no event. So the functions here judge nothing, and
 must not fail on a command that is malformed.

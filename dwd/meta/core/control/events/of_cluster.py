@@ -29,13 +29,13 @@ _RECOVERY = "recovery."
 
 
 def apply_layout(reader: Reader, command: commands.ApplyLayout) -> Iterator[RecordEvent]:
-    causes = (Cause(kinds=("layout.staged",)),) if command.staged_hash else _change_since_layout(reader)
+    causes = (Cause(kinds=("layout.staged",)),) if command.staged_hash else _find_layout_cause(reader)
     yield RecordEvent(kind="layout.applied", text=f"Layout {command.epoch} was applied", causes=causes)
 
 
 def stage_layout(reader: Reader, command: commands.StageLayout) -> Iterator[RecordEvent]:
     text = f"Layout {command.epoch} waits for an operator to apply it"
-    yield RecordEvent(kind="layout.staged", text=text, causes=_change_since_layout(reader))
+    yield RecordEvent(kind="layout.staged", text=text, causes=_find_layout_cause(reader))
 
 
 def retire_layouts(reader: Reader, command: commands.RetireLayouts) -> Iterator[RecordEvent]:
@@ -60,17 +60,17 @@ def set_setting(reader: Reader, command: commands.SetSetting) -> Iterator[Record
             kind="group.pinned", text=f"The members of group {group} {words}", about=(subjects.group(group),)
         )
     else:
-        yield _setting_changed(reader, command.name, before, command.value)
+        yield _setting_event(reader, command.name, before, command.value)
 
 
 def change_settings(reader: Reader, command: ChangeSettings) -> Iterator[RecordEvent]:
     for edit in command.edits:
         if (before := stored_text(reader, edit.key)) != edit.value:
-            event = _setting_changed(reader, edit.key, before, edit.value)
+            event = _setting_event(reader, edit.key, before, edit.value)
             yield replace(event, text=event.text + (f" ({command.reason})" if command.reason else ""), by=command.by)
 
 
-def _setting_changed(reader: Reader, key: str, before: str, after: str) -> RecordEvent:
+def _setting_event(reader: Reader, key: str, before: str, after: str) -> RecordEvent:
     setting, scope = split_key(key)
     name, about = key, [subjects.setting(setting)]
     if scope.node is not None:
@@ -84,61 +84,63 @@ def _setting_changed(reader: Reader, key: str, before: str, after: str) -> Recor
 
 
 def publish_resharding(reader: Reader, command: PublishResharding) -> Iterator[RecordEvent]:
-    found = reshardings.find(reader, command.resharding)
-    if found is None or found.published:
+    resharding = reshardings.find(reader, command.resharding)
+    if resharding is None or resharding.published:
         return
-    children = [one.group for one in found.children]
-    old, new = (" and ".join(map(str, groups)) for groups in (found.parents, children))
-    key = found.cut.replace(b"\0", b"/").decode(errors="replace")[:VALUE_CHARACTERS_MAX]
-    split, job = len(children) > 1, subjects.job(found.job)
+    children = [child.group for child in resharding.children]
+    old, new = (" and ".join(map(str, groups)) for groups in (resharding.parents, children))
+    key = resharding.cut.replace(b"\0", b"/").decode(errors="replace")[:VALUE_CHARACTERS_MAX]
+    split, job = len(children) > 1, subjects.job(resharding.job)
     yield RecordEvent(
         kind="shard.split" if split else "shard.merged",
         text=f"Shard {old} was split at {key} into {new}" if split else f"Shards {old} were merged into {new}",
-        about=(*map(subjects.group, (*found.parents, *children)), job),
+        about=(*map(subjects.group, (*resharding.parents, *children)), job),
         causes=(Cause(about=job, kinds=("job.started",)),),
     )
 
 
-def _change_since_layout(reader: Reader) -> tuple[Cause, ...]:
-    """Names the latest change of devices, unless a layout was applied after it."""
+def _find_layout_cause(reader: Reader) -> tuple[Cause, ...]:
+    """Returns the latest device or node change as the cause, unless a layout was applied after it."""
     change, layout = Cause(kinds=LAYOUT_CAUSES), Cause(kinds=("layout.applied",))
     return (change,) if table.find(reader, change) > table.find(reader, layout) else ()
 
 
 def create_bucket(_reader: Reader, command: commands.CreateBucket) -> Iterator[RecordEvent]:
-    yield _event(command.name, "bucket.created", f"was created for {command.owner}")
+    yield _bucket_event(command.name, "bucket.created", f"was created for {command.owner}")
 
 
 def finish_delete_bucket(_reader: Reader, command: commands.FinishDeleteBucket) -> Iterator[RecordEvent]:
-    yield _event(command.name, "bucket.deleted", "was deleted")
+    yield _bucket_event(command.name, "bucket.deleted", "was deleted")
 
 
 def set_policy(_reader: Reader, command: commands.SetBucketPolicy) -> Iterator[RecordEvent]:
     tier, criticality = command.tier.name.lower(), command.criticality.name.lower()
     words = f"has profile {command.profile}, tier {tier} and criticality {criticality}"
-    yield _event(command.name, "bucket.changed", words)
+    yield _bucket_event(command.name, "bucket.changed", words)
 
 
 def set_at_rest(_reader: Reader, command: commands.SetBucketAtRest) -> Iterator[RecordEvent]:
     encryption = command.at_rest.named_key or command.at_rest.encryption.name.lower()
     words = f"has compression {command.at_rest.compression or 'off'} and encryption {encryption}"
-    yield _event(command.name, "bucket.changed", words)
+    yield _bucket_event(command.name, "bucket.changed", words)
 
 
 def set_document(_reader: Reader, command: SetBucketDocument) -> Iterator[RecordEvent]:
-    """The document itself stays out of the history: it may hold the addresses of webhooks."""
+    """Yields an event without the document's content, which may include webhook addresses."""
     words = f"has a new {command.kind} document" if command.document else f"has no {command.kind} document any more"
-    yield _event(command.bucket, "bucket.changed", words)
+    yield _bucket_event(command.bucket, "bucket.changed", words)
 
 
 def set_quota(reader: Reader, command: SetQuota) -> Iterator[RecordEvent]:
-    present = quotas.federal_quota if command.all_regions else quotas.quota
-    if command.holder is Holder.BUCKET and present(reader, command.holder, command.name) != command.quota:
+    read_quota = quotas.federal_quota if command.all_regions else quotas.quota
+    if command.holder is Holder.BUCKET and read_quota(reader, command.holder, command.name) != command.quota:
         limits = {"bytes": command.quota.bytes, "objects": command.quota.objects}
-        told = " and ".join(f"{limit:,} {unit}" for unit, limit in limits.items() if limit)
-        words = "has no quota" if command.quota == NO_QUOTA else f"has a quota of {told}"
-        yield _event(command.name, "bucket.changed", f"{words} over all regions" if command.all_regions else words)
+        amounts = " and ".join(f"{limit:,} {unit}" for unit, limit in limits.items() if limit)
+        words = "has no quota" if command.quota == NO_QUOTA else f"has a quota of {amounts}"
+        yield _bucket_event(
+            command.name, "bucket.changed", f"{words} over all regions" if command.all_regions else words
+        )
 
 
-def _event(bucket: str, kind: str, words: str) -> RecordEvent:
+def _bucket_event(bucket: str, kind: str, words: str) -> RecordEvent:
     return RecordEvent(kind=kind, text=f"Bucket {bucket} {words}", about=(subjects.bucket(bucket),))

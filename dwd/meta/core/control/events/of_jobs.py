@@ -1,4 +1,4 @@
-"""The events that commands about jobs imply. Progress is none: it changes every second."""
+"""The events that job commands cause. Progress reports cause none, because they come every second."""
 
 from __future__ import annotations
 
@@ -18,14 +18,14 @@ from dwd.meta.core.tx import Reader
 
 DECISIONS = ("autopilot.decided", "shard.decided")
 DECISION_MS = 60_000
-"""A decision about the same subject is the cause of a job that starts so soon after it."""
+"""How long after a decision a new job about the same subject counts as its effect."""
 VALUE_CHARACTERS_MAX = 48
 _NODES = frozenset({"node", "successor", "from", "to"})
-_PLAIN = {"bucket": subjects.bucket, "zone": subjects.zone}
+_SUBJECT_BUILDERS = {"bucket": subjects.bucket, "zone": subjects.zone}
 _GROUPS = frozenset({"shard", "group"})
 _NUMBER = re.compile(r"[0-9]{1,19}")
 _ID = re.compile(r"[0-9a-f]{4,16}")
-_WISHES = {
+_REQUEST_EVENTS = {
     JobWish.PAUSE: ("job.paused", "was paused"),
     JobWish.RESUME: ("job.resumed", "was resumed"),
     JobWish.CANCEL: ("job.cancelling", "is being cancelled"),
@@ -33,13 +33,13 @@ _WISHES = {
 
 
 def create_job(reader: Reader, command: CreateJob, job: int) -> Iterator[RecordEvent]:
-    """`job` is the id that it will have."""
+    """Yields the job.started event. `job` is the ID that the job will get."""
     arguments = {argument.name: argument.value for argument in command.arguments}
-    about = tuple(_subjects(reader, arguments))
-    told = " ".join(f"{name}={value}" for name, value in arguments.items() if 0 < len(value) <= VALUE_CHARACTERS_MAX)
+    about = tuple(_find_subjects(reader, arguments))
+    summary = " ".join(f"{name}={value}" for name, value in arguments.items() if 0 < len(value) <= VALUE_CHARACTERS_MAX)
     yield RecordEvent(
         kind="job.started",
-        text=f"Job {job_name(job)} started: {command.kind} {told}".rstrip(),
+        text=f"Job {job_name(job)} started: {command.kind} {summary}".rstrip(),
         about=(subjects.job(job), *about),
         causes=tuple(Cause(about=subject, kinds=DECISIONS, within_ms=DECISION_MS) for subject in about),
         by=command.asked_by,
@@ -47,34 +47,36 @@ def create_job(reader: Reader, command: CreateJob, job: int) -> Iterator[RecordE
 
 
 def lease_job(reader: Reader, command: LeaseJob) -> Iterator[RecordEvent]:
-    """Only a lease that is taken from another node is news."""
+    """Yields an event only if the lease is taken over from another node."""
     row = reader.row("SELECT runner FROM jobs WHERE job = ? AND runner NOT IN (0, ?)", (command.job, command.node))
     if row is None:
         return
     old, new = node_name(reader, row[0]), node_name(reader, command.node)
     is_down = reader.row("SELECT 1 FROM nodes WHERE node = ? AND liveness = ?", (row[0], Liveness.DOWN)) is not None
     down = (Cause(about=subjects.node(old), kinds=("node.down",)),) if is_down else ()
-    for event in _of_job(reader, command.job, "job.taken_over", f"went on at {new}, because {old} fell silent"):
+    for event in _make_job_event(reader, command.job, "job.taken_over", f"went on at {new}, because {old} fell silent"):
         about = (*event.about, subjects.node(old), subjects.node(new))
         yield replace(event, about=about, causes=(*down, *event.causes))
 
 
 def finish_job(reader: Reader, command: FinishJob) -> Iterator[RecordEvent]:
     if command.state is JobState.FAILED:
-        for event in _of_job(reader, command.job, "job.failed", f"failed: {command.error}"):
+        for event in _make_job_event(reader, command.job, "job.failed", f"failed: {command.error}"):
             yield replace(event, severity=Severity.WARNING)
     elif command.state is JobState.CANCELLED:
-        yield from _of_job(reader, command.job, "job.cancelled", "was cancelled")
+        yield from _make_job_event(reader, command.job, "job.cancelled", "was cancelled")
     else:
         is_sentence = command.result and not command.result.startswith("{")  # some results are JSON, for dwctl
-        yield from _of_job(reader, command.job, "job.done", f"is done: {command.result}" if is_sentence else "is done")
+        yield from _make_job_event(
+            reader, command.job, "job.done", f"is done: {command.result}" if is_sentence else "is done"
+        )
 
 
 def ask_job(reader: Reader, command: AskJob) -> Iterator[RecordEvent]:
-    return _of_job(reader, command.job, *_WISHES[command.wish])
+    return _make_job_event(reader, command.job, *_REQUEST_EVENTS[command.wish])
 
 
-def _of_job(reader: Reader, job: int, kind: str, words: str) -> Iterator[RecordEvent]:
+def _make_job_event(reader: Reader, job: int, kind: str, words: str) -> Iterator[RecordEvent]:
     """Yields an event about the job and what its arguments name, if there is such a job."""
     row = reader.row("SELECT kind, arguments FROM jobs WHERE job = ?", (job,))
     if row is None:
@@ -82,15 +84,15 @@ def _of_job(reader: Reader, job: int, kind: str, words: str) -> Iterator[RecordE
     yield RecordEvent(
         kind=kind,
         text=f"Job {job_name(job)} ({row[0]}) {words}",
-        about=(subjects.job(job), *_subjects(reader, json.loads(row[1]))),
+        about=(subjects.job(job), *_find_subjects(reader, json.loads(row[1]))),
         causes=(Cause(about=subjects.job(job), kinds=("job.started",)),),
     )
 
 
-def _subjects(reader: Reader, arguments: Mapping[str, str]) -> Iterator[str]:
+def _find_subjects(reader: Reader, arguments: Mapping[str, str]) -> Iterator[str]:
     for name, value in arguments.items():
-        if name in _PLAIN and value:
-            yield _PLAIN[name](value)
+        if name in _SUBJECT_BUILDERS and value:
+            yield _SUBJECT_BUILDERS[name](value)
         elif name in _GROUPS and _NUMBER.fullmatch(value):
             yield subjects.group(int(value))
         elif name == "group" and value == "control":
@@ -98,18 +100,18 @@ def _subjects(reader: Reader, arguments: Mapping[str, str]) -> Iterator[str]:
         elif name in _NODES and "/" in value:  # a place of bucket.copy
             yield subjects.bucket(value.partition("/")[0])
         elif name in _NODES:
-            yield from _nodes(reader, value)
+            yield from _find_node_subject(reader, value)
         elif name == "device" and _ID.fullmatch(value):
-            found = reader.rows(
+            matches = reader.rows(
                 "SELECT device, node FROM devices WHERE printf('%016x', device) GLOB ? || '*'", (value,)
             )
-            for device, node in sorted(found)[:1]:
+            for device, node in sorted(matches)[:1]:
                 yield from (subjects.device(device), subjects.node(node_name(reader, node)))
 
 
-def _nodes(reader: Reader, wanted: str) -> Iterator[str]:
-    """Yields the node of that name, or the one whose id begins so, also if it was removed."""
-    known = sorted(reader.rows("SELECT node, name FROM nodes UNION ALL SELECT node, name FROM removed_nodes"))
-    names = [name for _, name in known if name == wanted]
-    names = names or [name for node, name in known if _ID.fullmatch(wanted) and hex_id(node).startswith(wanted)]
+def _find_node_subject(reader: Reader, wanted: str) -> Iterator[str]:
+    """Yields the subject of the current or removed node with this name or ID prefix."""
+    nodes = sorted(reader.rows("SELECT node, name FROM nodes UNION ALL SELECT node, name FROM removed_nodes"))
+    names = [name for _, name in nodes if name == wanted]
+    names = names or [name for node, name in nodes if _ID.fullmatch(wanted) and hex_id(node).startswith(wanted)]
     return map(subjects.node, names[:1])

@@ -21,7 +21,7 @@ _STANDINGS = {
     NodeStanding.DRAINED: ("node.drained", "is drained"),
 }
 _ANNOUNCED = {AbsenceKind.MAINTENANCE: "maintenance.began", AbsenceKind.FAILOVER: "failover.began"}
-"""While a node has such a notice, that event is the cause of its going down."""
+"""The event that counts as the cause if a node goes down during each kind of absence."""
 _STATES = {
     DeviceState.ACTIVE: ("device.recovered", "serves again", Severity.INFO),
     DeviceState.FAILED: ("device.failed", "failed", Severity.WARNING),
@@ -32,7 +32,7 @@ _STATES = {
 
 
 def node_name(reader: Reader, node: int) -> str:
-    """Returns the node's name, or its id where it is no member."""
+    """Returns the node's name, or its ID if it is not a member."""
     row = reader.row("SELECT name FROM nodes WHERE node = ?", (node,))
     return hex_id(node) if row is None else str(row[0])
 
@@ -90,13 +90,13 @@ def set_standing(reader: Reader, command: commands.SetNodeStanding) -> Iterator[
 
 
 def add_device(reader: Reader, command: commands.AddDevice) -> Iterator[RecordEvent]:
-    name, about = _device(reader, command.device, command.node)
-    known = reader.row("SELECT weight FROM devices WHERE device = ?", (command.device,))
-    if known is None:
+    name, about = _describe_device(reader, command.device, command.node)
+    stored = reader.row("SELECT weight FROM devices WHERE device = ?", (command.device,))
+    if stored is None:
         causes = (Cause(about=about[1], kinds=("node.joined",), within_ms=60_000),)
         yield RecordEvent(kind="device.added", text=f"{name} was added", about=about, causes=causes)
-    elif known[0] != command.weight:
-        text = f"{name} has weight {command.weight}, after {known[0]}"
+    elif stored[0] != command.weight:
+        text = f"{name} has weight {command.weight}, after {stored[0]}"
         yield RecordEvent(kind="device.reweighted", text=text, about=about)
 
 
@@ -104,41 +104,41 @@ def set_device_state(reader: Reader, command: commands.SetDeviceState) -> Iterat
     row = reader.row("SELECT node FROM devices WHERE device = ?", (command.device,))
     if row is None or command.state not in _STATES:
         return
-    (name, about), (kind, words, severity) = _device(reader, command.device, row[0]), _STATES[command.state]
-    trouble = Cause(about=about[0], kinds=("device.failed", "device.read_only"))
+    (name, about), (kind, words, severity) = _describe_device(reader, command.device, row[0]), _STATES[command.state]
+    failure = Cause(about=about[0], kinds=("device.failed", "device.read_only"))
     yield RecordEvent(
         kind=kind,
         text=f"{name} {words}: {command.reason}" if command.reason else f"{name} {words}",
         about=about,
         severity=severity,
-        causes=(trouble,) if command.state is DeviceState.ACTIVE else (),
+        causes=(failure,) if command.state is DeviceState.ACTIVE else (),
     )
 
 
 def set_device_draining(reader: Reader, command: commands.SetDeviceDraining) -> Iterator[RecordEvent]:
     row = reader.row("SELECT node FROM devices WHERE device = ?", (command.device,))
     if row is not None:
-        name, about = _device(reader, command.device, row[0])
+        name, about = _describe_device(reader, command.device, row[0])
         kind, words = ("draining", "is being drained") if command.draining else ("undrained", "takes data again")
         yield RecordEvent(kind=f"device.{kind}", text=f"{name} {words}", about=about)
 
 
 def return_device(reader: Reader, command: commands.ReturnDevice) -> Iterator[RecordEvent]:
-    name, about = _device(reader, command.device, command.node)
+    name, about = _describe_device(reader, command.device, command.node)
     causes = (Cause(about=about[0], kinds=("device.failed", "device.lost")),)
     yield RecordEvent(kind="device.recovered", text=f"{name} was found and serves again", about=about, causes=causes)
 
 
-def _device(reader: Reader, device: DeviceId, node: NodeId) -> tuple[str, tuple[str, str]]:
-    """Returns what a text calls the device, and the subjects of it and of its node."""
+def _describe_device(reader: Reader, device: DeviceId, node: NodeId) -> tuple[str, tuple[str, str]]:
+    """Returns the device's display name, and the event subjects of the device and its node."""
     name = node_name(reader, node)
     return f"Device {hex_id(device)[:8]} of {name}", (subjects.device(device), subjects.node(name))
 
 
 def announce(reader: Reader, command: SetSetting) -> Iterator[RecordEvent]:
-    """Yields the events that an announcement about a node implies. Whoever keeps a maintenance records its events.
+    """Yields the events for a change to a node's absence. Maintenance events are recorded elsewhere.
 
-    A failover is told when its notice comes and when it goes. A notice that takes another's place is no news.
+    A failover causes an event when it is set and when it is removed, but not when it is updated.
     """
     for node, name in list(reader.rows("SELECT node, name FROM nodes")):
         about = (subjects.node(name),)

@@ -1,4 +1,4 @@
-"""Answers about events. A control that keeps none yet has an empty history."""
+"""Answers event queries. A control group without the event tables has an empty history."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from dwd.meta.core.stored_texts import reworded_event
 from dwd.meta.core.tx import Reader, Row, Value
 
 PAGE_CHARACTERS = 256 * 1024
-"""A page ends with the event that takes it past this."""
+"""The size limit of a page. The event that exceeds it is the last one included."""
 CAUSES_MAX = 32
 EFFECTS_MAX = 100
 _COLUMNS = "event, unix_ms, kind, text, about, severity, cause, asked_by"
@@ -25,7 +25,7 @@ _COLUMNS = "event, unix_ms, kind, text, about, severity, cause, asked_by"
 
 def answer(reader: Reader, query: EventQuery) -> EventsAnswer | EventAnswer:
     if isinstance(query, GetEvent):
-        return _with_chain(reader, query.event) if table.are_kept(reader) else EventAnswer()
+        return _read_causal_chain(reader, query.event) if table.are_kept(reader) else EventAnswer()
     return page(reader, query)
 
 
@@ -47,19 +47,19 @@ def _page(reader: Reader, query: ListEvents) -> EventsAnswer:
         *query.about,
     ]
     source = "event_subjects AS first CROSS JOIN events USING (event)" if query.about else "events"
-    other = "EXISTS (SELECT 1 FROM event_subjects AS other WHERE other.subject = ? AND other.event = first.event)"
-    conditions += ["first.subject = ?", *[other] * (len(query.about) - 1)] if query.about else []
+    has_subject = "EXISTS (SELECT 1 FROM event_subjects AS other WHERE other.subject = ? AND other.event = first.event)"
+    conditions += ["first.subject = ?", *[has_subject] * (len(query.about) - 1)] if query.about else []
     order = "DESC" if query.latest else "ASC"
     statement = f"SELECT {_COLUMNS} FROM {source} WHERE {' AND '.join(conditions)} ORDER BY event {order}"
-    found: list[EventRow] = []
+    rows: list[EventRow] = []
     limit, size, more = max(1, min(query.limit, PAGE_MAX)), 0, False
     for row in reader.rows(statement, values):
-        more = len(found) == limit or size > PAGE_CHARACTERS
+        more = len(rows) == limit or size > PAGE_CHARACTERS
         if more:
             break
-        found.append(_event(row))
+        rows.append(_decode_event(row))
         size += len(row[3]) + len(row[4])
-    return EventsAnswer(events=tuple(found[::-1] if query.latest else found), more=more, oldest=oldest, newest=newest)
+    return EventsAnswer(events=tuple(rows[::-1] if query.latest else rows), more=more, oldest=oldest, newest=newest)
 
 
 def _last_before(reader: Reader, unix_ms: int, oldest: int, newest: int) -> int:
@@ -72,13 +72,13 @@ def _last_before(reader: Reader, unix_ms: int, oldest: int, newest: int) -> int:
     return low
 
 
-def _with_chain(reader: Reader, number: int) -> EventAnswer:
-    event = _get(reader, number)
+def _read_causal_chain(reader: Reader, number: int) -> EventAnswer:
+    event = _read_event(reader, number)
     if event is None:
         return EventAnswer()
     causes: list[EventRow] = []
     earlier = event
-    while len(causes) < CAUSES_MAX and (cause := _get(reader, earlier.cause)) is not None:
+    while len(causes) < CAUSES_MAX and (cause := _read_event(reader, earlier.cause)) is not None:
         causes.append(earlier := cause)
     later = reader.rows(
         "WITH RECURSIVE effects (event) AS (SELECT ? UNION ALL SELECT events.event FROM effects"
@@ -86,18 +86,18 @@ def _with_chain(reader: Reader, number: int) -> EventAnswer:
         (number, EFFECTS_MAX + 2),
     )
     numbers = [row[0] for row in later][1:]
-    effects = tuple(filter(None, (_get(reader, effect) for effect in numbers[:EFFECTS_MAX])))
+    effects = tuple(filter(None, (_read_event(reader, effect) for effect in numbers[:EFFECTS_MAX])))
     return EventAnswer(
         event=event, causes=tuple(causes[::-1]), effects=effects, more_effects=len(numbers) > EFFECTS_MAX
     )
 
 
-def _get(reader: Reader, number: int) -> EventRow | None:
+def _read_event(reader: Reader, number: int) -> EventRow | None:
     row = reader.row(f"SELECT {_COLUMNS} FROM events WHERE event = ?", (number,))
-    return None if row is None else _event(row)
+    return None if row is None else _decode_event(row)
 
 
-def _event(row: Row) -> EventRow:
+def _decode_event(row: Row) -> EventRow:
     event, unix_ms, kind, text, about, severity, cause, by = row
     return EventRow(
         event=event,

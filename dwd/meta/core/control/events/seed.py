@@ -22,5 +22,5 @@ def upgrade(tx: Tx) -> None:
         past.append((joined, of_nodes.joined(name)))
         if liveness == Liveness.DOWN:
             past.append((since, of_nodes.went_down(name)))
-    for stamp, event in sorted(past, key=lambda one: one[0]):
+    for stamp, event in sorted(past, key=lambda pair: pair[0]):
         table.append(tx, event, stamp_ms(stamp))

@@ -1,4 +1,4 @@
-"""Keeps events: from control group version 15 on.
+"""Stores the event history, from control group version 15 on.
 
     events           event | unix_ms, kind, text, about, severity, cause, asked_by, key, elapsed_ms, rows_before
     event_subjects   subject, event
@@ -39,7 +39,7 @@ ROWS_MAX = 300_000
 """Both tables together hold at most so many rows."""
 BUCKET_WINDOW_VERSION = 19
 BUCKET_WINDOW_EVENTS = 50_000
-"""Clients cause `bucket.*` events at will. Each goes after so many later events, so that they cannot fill the table."""
+"""The number of later events after which a `bucket.*` event is deleted, so clients cannot fill the table."""
 SUBJECTS_MAX = 1_024
 SUBJECT_CHARACTERS_MAX = 320
 KIND_CHARACTERS_MAX = 64
@@ -48,9 +48,9 @@ CAUSES_MAX = 8
 TEXT_CHARACTERS_MAX = 400
 BY_CHARACTERS_MAX = 128
 TRIMMED_ROWS_MAX = 2 * SUBJECTS_MAX
-"""One new event removes about so many old rows at most: more than it adds, and few enough to hold nobody up."""
+"""Roughly the most old rows that one new event deletes. It is more than an event adds, but still quick."""
 SEARCHED_MAX = 2_000
-"""A cause is looked for among so many of the latest events about its subject."""
+"""The number of a subject's latest events that are searched for a cause."""
 _KIND = re.compile(r"[a-z][a-z0-9_]*(\.[a-z][a-z0-9_]*)*")
 _TABLES = (
     """
@@ -124,11 +124,11 @@ def append(tx: Tx, event: RecordEvent, unix_ms: int) -> int:
             number,
             unix_ms,
             event.kind,
-            _line(event.text, TEXT_CHARACTERS_MAX),
+            _sanitize_text(event.text, TEXT_CHARACTERS_MAX),
             "\n".join(about),
             event.severity,
             cause,
-            _line(event.by, BY_CHARACTERS_MAX),
+            _sanitize_text(event.by, BY_CHARACTERS_MAX),
             _digest(event.key) if event.key else None,
             elapsed_ms,
             rows_before,
@@ -148,7 +148,7 @@ def subjects_of(column: str) -> tuple[str, ...]:
 
 
 def of_kinds(kinds: tuple[str, ...]) -> LiteralString:
-    """Returns the condition that an event is of one of these kinds or of one below them. Bind `bounds_of` to it."""
+    """Returns an SQL condition that matches these kinds and their subkinds. `bounds_of` gives its parameters."""
     condition = " OR ".join(["(kind >= ? AND kind < ?)"] * len(kinds)) or "1"
     return f"({condition})"
 
@@ -180,13 +180,13 @@ def _trim(tx: Tx, elapsed_ms_min: int, rows_before_min: int) -> None:
 
 def _remove(tx: Tx, number: int, about: str) -> int:
     """Removes an event, and returns how many rows it took."""
-    ((gone,),) = tx.rows("SELECT rows_before FROM events ORDER BY event LIMIT 1")
+    ((removed,),) = tx.rows("SELECT rows_before FROM events ORDER BY event LIMIT 1")
     subjects = [(subject, number) for subject in subjects_of(about)]
     tx.run_many("DELETE FROM event_subjects WHERE subject = ? AND event = ?", subjects)
     tx.run("DELETE FROM events WHERE event = ?", (number,))
     rows = 1 + len(subjects)
     if has_version(tx, BUCKET_WINDOW_VERSION):
-        tx.run("UPDATE events SET rows_before = ? WHERE event = (SELECT min(event) FROM events)", (gone + rows,))
+        tx.run("UPDATE events SET rows_before = ? WHERE event = (SELECT min(event) FROM events)", (removed + rows,))
     return rows
 
 
@@ -194,8 +194,8 @@ def _digest(key: str) -> bytes:
     return hashlib.sha256(key.encode()).digest()[:16]
 
 
-def _line(text: str, characters_max: int) -> str:
-    """Texts quote what clients sent, and end up on terminals: control characters become spaces."""
+def _sanitize_text(text: str, characters_max: int) -> str:
+    """Truncates a text and replaces control characters, since it may quote clients and be shown on terminals."""
     cut = text if len(text) <= characters_max else f"{text[: characters_max - 1]}…"
     return "".join(" " if letter < " " or "\x7f" <= letter <= "\x9f" else letter for letter in cut)
 
@@ -205,20 +205,20 @@ def record_event(control: Control, command: RecordEvent, at: At, fence: Fence | 
     check(command)
     if fence is not None and not command.key:
         command = replace(command, key="\n".join((subjects.job(fence.job), command.kind, *command.about)))
-    known = recorded(control.tx, command.key)
-    number = known or write(control, (command,), at, fence)
-    return Receipt(index=at.index, stamp=at.stamp, count=number, existed=bool(known))
+    existing = recorded(control.tx, command.key)
+    number = existing or write(control, (command,), at, fence)
+    return Receipt(index=at.index, stamp=at.stamp, count=number, existed=bool(existing))
 
 
 def write(control: Control, events: Iterable[RecordEvent], at: At, fence: Fence | None) -> int:
     """Appends the events, as effects of the job that sent the command if one did. Returns the last number, or 0."""
     number = 0
     for event in events:
-        number = append(control.tx, event if fence is None else _of_job(event, fence), stamp_ms(at.stamp))
+        number = append(control.tx, event if fence is None else _attribute_to_job(event, fence), stamp_ms(at.stamp))
         control.touched.add(Part.EVENTS)
     return number
 
 
-def _of_job(event: RecordEvent, fence: Fence) -> RecordEvent:
+def _attribute_to_job(event: RecordEvent, fence: Fence) -> RecordEvent:
     job = subjects.job(fence.job)
     return replace(event, about=(*event.about, job), causes=(*event.causes, Cause(about=job, kinds=("job.started",))))

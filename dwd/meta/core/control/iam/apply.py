@@ -13,7 +13,7 @@ from dwd.meta.core.tx import At
 
 
 def change_iam(control: Control, command: ChangeIam, at: At) -> Receipt:
-    """Raises the DwError that the command earned, and then has changed nothing."""
+    """Applies all edits atomically, or raises DwError and changes nothing."""
     with control.tx.tentatively():
         if command.key is not None:
             _ = users.create_access_key(control, command.key, at)
@@ -21,6 +21,6 @@ def change_iam(control: Control, command: ChangeIam, at: At) -> Receipt:
         for edit in command.edits:
             table.apply_edit(control, edit)
             if accounts.are_shared(control.tx):
-                only = [one.name for one in edit.attributes] if edit.verb is Verb.UPDATE else None
+                only = [attribute.name for attribute in edit.attributes] if edit.verb is Verb.UPDATE else None
                 regions.share(control, edit.kind, edit.name, at, only)
     return Receipt(index=at.index, stamp=at.stamp)

@@ -30,7 +30,7 @@ Attributes = Mapping[str, str]
 
 
 class Entity(IntEnum):
-    """An entity refers only to kinds that come before its own."""
+    """The kinds of IAM entity. An entity refers only to kinds listed before its own."""
 
     POLICY = 0
     PROVIDER = 1
@@ -54,7 +54,7 @@ class Entity(IntEnum):
     def among(self, attributes: Attributes) -> list[str]:
         """Returns the names of the entities of this kind to which the attributes refer."""
         prefix = self.reference("")
-        return sorted(one.removeprefix(prefix) for one in attributes if one.startswith(prefix))
+        return sorted(key.removeprefix(prefix) for key in attributes if key.startswith(prefix))
 
 
 class Verb(IntEnum):
@@ -65,7 +65,7 @@ class Verb(IntEnum):
 
 @frozen
 class IamAttribute:
-    """An empty value removes the attribute."""
+    """A change to one attribute. An empty value removes it."""
 
     name: str
     value: str = ""
@@ -73,7 +73,7 @@ class IamAttribute:
 
 @frozen
 class IamEdit:
-    """Users and keys are only updated. Other commands create and delete them."""
+    """A change to one IAM entity. Users and keys can only be updated; other commands create and delete them."""
 
     kind: Entity
     name: str
@@ -82,5 +82,5 @@ class IamEdit:
 
 
 def edit_of(kind: Entity, name: str, attributes: Attributes, verb: Verb = Verb.UPDATE) -> IamEdit:
-    changes = tuple(IamAttribute(name=one, value=value) for one, value in attributes.items())
+    changes = tuple(IamAttribute(name=key, value=value) for key, value in attributes.items())
     return IamEdit(kind=kind, name=name, verb=verb, attributes=changes)

@@ -1,10 +1,10 @@
-"""Shares IAM entities between regions, with one note for each attribute. Of concurrent values the latest holds.
+"""Replicates IAM entities between regions, with one CRDT field (note) per attribute. The last writer wins.
 
-Users and keys have these notes in their own accounts, so a key never arrives without its limits. Other entities have
-accounts of the kind of a user, under names that no user can have. A region below version 19 passes those on.
+Users and keys have these fields in their own replicated records (accounts), so a key never arrives without its limits.
+Other entities are stored as user accounts under names that no user can have. A region below version 19 forwards those.
 
-Such a region would ignore limits. So a user or key with limits is also noted as disabled, with the value LIMITED, which
-only later versions pass over.
+Such a region would ignore limits. So a user or key with limits is also marked as disabled, with the value LIMITED,
+which only later versions disregard.
 """
 
 from __future__ import annotations
@@ -37,25 +37,25 @@ def knew_key(reader: Reader, name: str) -> bool:
 
 
 def is_disabled(reader: Reader, notes: Notes) -> bool:
-    return any(one != LIMITED or not table.is_kept(reader) for one in notes.values(DISABLED))
+    return any(value != LIMITED or not table.is_kept(reader) for value in notes.values(DISABLED))
 
 
 def standing_note(reader: Reader, kind: Entity, name: str, *, disabled: bool) -> dict[str, str | None]:
-    """Returns the note that says whether a user or a key may be used."""
-    own = table.attributes(reader, kind, name)
-    has_limits = len(own) > len(Entity.ROLE.among(own))
+    """Returns the replicated field that says whether a user or key is disabled."""
+    attributes = table.attributes(reader, kind, name)
+    has_limits = len(attributes) > len(Entity.ROLE.among(attributes))
     return {DISABLED: "yes" if disabled else LIMITED if has_limits else None}
 
 
 def notes_of(reader: Reader, kind: Entity, name: str, only: Iterable[str] | None = None) -> dict[str, str | None]:
-    """Returns the edit that makes an account say what the table says, about these attributes or about all."""
-    own = table.attributes(reader, kind, name)
-    changed = {*own, *_attributes(account_of(reader, kind, name).notes)} if only is None else only
-    return {_NOTE + one: own.get(one) for one in changed}
+    """Returns the field changes that copy the local attributes, or `only` some, to the replicated record."""
+    attributes = table.attributes(reader, kind, name)
+    changed = {*attributes, *_attributes(account_of(reader, kind, name).notes)} if only is None else only
+    return {_NOTE + key: attributes.get(key) for key in changed}
 
 
 def share(control: Control, kind: Entity, name: str, at: At, only: Iterable[str] | None = None) -> None:
-    """Notes a change that was made in this region."""
+    """Records a local change for replication to other regions."""
     account, changes = account_of(control.tx, kind, name), notes_of(control.tx, kind, name, only)
     if kind.has_own_table:
         changes |= standing_note(control.tx, kind, name, disabled=is_disabled(control.tx, account.notes))
@@ -70,7 +70,7 @@ def begin(control: Control, at: At) -> None:
 
 
 def show(control: Control, account: Account) -> None:
-    """Makes the table say what an account says after a merge."""
+    """Updates the local IAM table from a replicated record after a merge."""
     kind, name = _entity(account)
     exists = account.notes.values(_BIRTHS.get(kind, _NOTE + CREATED))
     table.write(control, kind, name, _attributes(account.notes) if exists else {})
@@ -80,8 +80,8 @@ def unshown(reader: Reader) -> list[Account]:
     """Returns the accounts whose attributes arrived before the table existed."""
     statement = """SELECT kind, name FROM accounts WHERE kind != ? AND instr(notes, '"iam:') ORDER BY 1, 2"""
     rows = list(reader.rows(statement, (AccountKind.BUCKET,))) if accounts.are_shared(reader) else []
-    found = (accounts.find(reader, AccountKind(kind), name) for kind, name in rows)
-    return [one for one in found if table.attributes(reader, *_entity(one)) != _attributes(one.notes)]
+    records = (accounts.find(reader, AccountKind(kind), name) for kind, name in rows)
+    return [record for record in records if table.attributes(reader, *_entity(record)) != _attributes(record.notes)]
 
 
 def _entity(account: Account) -> tuple[Entity, str]:
@@ -92,4 +92,4 @@ def _entity(account: Account) -> tuple[Entity, str]:
 
 
 def _attributes(notes: Notes) -> dict[str, str]:
-    return {one.name.removeprefix(_NOTE): one.value for one in notes.kept if one.name.startswith(_NOTE)}
+    return {note.name.removeprefix(_NOTE): note.value for note in notes.kept if note.name.startswith(_NOTE)}

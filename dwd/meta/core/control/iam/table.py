@@ -27,7 +27,7 @@ from dwd.meta.core.migrations.migration import Migration
 from dwd.meta.core.tx import Reader, has_version
 
 ENTITIES_MAX = 5_000
-"""Of each kind, apart from users and keys."""
+"""The maximum number of entities of each kind, except users and keys."""
 REFERENCES_MAX = {Entity.POLICY: 20, Entity.PROVIDER: 1, Entity.GROUP: 20, Entity.ROLE: 100}
 _TABLE = """
 CREATE TABLE iam (
@@ -43,7 +43,7 @@ _REQUIRE_EMPTY = (
     "INSERT INTO iam_rows SELECT count(*) FROM iam",
     "DROP TABLE iam_rows",
 )
-"""An earlier version would give a limited key all the rights of its user."""
+"""Blocks a downgrade while IAM rows exist. An earlier version would give a limited key all its user's rights."""
 
 MIGRATION = Migration(
     number=3,
@@ -61,9 +61,9 @@ def is_kept(reader: Reader) -> bool:
 
 
 def attributes(reader: Reader, kind: Entity, name: str) -> dict[str, str]:
-    """Returns none for an entity that does not exist."""
+    """Returns an entity's attributes, or an empty dict if it does not exist."""
     statement = "SELECT attribute, value FROM iam WHERE kind = ? AND name = ? ORDER BY 1"
-    return {one: value for one, value in reader.rows(statement, (kind, name))} if is_kept(reader) else {}  # noqa: C416
+    return {key: value for key, value in reader.rows(statement, (kind, name))} if is_kept(reader) else {}  # noqa: C416
 
 
 def names(reader: Reader, kind: Entity, attribute: str = CREATED) -> list[str]:
@@ -79,18 +79,18 @@ def described(reader: Reader) -> list[str]:
 
 
 def write(control: Control, kind: Entity, name: str, wanted: Attributes) -> None:
-    """Replaces all attributes of an entity. A provider that is gone or is another signs its operators out."""
+    """Replaces all attributes of an entity. Removing or replacing an identity provider signs its operators out."""
     if is_kept(control.tx):
         old = attributes(control.tx, kind, name) if kind is Entity.PROVIDER else {}
-        if old and (any(wanted.get(one) != old.get(one) for one in (CREATED, ISSUER)) or wanted.get(KEYS)):
+        if old and (any(wanted.get(key) != old.get(key) for key in (CREATED, ISSUER)) or wanted.get(KEYS)):
             end_sign_on(control, name)
         control.tx.run("DELETE FROM iam WHERE kind = ? AND name = ?", (kind, name))
-        control.tx.run_many("INSERT INTO iam VALUES (?, ?, ?, ?)", [(kind, name, *one) for one in wanted.items()])
+        control.tx.run_many("INSERT INTO iam VALUES (?, ?, ?, ?)", [(kind, name, *item) for item in wanted.items()])
         control.touched.add(Part.USERS)
 
 
 def apply_edit(control: Control, edit: IamEdit) -> None:
-    """Raises the errors of ChangeIam."""
+    """Applies one edit. Raises the errors that ChangeIam documents."""
     tx, kind, name = control.tx, edit.kind, edit.name
     check_name(name, f"the name of a {kind.label}")
     if edit.verb is Verb.CREATE:
@@ -101,15 +101,15 @@ def apply_edit(control: Control, edit: IamEdit) -> None:
         _require_unused(tx, kind, name)
         write(control, kind, name, {})
         return
-    changes = {one.name: one.value for one in edit.attributes}
-    wanted = {one: value for one, value in (attributes(tx, kind, name) | changes).items() if value}
+    changes = {change.name: change.value for change in edit.attributes}
+    wanted = {key: value for key, value in (attributes(tx, kind, name) | changes).items() if value}
     check_blob("".join(wanted.values()).encode())
-    for other, most in REFERENCES_MAX.items():
-        for target in other.among({one: value for one, value in changes.items() if value}):
-            if not _exists(tx, other, target) and not _is_built_in(other, target):
-                raise not_found(other, target)
-        if len(other.among(wanted)) > most:
-            raise Busy("iam.limit", f"a {kind.label} can refer to at most {most} of the kind {other.label}")
+    for target_kind, limit in REFERENCES_MAX.items():
+        for target in target_kind.among({key: value for key, value in changes.items() if value}):
+            if not _exists(tx, target_kind, target) and not _is_built_in(target_kind, target):
+                raise not_found(target_kind, target)
+        if len(target_kind.among(wanted)) > limit:
+            raise Busy("iam.limit", f"a {kind.label} can refer to at most {limit} of the kind {target_kind.label}")
     write(control, kind, name, wanted)
 
 
@@ -138,6 +138,8 @@ def _require_free(reader: Reader, kind: Entity, name: str) -> None:
 
 
 def _require_unused(reader: Reader, kind: Entity, name: str) -> None:
-    if holders := [f"{other.label} {one}" for other in Entity for one in names(reader, other, kind.reference(name))]:
+    if holders := [
+        f"{entity.label} {label}" for entity in Entity for label in names(reader, entity, kind.reference(name))
+    ]:
         message = f"{kind.label} {name} is in use by {first_few(holders)}"
         raise Conflict("iam.in_use", message, hint="remove it from those first")
