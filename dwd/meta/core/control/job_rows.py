@@ -1,4 +1,4 @@
-"""Jobs as values: what was planned, how far it is, who runs it."""
+"""The stored form of a job: its plan, progress and lease."""
 
 from __future__ import annotations
 
@@ -17,17 +17,17 @@ class JobState(IntEnum):
     QUEUED = 0
     """Waits for a runner."""
     RUNNING = 1
-    """Leased, or was until its runner went silent: then the next one takes it."""
+    """A node holds the lease. If that node stops responding, another takes over."""
     PAUSED = 2
     CANCELLING = 3
-    """A runner undoes what must not stay."""
+    """A runner is undoing the job's partial work."""
     CANCELLED = 4
     DONE = 5
     FAILED = 6
 
 
 class JobWish(IntEnum):
-    """What operators ask of a live job."""
+    """An operator's request to a live job."""
 
     PAUSE = 0
     RESUME = 1
@@ -37,7 +37,7 @@ class JobWish(IntEnum):
 OVER = (JobState.CANCELLED, JobState.DONE, JobState.FAILED)
 LEASABLE = (JobState.QUEUED, JobState.RUNNING, JobState.CANCELLING)
 WORKING = (JobState.RUNNING, JobState.CANCELLING)
-"""States in which whoever holds the lease acts."""
+"""The states in which the lease holder may act."""
 
 
 @frozen
@@ -48,20 +48,20 @@ class JobArgument:
 
 @frozen
 class JobPlan:
-    """What a job is going to do, as it is shown before anything is done."""
+    """A preview of a job, shown before it starts."""
 
     steps: tuple[str, ...]
-    """A few words each, in order."""
+    """The short names of the steps, in order."""
     lines: tuple[str, ...] = ()
-    """What people read and agree to."""
+    """The description that the operator confirms."""
     warnings: tuple[str, ...] = ()
     estimates: tuple[str, ...] = ()
-    """Lines that clients' writes change from one minute to the next (bytes to move): shown below `lines`."""
+    """Figures that change as clients write, such as the bytes to move. They are shown below `lines`."""
     total: int = 0
     unit: str = ""
-    """Of progress: "bytes", "blocks"; empty when only the steps count."""
+    """The unit of progress, such as "bytes". It is empty if only steps are counted."""
     details: bytes = b""
-    """Canonical JSON of what the steps work from."""
+    """The input of the steps, as canonical JSON."""
 
 
 @frozen
@@ -69,27 +69,27 @@ class JobRow:
     job: JobId
     kind: str
     arguments: tuple[JobArgument, ...]
-    """By name."""
+    """The arguments, sorted by name."""
     plan: JobPlan
     plan_hash: str
     state: JobState
     step: int
-    """Index into the plan's steps; their number: all are done, the job verifies."""
+    """The index of the current step. It equals the number of steps during the final verification."""
     done: int
     total: int
     blocker: str
-    """What the job waits for now; empty when it goes on."""
+    """What the job is waiting for, or an empty string."""
     cursor: bytes
-    """Where the step goes on; the kind's own."""
+    """The position at which the step resumes. Each kind of job defines its format."""
     result: str
     error_code: str
     error: str
     runner: NodeId
-    """Who holds the lease; 0 for nobody."""
+    """The node that holds the lease, or 0."""
     epoch: int
-    """Rises with each lease, pause and cancel: what was sent under an older one is refused."""
+    """Increases with each lease, pause and cancellation. Commands sent under an older epoch are refused."""
     lease_until: int
-    """Unix milliseconds, by the clock of the log."""
+    """The lease's expiry in Unix milliseconds, measured by log timestamps."""
     attempts: int
     asked_by: str
     created: Stamp
@@ -101,7 +101,7 @@ class JobRow:
 
     @property
     def step_name(self) -> str:
-        """The present step in words."""
+        """The name of the current step."""
         if self.state is JobState.CANCELLING:
             return "undo"
         return self.plan.steps[self.step] if self.step < len(self.plan.steps) else "verify"
@@ -112,7 +112,7 @@ def arguments_of(arguments: Mapping[str, str]) -> tuple[JobArgument, ...]:
 
 
 def plan_hash(kind: str, arguments: tuple[JobArgument, ...], plan: JobPlan) -> str:
-    """SHA-256, in hex, of everything that is agreed to. Not of estimates and totals, which change by themselves."""
+    """Returns the hex SHA-256 of what the operator confirms. It omits estimates and totals, which keep changing."""
     agreed = {
         "kind": kind,
         "arguments": {argument.name: argument.value for argument in arguments},
@@ -121,11 +121,11 @@ def plan_hash(kind: str, arguments: tuple[JobArgument, ...], plan: JobPlan) -> s
         "warnings": plan.warnings,
         "details": base64.b64encode(plan.details).decode(),
     }
-    return hashlib.sha256(_canonical(agreed)).hexdigest()
+    return hashlib.sha256(_encode_canonical_json(agreed)).hexdigest()
 
 
 def encode_plan(plan: JobPlan) -> bytes:
-    return _canonical(
+    return _encode_canonical_json(
         {
             "steps": plan.steps,
             "lines": plan.lines,
@@ -152,14 +152,14 @@ def decode_plan(encoded: bytes) -> JobPlan:
 
 
 def encode_arguments(arguments: tuple[JobArgument, ...]) -> str:
-    return _canonical({argument.name: argument.value for argument in arguments}).decode()
+    return _encode_canonical_json({argument.name: argument.value for argument in arguments}).decode()
 
 
 def decode_arguments(encoded: str) -> tuple[JobArgument, ...]:
     return arguments_of(json.loads(encoded))
 
 
-def _canonical(document: Mapping[str, Any]) -> bytes:
+def _encode_canonical_json(document: Mapping[str, Any]) -> bytes:
     return json.dumps(document, sort_keys=True, separators=(",", ":"), ensure_ascii=False).encode(
         "utf-8", "surrogatepass"
     )

@@ -1,4 +1,4 @@
-"""CreateJob, LeaseJob, ReportJob, FinishJob, AskJob.
+"""Applies the commands that create, lease, update and finish jobs.
 
     QUEUED ──lease──► RUNNING ──finish──► DONE | FAILED
       ▲ ▲               │ │
@@ -38,7 +38,7 @@ from dwd.meta.core.tx import INTEGER_MAX, At
 
 JOBS_LIVE_MAX = 64
 JOBS_KEPT_MAX = 500
-"""That are over, when another is made."""
+"""The number of finished jobs that are kept when a new job is created."""
 ARGUMENTS_MAX = 32
 ARGUMENTS_CHARACTERS_MAX = 8 * 1024
 STEPS_MAX = 32
@@ -64,7 +64,7 @@ _NEXT: dict[tuple[JobState, JobWish], JobState] = {
 
 
 def apply(control: Control, command: JobCommand, at: At) -> Receipt:
-    """Raises the DwError the command earned, before its first write."""
+    """Applies a job command, or raises DwError before the first write."""
     match command:
         case ReportJob():
             return report_job(control, command, at)
@@ -81,7 +81,7 @@ def apply(control: Control, command: JobCommand, at: At) -> Receipt:
 
 
 def create_job(control: Control, command: CreateJob, at: At) -> Receipt:
-    _check_created(command)
+    _validate_new_job(command)
     arguments = encode_arguments(command.arguments)
     live = control.tx.row(
         "SELECT job FROM jobs WHERE kind = ? AND arguments = ? AND state NOT IN (?, ?, ?)",
@@ -122,12 +122,12 @@ def lease_job(control: Control, command: LeaseJob, at: At) -> Receipt:
         raise InvalidArgument("job.lease", f"a lease takes 1 to {LEASE_MS_MAX} ms")
     row = control.tx.row("SELECT state, runner, lease_until, epoch FROM jobs WHERE job = ?", (command.job,))
     if row is None:
-        raise _unknown(command.job)
+        raise _job_not_found(command.job)
     state, runner, until, epoch = row
     if state not in LEASABLE:
         raise Conflict("job.not_leasable", f"job {job_name(command.job)} is {JobState(state).name.lower()}")
     now = stamp_ms(at.stamp)
-    if runner not in {0, command.node} and until >= now and _answers(control, runner):
+    if runner not in {0, command.node} and until >= now and _is_node_up(control, runner):
         raise Conflict("job.leased", f"another node runs job {job_name(command.job)}")
     control.tx.run(
         "UPDATE jobs SET state = ?, runner = ?, lease_until = ?, epoch = ?, attempts = attempts + 1, updated = ?"
@@ -155,20 +155,20 @@ def report_job(control: Control, command: ReportJob, at: At) -> Receipt:
     row = control.tx.row("SELECT step, state FROM jobs WHERE job = ?", (command.job,)) or (0, 0)
     if not row[0] <= command.step <= STEPS_MAX:
         raise InvalidArgument("job.step", f"job {job_name(command.job)} is at step {row[0]} already")
-    given_back = command.lease_ms == 0
-    waits = given_back and row[1] == JobState.RUNNING
+    released = command.lease_ms == 0
+    requeued = released and row[1] == JobState.RUNNING
     control.tx.run(
         "UPDATE jobs SET state = ?, step = ?, done = ?, total = ?, blocker = ?, cursor = ?, lease_until = ?,"
         " runner = CASE ? WHEN 1 THEN 0 ELSE runner END, updated = ? WHERE job = ?",
         (
-            JobState.QUEUED if waits else row[1],
+            JobState.QUEUED if requeued else row[1],
             command.step,
             command.done,
             command.total,
             command.blocker,
             command.cursor,
-            0 if given_back else stamp_ms(at.stamp) + command.lease_ms,
-            int(given_back),
+            0 if released else stamp_ms(at.stamp) + command.lease_ms,
+            int(released),
             at.stamp,
             command.job,
         ),
@@ -198,7 +198,7 @@ def finish_job(control: Control, command: FinishJob, at: At) -> Receipt:
 def ask_job(control: Control, command: AskJob, at: At) -> Receipt:
     row = control.tx.row("SELECT state, epoch FROM jobs WHERE job = ?", (command.job,))
     if row is None:
-        raise _unknown(command.job)
+        raise _job_not_found(command.job)
     state = JobState(row[0])
     if state in OVER:
         raise Conflict("job.over", f"job {job_name(command.job)} is {state.name.lower()}")
@@ -224,12 +224,12 @@ def check_fence(control: Control, fence: Fence) -> None:
         raise fenced(fence, row[0])
 
 
-def _answers(control: Control, node: int) -> bool:
+def _is_node_up(control: Control, node: int) -> bool:
     row = control.tx.row("SELECT liveness FROM nodes WHERE node = ?", (node,))
     return row is not None and row[0] == Liveness.UP
 
 
-def _check_created(command: CreateJob) -> None:
+def _validate_new_job(command: CreateJob) -> None:
     if len(command.kind) > KIND_CHARACTERS_MAX or _KIND.fullmatch(command.kind) is None:
         raise InvalidArgument("job.kind", "a kind of job is words with dots between them")
     names = [argument.name for argument in command.arguments]
@@ -247,5 +247,5 @@ def _check_created(command: CreateJob) -> None:
         raise InvalidArgument("job.plan_hash", "the hash is not that of the plan")
 
 
-def _unknown(job: JobId) -> NotFound:
+def _job_not_found(job: JobId) -> NotFound:
     return NotFound("job.not_found", f"there is no job {job_name(job)}", hint="`dwctl job list --all` shows them")

@@ -9,7 +9,7 @@ from dwd.net.keys.boxes import OVERHEAD_BYTES, box_version
 
 
 def present_version(reader: Reader) -> int:
-    """Returns the present version of the keyring; 0 before the cluster is initialised."""
+    """Returns the current version of the keyring, or 0 before the cluster is initialized."""
     row = reader.row("SELECT keyring_version FROM cluster")
     return 0 if row is None else int(row[0])
 

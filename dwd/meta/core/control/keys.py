@@ -1,8 +1,8 @@
-"""Named keys, and the rotation of the cluster's keyring: which secrets are encrypted with which version.
+"""Stores named keys, and rotates the keyring that encrypts the cluster's secrets (boxes).
 
-From RotateKeyring on every box that a command brings must be of the new version: so once the old boxes are wrapped
-again none can come back, and RetireKeys, which looks again, is safe. Objects' data are below the keys of buckets and
-named keys, and are never touched.
+After RotateKeyring, every secret in a command must use the new version. So once the old secrets are rewrapped, none can
+return, and RetireKeys is safe; it also checks again. Object data is protected by bucket keys and named keys, and is
+never rewritten.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ _TABLES = {
     BoxKind.REMOTE: ("remotes", "name", "sealed_keys"),
     BoxKind.RECORD: ("records", "path", "sealed"),
 }
-"""Table, name and box of each kind."""
+"""The table, name column and ciphertext column for each kind of secret."""
 _PARTS = {
     BoxKind.AUTHORITY: Part.TOPOLOGY,
     BoxKind.ACCESS_KEY: Part.USERS,
@@ -54,7 +54,7 @@ _PARTS = {
 
 
 def apply(control: Control, command: KeyCommand, at: At) -> Receipt:
-    """Raises the DwError the command earned, before its first write."""
+    """Applies a key command, or raises DwError before the first write."""
     match command:
         case CreateNamedKey():
             return create_named_key(control, command, at)
@@ -102,7 +102,7 @@ def rotate_keyring(control: Control, command: RotateKeyring, at: At) -> Receipt:
         raise Conflict(
             "meta.keyring_waits", "a new authority is being put in place: its key is sealed with the present"
         )
-    _seal_rings(control, command.rings)
+    _store_keyrings(control, command.rings)
     control.tx.run("UPDATE cluster SET keyring_version = ?", (command.version,))
     return Receipt(index=at.index, stamp=at.stamp)
 
@@ -128,16 +128,16 @@ def retire_keys(control: Control, command: RetireKeys, at: At) -> Receipt:
     if command.version != present_version(control.tx):
         raise Conflict("meta.keyring_changed", "the keyring was rotated meanwhile")
     for kind in BoxKind:
-        older = next((b for b in _boxes(control.tx, kind, "") if _is_older(b.box, command.version)), None)
+        older = next((b for b in _scan_secrets(control.tx, kind, "") if _is_older(b.box, command.version)), None)
         if older is not None:
             raise Conflict(
                 "meta.keyring_in_use", f"a {kind.name.lower()} is sealed with an older key yet", name=older.name
             )
-    _seal_rings(control, command.rings)
+    _store_keyrings(control, command.rings)
     return Receipt(index=at.index, stamp=at.stamp)
 
 
-def _seal_rings(control: Control, rings: tuple[SealedRing, ...]) -> None:
+def _store_keyrings(control: Control, rings: tuple[SealedRing, ...]) -> None:
     check_blob(*(ring.box for ring in rings))
     nodes = {row[0] for row in control.tx.rows("SELECT node FROM nodes")}
     if {ring.node for ring in rings} != nodes or len(rings) != len(nodes):
@@ -147,7 +147,7 @@ def _seal_rings(control: Control, rings: tuple[SealedRing, ...]) -> None:
 
 
 def named_keys(reader: Reader) -> tuple[NamedKeyRow, ...]:
-    """By name."""
+    """Returns all named keys, sorted by name."""
     rows = reader.rows("SELECT name, standing, created, sealed_key FROM named_keys ORDER BY name")
     return tuple(
         NamedKeyRow(name=name, standing=Standing(standing), created=Stamp(created), sealed_key=box)
@@ -157,15 +157,15 @@ def named_keys(reader: Reader) -> tuple[NamedKeyRow, ...]:
 
 def boxes(reader: Reader, query: ListBoxes) -> BoxesAnswer:
     limit = max(1, min(query.limit, BOXES_PAGE_MAX))
-    found: list[SealedBox] = []
-    for box in _boxes(reader, query.kind, query.after):
-        if len(found) == limit:
-            return BoxesAnswer(boxes=tuple(found), more=True)
-        found.append(box)
-    return BoxesAnswer(boxes=tuple(found), more=False)
+    page: list[SealedBox] = []
+    for box in _scan_secrets(reader, query.kind, query.after):
+        if len(page) == limit:
+            return BoxesAnswer(boxes=tuple(page), more=True)
+        page.append(box)
+    return BoxesAnswer(boxes=tuple(page), more=False)
 
 
-def _boxes(reader: Reader, kind: BoxKind, after: str) -> Iterator[SealedBox]:
+def _scan_secrets(reader: Reader, kind: BoxKind, after: str) -> Iterator[SealedBox]:
     if kind is BoxKind.REMOTE and not remotes.are_known(reader):
         return iter(())
     if kind is BoxKind.RECORD and not records.are_kept(reader):
@@ -173,7 +173,7 @@ def _boxes(reader: Reader, kind: BoxKind, after: str) -> Iterator[SealedBox]:
     table, name, box = _TABLES[kind]
     where = "" if kind is BoxKind.AUTHORITY and not after else f" WHERE {name} > ? ORDER BY {name}"
     rows = reader.rows(f"SELECT {name}, {box} FROM {table}{where}", (after,) if where else ())
-    return (SealedBox(kind=kind, name=found, box=sealed) for found, sealed in rows if sealed)
+    return (SealedBox(kind=kind, name=row_name, box=sealed) for row_name, sealed in rows if sealed)
 
 
 def _is_older(box: bytes, version: int) -> bool:

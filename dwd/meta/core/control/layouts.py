@@ -1,4 +1,4 @@
-"""StageLayout, DropStagedLayout, ApplyLayout, RetireLayouts."""
+"""Applies the commands that stage, activate and retire layouts."""
 
 from __future__ import annotations
 
@@ -15,11 +15,11 @@ from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.tx import At
 
 LAYOUTS_MAX = 64
-"""Layouts that data may still lie by; a new one must wait until rebalancing has retired old ones."""
+"""The maximum number of layouts in use. A new one must then wait until rebalancing has retired old ones."""
 LAYOUT_BYTES_MAX = COMMAND_BYTES_MAX - 64 * KIB
-"""Of one layout: it rides in a command."""
+"""The size limit of one layout, which must fit in a command."""
 LAYOUTS_BYTES_MAX = MESSAGE_BYTES_MAX * 3 // 4
-"""Of all together: they ride in one answer to whoever asks for the topology."""
+"""The size limit of all layouts together, which must fit in one topology reply."""
 
 
 LayoutCommand = StageLayout | DropStagedLayout | ApplyLayout | RetireLayouts
@@ -57,12 +57,12 @@ def drop_staged_layout(control: Control, at: At) -> Receipt:
 
 
 def apply_layout(control: Control, command: ApplyLayout, at: At) -> Receipt:
-    layout = _staged(control, command) if command.staged_hash else command.layout
+    layout = _read_staged_layout(control, command) if command.staged_hash else command.layout
     _check_size(layout)
     _check_epoch(control, command.epoch)
     row = control.tx.row("SELECT count(*), coalesce(sum(length(layout)), 0) FROM layouts WHERE retired = 0")
-    count, held = (0, 0) if row is None else row
-    if count >= LAYOUTS_MAX or held + len(layout) > LAYOUTS_BYTES_MAX:
+    count, total_bytes = (0, 0) if row is None else row
+    if count >= LAYOUTS_MAX or total_bytes + len(layout) > LAYOUTS_BYTES_MAX:
         raise Busy("meta.layouts", f"data lies by {count} layouts already; let rebalancing finish")
     control.tx.run("INSERT INTO layouts VALUES (?, ?, ?, 0)", (command.epoch, layout, at.stamp))
     _drop_staged(control)
@@ -84,7 +84,7 @@ def retire_layouts(control: Control, command: RetireLayouts, at: At) -> Receipt:
     return Receipt(index=at.index, stamp=at.stamp, count=removed)
 
 
-def _staged(control: Control, command: ApplyLayout) -> bytes:
+def _read_staged_layout(control: Control, command: ApplyLayout) -> bytes:
     if command.layout:
         raise InvalidArgument("meta.layout_twice", "either what is staged is applied or what the command brings")
     row = control.tx.row("SELECT layout FROM staged_layout")

@@ -34,8 +34,8 @@ def zone_named(topology: Topology, wanted: str) -> tuple[NodeRow, ...]:
 def device_named(topology: Topology, wanted: str) -> DeviceRow:
     """Returns the device. Raises NotFound, or InvalidArgument if the id prefix is ambiguous."""
     by_id = {hex_id(row.device): row for row in topology.devices}
-    called = {text: f"of {node_name(topology, row.node)}" for text, row in by_id.items()}
-    return by_id[chosen_id(wanted, called, what="device", see=DEVICES)]
+    labels = {text: f"of {node_name(topology, row.node)}" for text, row in by_id.items()}
+    return by_id[chosen_id(wanted, labels, what="device", see=DEVICES)]
 
 
 def node_name(topology: Topology, node: NodeId) -> str:

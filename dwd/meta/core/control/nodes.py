@@ -1,6 +1,4 @@
-"""AddNode, UpdateNode, RemoveNode, SetNodeLiveness, SetNodeStanding; AddDevice, SetDeviceState,
-SetDeviceDraining, ReturnDevice.
-"""
+"""Applies the commands that add, update and remove nodes and devices."""
 
 from __future__ import annotations
 
@@ -29,7 +27,7 @@ from dwd.meta.core.versions import OLDEST
 NODES_MAX = 1_000
 DEVICES_PER_NODE_MAX = 256
 REMOVED_MAX = 1_000
-"""Removed nodes that are remembered; past it the oldest are forgotten, which then are merely unknown."""
+"""The number of removed nodes to remember. Older ones are forgotten, and then count as unknown."""
 FINAL_STATES = (DeviceState.LOST, DeviceState.RETIRED)
 
 
@@ -46,8 +44,8 @@ def add_node(control: Control, command: AddNode, at: At) -> Receipt:
     check_text(addresses.grpc, addresses.s3, addresses.admin, domain.region, domain.zone, domain.rack)
     check_blob(command.sealing_key, command.sealed_keyring)
     require_keyring(control, command.keyring_version)
-    named = control.tx.row("SELECT node FROM nodes WHERE name = ?", (command.name,))
-    if named is not None and named[0] != command.node:
+    same_name = control.tx.row("SELECT node FROM nodes WHERE name = ?", (command.name,))
+    if same_name is not None and same_name[0] != command.node:
         raise AlreadyExists("meta.node_name_taken", f"another node is named {command.name}")
     if control.tx.row("SELECT 1 FROM removed_nodes WHERE node = ?", (command.node,)) is not None:
         raise PermissionDenied(
@@ -55,14 +53,14 @@ def add_node(control: Control, command: AddNode, at: At) -> Receipt:
             f"node {hex_id(command.node)} was removed from the cluster",
             hint="empty its directories and join it as a new node, with a new token",
         )
-    known = control.tx.row(
+    existing = control.tx.row(
         "SELECT joined, sealing_key, version_newest, standing, standing_since FROM nodes WHERE node = ?",
         (command.node,),
     )
-    if known is not None and known[1] != command.sealing_key:
+    if existing is not None and existing[1] != command.sealing_key:
         raise PermissionDenied("meta.node_is_another", f"node {hex_id(command.node)} is a member with another key")
     count = control.tx.row("SELECT count(*) FROM nodes") or (0,)
-    if known is None and count[0] >= NODES_MAX:
+    if existing is None and count[0] >= NODES_MAX:
         raise Busy("meta.nodes", f"a region may have {NODES_MAX} nodes")
 
     control.tx.run(
@@ -80,14 +78,14 @@ def add_node(control: Control, command: AddNode, at: At) -> Receipt:
             command.sealed_keyring,
             Liveness.UP,
             at.stamp,
-            at.stamp if known is None else known[0],
-            OLDEST if known is None else known[2],
-            NodeStanding.ACTIVE if known is None else known[3],
-            at.stamp if known is None else known[4],
+            at.stamp if existing is None else existing[0],
+            OLDEST if existing is None else existing[2],
+            NodeStanding.ACTIVE if existing is None else existing[3],
+            at.stamp if existing is None else existing[4],
         ),
     )
     control.touched.add(Part.TOPOLOGY)
-    return Receipt(index=at.index, stamp=at.stamp, existed=known is not None)
+    return Receipt(index=at.index, stamp=at.stamp, existed=existing is not None)
 
 
 def update_node(control: Control, command: UpdateNode, at: At) -> Receipt:
@@ -122,14 +120,14 @@ def remove_node(control: Control, command: RemoveNode, at: At) -> Receipt:
             f"device {hex_id(holding[0])} of the node still holds data",
             hint="drain the node, or declare its devices lost",
         )
-    found = control.tx.row("SELECT name, standing FROM nodes WHERE node = ?", (command.node,))
-    if found is not None and found[1] == NodeStanding.ACTIVE:
-        raise SafetyRefused("meta.node_is_active", f"node {found[0]} is active", hint="drain it first")
-    if found is not None:
-        _remember_removed(control, command.node, found[0], at)
+    row = control.tx.row("SELECT name, standing FROM nodes WHERE node = ?", (command.node,))
+    if row is not None and row[1] == NodeStanding.ACTIVE:
+        raise SafetyRefused("meta.node_is_active", f"node {row[0]} is active", hint="drain it first")
+    if row is not None:
+        _remember_removed(control, command.node, row[0], at)
     control.tx.run("DELETE FROM nodes WHERE node = ?", (command.node,))
     settings.forget(control, Scope(node=command.node))
-    existed = found is not None
+    existed = row is not None
     control.tx.run("DELETE FROM devices WHERE node = ?", (command.node,))
     control.touched.add(Part.TOPOLOGY)
     return Receipt(index=at.index, stamp=at.stamp, existed=existed)
@@ -145,10 +143,10 @@ def _remember_removed(control: Control, node: NodeId, name: str, at: At) -> None
 
 
 def set_node_standing(control: Control, command: SetNodeStanding, at: At) -> Receipt:
-    found = control.tx.row("SELECT name, standing FROM nodes WHERE node = ?", (command.node,))
-    if found is None:
+    row = control.tx.row("SELECT name, standing FROM nodes WHERE node = ?", (command.node,))
+    if row is None:
         raise NotFound("meta.no_such_node", f"node {hex_id(command.node)} is not of this cluster")
-    name, standing = found
+    name, standing = row
     if command.standing is NodeStanding.DRAINED and standing == NodeStanding.ACTIVE:
         raise Conflict("meta.node_not_draining", f"node {name} is active, so it is not drained")
     others = control.tx.row("SELECT 1 FROM nodes WHERE node <> ? AND standing = ?", (command.node, NodeStanding.ACTIVE))
@@ -183,11 +181,11 @@ def add_device(control: Control, command: AddDevice, at: At) -> Receipt:
         raise InvalidArgument("meta.device_weight", "weight and capacity are not negative")
     check_text(command.rack, command.zone)
     _require_node(control, command.node)
-    known = _device(control, command.device)
-    if known is not None and known[0] != command.node:
-        raise Conflict("meta.device_elsewhere", "a device of this id belongs to another node", node=known[0])
+    existing = _device(control, command.device)
+    if existing is not None and existing[0] != command.node:
+        raise Conflict("meta.device_elsewhere", "a device of this id belongs to another node", node=existing[0])
 
-    if known is None:
+    if existing is None:
         _require_room(control, command.node)
         control.tx.run(
             "INSERT INTO devices VALUES (?, ?, ?, ?, ?, ?, '', ?, ?, 0)",
@@ -208,18 +206,18 @@ def add_device(control: Control, command: AddDevice, at: At) -> Receipt:
             (command.weight, command.capacity_bytes, command.rack, command.zone, command.device),
         )
     control.touched.add(Part.TOPOLOGY)
-    return Receipt(index=at.index, stamp=at.stamp, existed=known is not None)
+    return Receipt(index=at.index, stamp=at.stamp, existed=existing is not None)
 
 
 def set_device_state(control: Control, command: SetDeviceState, at: At) -> Receipt:
     check_text(command.reason)
     if command.state is DeviceState.DRAINING:
         raise InvalidArgument("meta.device_state", "draining is wished for, not reported: SetDeviceDraining")
-    known = _require_device(control, command.device)
-    retiring = known[1] == DeviceState.LOST and command.state is DeviceState.RETIRED
-    if known[1] in FINAL_STATES and known[1] != command.state and not retiring:
+    row = _require_device(control, command.device)
+    retiring = row[1] == DeviceState.LOST and command.state is DeviceState.RETIRED
+    if row[1] in FINAL_STATES and row[1] != command.state and not retiring:
         raise Conflict("meta.device_gone", "the device was given up; what comes back must join as a new one")
-    if known[1] != command.state:
+    if row[1] != command.state:
         control.tx.run(
             "UPDATE devices SET state = ?, state_since = ?, reason = ? WHERE device = ?",
             (command.state, at.stamp, command.reason, command.device),
@@ -229,8 +227,8 @@ def set_device_state(control: Control, command: SetDeviceState, at: At) -> Recei
 
 
 def set_device_draining(control: Control, command: SetDeviceDraining, at: At) -> Receipt:
-    known = _require_device(control, command.device)
-    if known[1] in FINAL_STATES:
+    row = _require_device(control, command.device)
+    if row[1] in FINAL_STATES:
         raise Conflict("meta.device_gone", "the device was given up: there is nothing to drain")
     control.tx.run(
         "UPDATE devices SET draining = ?1 WHERE device = ?2 AND draining <> ?1", (command.draining, command.device)
@@ -272,13 +270,13 @@ def _require_room(control: Control, node: NodeId) -> None:
 
 
 def _require_device(control: Control, device: DeviceId) -> tuple[int, int]:
-    known = _device(control, device)
-    if known is None:
+    row = _device(control, device)
+    if row is None:
         raise NotFound("meta.no_such_device", f"device {hex_id(device)} is not of this cluster")
-    return known
+    return row
 
 
 def _device(control: Control, device: DeviceId) -> tuple[int, int] | None:
-    """(node, state)."""
+    """Returns the device's node and state, or None if it is unknown."""
     row = control.tx.row("SELECT node, state FROM devices WHERE device = ?", (device,))
     return None if row is None else (row[0], row[1])

@@ -1,11 +1,13 @@
-"""Operators: rows that say who may call the admin service, and the upgrade that makes their table.
+"""Stores the operators who may call the admin service.
 
-Version 4 of the control group. Until then every operator's certificate of the authority is an admin's, as it was. The
-founding operator's certificate is made by `dwd init`, before there is a cluster: the first run leaves its name, key and
-end in a setting, which the upgrade turns into a row. In a cluster of before that its key is not known: any certificate
-of the name passes until the first renewal says which key it is.
+The table exists from control group version 4. Before that, every operator certificate from the cluster's CA is an
+admin's.
 
-Invariants: there is always an admin in force whose certificate has not run out, once there was one.
+`dwd init` creates the first operator's certificate before the cluster exists. The first run stores its key and expiry
+in a setting, which the upgrade turns into a row. Older clusters lack that setting, so any certificate with that name is
+accepted until the first renewal records the key.
+
+Invariant: once an enabled admin with an unexpired certificate exists, no command removes the last one.
 """
 
 from __future__ import annotations
@@ -28,7 +30,7 @@ KEY_BYTES = 32
 FOUNDER = "operator"
 """The name on the certificate that `dwd init` makes."""
 FOUNDER_SETTING = "founding_operator"
-"""`KEY EXPIRES`: SHA-256 of its public key in hex, and the certificate's end in Unix ms. Gone after the upgrade."""
+"""Holds `KEY EXPIRES` until the upgrade: the hex SHA-256 of the public key, and the expiry in Unix milliseconds."""
 _TABLE = """
 CREATE TABLE operators (
     name TEXT PRIMARY KEY,
@@ -45,22 +47,22 @@ _COLUMNS = "name, role, key, expires_unix_ms, standing, created, changed, added_
 
 
 def upgrade(tx: Tx) -> None:
-    """Make the table, with the founding operator in it. Shards have none."""
+    """Creates the operator table in the control group, and inserts the first operator."""
     if not is_control(tx):
         return
     tx.run(_TABLE)
     founded = tx.row("SELECT created FROM cluster")
     if founded is None:
         return
-    told = tx.row("SELECT value FROM settings WHERE name = ?", (FOUNDER_SETTING,))
-    key, expires = parse_founder("" if told is None else told[0])
+    setting = tx.row("SELECT value FROM settings WHERE name = ?", (FOUNDER_SETTING,))
+    key, expires = parse_founder("" if setting is None else setting[0])
     row = (FOUNDER, Role.ADMIN, key, expires, Standing.ENABLED, founded[0], founded[0], "dwd init")
     tx.run(f"INSERT INTO operators ({_COLUMNS}) VALUES (?, ?, ?, ?, ?, ?, ?, ?)", row)
     tx.run("DELETE FROM settings WHERE name = ?", (FOUNDER_SETTING,))
 
 
 def parse_founder(value: str) -> tuple[bytes, int]:
-    """What FOUNDER_SETTING says; not known where it says nothing that can be read."""
+    """Parses FOUNDER_SETTING into a key digest and an expiry. Returns empty values if it is malformed."""
     key, _, expires = value.partition(" ")
     try:
         return bytes.fromhex(key), max(0, int(expires))
@@ -69,12 +71,12 @@ def parse_founder(value: str) -> tuple[bytes, int]:
 
 
 def founder_setting(key: bytes, expires_unix_ms: int) -> str:
-    """The inverse of `parse_founder`."""
+    """Formats the value of FOUNDER_SETTING."""
     return f"{key.hex()} {expires_unix_ms}"
 
 
 def apply(control: Control, command: OperatorCommand, at: At) -> Receipt:
-    """Raises the DwError the command earned, before its first write."""
+    """Applies an operator command, or raises DwError before the first write."""
     match command:
         case AddOperator():
             receipt = add_operator(control, command, at)
@@ -89,7 +91,7 @@ def apply(control: Control, command: OperatorCommand, at: At) -> Receipt:
 
 
 def are_known(reader: Reader) -> bool:
-    """Whether this control has operators: it is of VERSION or a later one."""
+    """Returns whether the control group's version supports operators."""
     return has_version(reader, VERSION)
 
 
@@ -99,12 +101,12 @@ def add_operator(control: Control, command: AddOperator, at: At) -> Receipt:
     if len(command.key) != KEY_BYTES:
         raise InvalidArgument("meta.operator_key", f"an operator's key is named by {KEY_BYTES} bytes")
     old = _find(control.tx, command.name)
-    again = old is not None and _in_force(old) and (old.key, old.role) == (command.key, command.role)
-    if old is not None and not again:
-        _check_taking_over(control, old, command, at)
+    is_renewal = old is not None and _is_enabled(old) and (old.key, old.role) == (command.key, command.role)
+    if old is not None and not is_renewal:
+        _check_name_reuse(control, old, command, at)
     if old is None:
-        _make_room(control, at)
-    created = at.stamp if old is None or not _in_force(old) else old.created
+        _prune_if_full(control, at)
+    created = at.stamp if old is None or not _is_enabled(old) else old.created
     control.tx.run(
         f"INSERT OR REPLACE INTO operators ({_COLUMNS}) VALUES (?, ?, ?, ?, ?, ?, ?, ?)",
         (
@@ -118,29 +120,29 @@ def add_operator(control: Control, command: AddOperator, at: At) -> Receipt:
             command.added_by,
         ),
     )
-    return Receipt(index=at.index, stamp=at.stamp, existed=again)
+    return Receipt(index=at.index, stamp=at.stamp, existed=is_renewal)
 
 
-def _check_taking_over(control: Control, old: OperatorRow, command: AddOperator, at: At) -> None:
-    if _in_force(old) and not command.replace:
+def _check_name_reuse(control: Control, old: OperatorRow, command: AddOperator, at: At) -> None:
+    if _is_enabled(old) and not command.replace:
         raise AlreadyExists(
             "meta.operator_exists",
             f"there is an operator {old.name} already",
             hint=f"choose another name, or revoke it first: `dwctl operator revoke {old.name}`",
         )
-    if not _in_force(old) and old.key == command.key:
+    if not _is_enabled(old) and old.key == command.key:
         raise Conflict(
             "meta.operator_key_revoked",
             f"operator {old.name} was revoked with this very key",
             hint="make a new key: give another --out directory",
         )
-    if _in_force(old) and command.role is not Role.ADMIN:
+    if _is_enabled(old) and command.role is not Role.ADMIN:
         _require_another_admin(control, old, at)
 
 
 def renew_operator(control: Control, command: RenewOperator, at: At) -> Receipt:
-    old = _require(control, command.name)
-    if not _in_force(old):
+    old = _require_operator(control, command.name)
+    if not _is_enabled(old):
         raise PermissionDenied("meta.operator_revoked", f"operator {old.name} was revoked")
     if old.key and old.key != command.key:
         raise PermissionDenied("meta.operator_key", f"operator {old.name} goes by another key now")
@@ -152,22 +154,22 @@ def renew_operator(control: Control, command: RenewOperator, at: At) -> Receipt:
 
 
 def revoke_operator(control: Control, command: RevokeOperator, at: At) -> Receipt:
-    old = _require(control, command.name)
-    if _in_force(old):
+    old = _require_operator(control, command.name)
+    if _is_enabled(old):
         _require_another_admin(control, old, at)
         control.tx.run(
             "UPDATE operators SET standing = ?, changed = ? WHERE name = ?",
             (Standing.DISABLED, at.stamp, command.name),
         )
-    return Receipt(index=at.index, stamp=at.stamp, existed=not _in_force(old))
+    return Receipt(index=at.index, stamp=at.stamp, existed=not _is_enabled(old))
 
 
 def operators(reader: Reader) -> OperatorsAnswer:
-    """All, by name; before VERSION none is known."""
+    """Returns all operators, sorted by name. Before VERSION, the answer is empty and `known` is False."""
     if not are_known(reader):
         return OperatorsAnswer(operators=(), known=False)
     rows = reader.rows(f"SELECT {_COLUMNS} FROM operators ORDER BY name")
-    return OperatorsAnswer(operators=tuple(_row(*row) for row in rows), known=True)
+    return OperatorsAnswer(operators=tuple(_decode_operator(*row) for row in rows), known=True)
 
 
 def _require_another_admin(control: Control, old: OperatorRow, at: At) -> None:
@@ -187,36 +189,36 @@ def _require_another_admin(control: Control, old: OperatorRow, at: At) -> None:
         )
 
 
-def _make_room(control: Control, at: At) -> None:
-    """Forget revoked operators whose certificates have run out, where there are too many. Raises Busy."""
+def _prune_if_full(control: Control, at: At) -> None:
+    """Deletes operators that are both revoked and expired if the table is full. Raises Busy if there are none."""
     count = control.tx.row("SELECT count(*) FROM operators") or (0,)
     if count[0] < OPERATORS_MAX:
         return
-    gone = (Standing.DISABLED, stamp_ms(at.stamp))
+    parameters = (Standing.DISABLED, stamp_ms(at.stamp))
     where = "WHERE standing = ? AND expires_unix_ms < ?"
-    useless = control.tx.row(f"SELECT count(*) FROM operators {where}", gone) or (0,)
-    if not useless[0]:
+    prunable = control.tx.row(f"SELECT count(*) FROM operators {where}", parameters) or (0,)
+    if not prunable[0]:
         raise Busy("meta.operators", f"there may be {OPERATORS_MAX} operators")
-    control.tx.run(f"DELETE FROM operators {where}", gone)
+    control.tx.run(f"DELETE FROM operators {where}", parameters)
 
 
-def _require(control: Control, name: str) -> OperatorRow:
-    found = _find(control.tx, name)
-    if found is None:
+def _require_operator(control: Control, name: str) -> OperatorRow:
+    operator = _find(control.tx, name)
+    if operator is None:
         raise NotFound("meta.no_such_operator", f"there is no operator {name}", hint="`dwctl operator list` shows them")
-    return found
+    return operator
 
 
 def _find(reader: Reader, name: str) -> OperatorRow | None:
     row = reader.row(f"SELECT {_COLUMNS} FROM operators WHERE name = ?", (name,))
-    return None if row is None else _row(*row)
+    return None if row is None else _decode_operator(*row)
 
 
-def _in_force(row: OperatorRow) -> bool:
+def _is_enabled(row: OperatorRow) -> bool:
     return row.standing is Standing.ENABLED
 
 
-def _row(
+def _decode_operator(
     name: str, role: int, key: bytes, expires: int, standing: int, created: int, changed: int, added_by: str
 ) -> OperatorRow:
     return OperatorRow(

@@ -1,7 +1,7 @@
-"""The shards a cluster begins with: the names that buckets can have, cut into equal parts.
+"""Computes a cluster's initial shards by dividing the space of bucket names evenly.
 
-A cut lies between names, never inside one: a name is followed by a NUL in the order of shards (`shard_key`), which
-sorts before every character of a name. So each bucket begins in one shard, until a split cuts it.
+A boundary never falls inside a bucket. In `shard_key`, a NUL follows the bucket name, and sorts before every character
+of a name. So each bucket stays in one shard until that is split.
 """
 
 from __future__ import annotations
@@ -16,12 +16,12 @@ SHARDS_INITIAL_MAX = 1_024
 _FIRST = "".join(sorted(string.digits + string.ascii_lowercase))
 _LATER = "".join(sorted("-." + _FIRST))
 _PREFIXES = tuple(first + second for first in _FIRST for second in _LATER)
-"""How names begin, in order. Bucket names: 3 to 63 of these characters, the first a digit or letter (S3)."""
+"""All two-character prefixes of S3 bucket names, in order. A name starts with a digit or a letter."""
 
 
 def initial_shards(count: int) -> tuple[ShardRange, ...]:
-    """`count` ranges over all keys, for groups counted from the first shard's. Raises InvalidArgument."""
+    """Returns `count` ranges that cover all keys, with consecutive group IDs. Raises InvalidArgument."""
     if not 1 <= count <= SHARDS_INITIAL_MAX:
         raise InvalidArgument("meta.initial_shards", f"a cluster begins with 1 to {SHARDS_INITIAL_MAX} shards")
-    starts = [b"", *(_PREFIXES[len(_PREFIXES) * at // count].encode() for at in range(1, count))]
-    return tuple(ShardRange(start=start, group=GroupId(FIRST_SHARD_GROUP + at)) for at, start in enumerate(starts))
+    starts = [b"", *(_PREFIXES[len(_PREFIXES) * i // count].encode() for i in range(1, count))]
+    return tuple(ShardRange(start=start, group=GroupId(FIRST_SHARD_GROUP + i)) for i, start in enumerate(starts))

@@ -1,5 +1,5 @@
-"""Labels, retentions, legal holds and frameworks belong to a name, and not to the bucket that has the name now.
+"""Stores protections (labels, retentions, legal holds and frameworks) by bucket name, so they outlive the bucket.
 
-Invariant: a protection ends only by a change that has seen it. Deleting a bucket, restoring one, and a concurrent
-change in another region end none. Each end is an event in every region, written in the transaction that ends it.
+Invariant: only a change that has seen a protection can end it. Deleting or restoring a bucket cannot, nor can a
+concurrent change in another region. Every region records an event in the transaction that ends a protection.
 """

@@ -1,4 +1,4 @@
-"""Takes classifications apart into their labels, retentions and holds, and unites them so that protection wins."""
+"""Splits classifications into labels, retentions and holds, and merges them so that the stronger protection wins."""
 
 from __future__ import annotations
 
@@ -12,48 +12,50 @@ LABEL, RETENTION, HOLD = "label:", "retention:", "hold:"
 
 
 def entries(value: Classification) -> dict[str, Classification]:
-    """Returns each label, retention and hold by itself. Entries of one name are values of the same thing."""
-    labels = [Classification(labels=(one,)) for one in value.labels]
+    """Returns each label, retention and hold separately, under a key that identifies it across changes."""
+    labels = [Classification(labels=(item,)) for item in value.labels]
     return {
-        **{LABEL + hashlib.sha256(encode_classification(one)).hexdigest()[:32]: one for one in labels},
-        **{RETENTION + one.data_class: Classification(retentions=(one,)) for one in value.retentions},
-        **{f"{HOLD}{one.data_class}:{one.name}": Classification(holds=(one,)) for one in value.holds},
+        **{LABEL + hashlib.sha256(encode_classification(item)).hexdigest()[:32]: item for item in labels},
+        **{RETENTION + item.data_class: Classification(retentions=(item,)) for item in value.retentions},
+        **{f"{HOLD}{item.data_class}:{item.name}": Classification(holds=(item,)) for item in value.holds},
     }
 
 
 def united(*values: Classification) -> Classification:
     """Returns all labels, all holds, and the longest retention of each class. The order of `values` does not matter."""
-    labels = sorted({one for value in values for one in value.labels}, key=_label_order)
-    retentions = sorted((one for value in values for one in value.retentions), key=_retention_order)
-    holds = sorted((one for value in values for one in value.holds), key=_hold_order, reverse=True)
+    labels = sorted({item for value in values for item in value.labels}, key=_label_order)
+    retentions = sorted((item for value in values for item in value.retentions), key=_retention_order)
+    holds = sorted((item for value in values for item in value.holds), key=_hold_order, reverse=True)
     return Classification(
         labels=tuple(labels),
-        retentions=tuple({one.data_class: one for one in retentions}.values()),
-        holds=tuple(sorted({(one.name, one.data_class): one for one in holds}.values(), key=_hold_order)),
+        retentions=tuple({item.data_class: item for item in retentions}.values()),
+        holds=tuple(sorted({(item.name, item.data_class): item for item in holds}.values(), key=_hold_order)),
     )
 
 
 def ended(before: Classification, after: Classification) -> Iterator[str]:
-    """Names the protections that `after` lacks. A label that was raised has not ended."""
+    """Describes the protections that `after` lacks. A label raised to a stricter class does not count."""
     for label in before.labels:
         if lowers(frozenset({label.data_class}), after.of(label.prefix, dict([label.tag] if label.tag else []))):
             yield label.words
     for retention in before.retentions:
         if after.seconds_of(retention.data_class) < retention.seconds:
             yield f"retention of {retention.data_class} for {format_period(retention.seconds)}"
-    held = {(one.name, one.data_class) for one in after.holds}
+    remaining = {(hold.name, hold.data_class) for hold in after.holds}
     yield from (
-        f"hold {one.name} on {one.data_class}" for one in before.holds if (one.name, one.data_class) not in held
+        f"hold {hold.name} on {hold.data_class}"
+        for hold in before.holds
+        if (hold.name, hold.data_class) not in remaining
     )
 
 
-def _label_order(one: Label) -> tuple[str, tuple[str, ...], str]:
-    return one.prefix, one.tag or (), one.data_class
+def _label_order(label: Label) -> tuple[str, tuple[str, ...], str]:
+    return label.prefix, label.tag or (), label.data_class
 
 
-def _retention_order(one: Retention) -> tuple[str, int, bool]:
-    return one.data_class, one.seconds, one.everywhere
+def _retention_order(retention: Retention) -> tuple[str, int, bool]:
+    return retention.data_class, retention.seconds, retention.everywhere
 
 
-def _hold_order(one: Hold) -> tuple[bool, int, str, str, str, str]:
-    return one.everywhere, one.placed_unix_ms, one.name, one.data_class, one.placed_by, one.reason
+def _hold_order(hold: Hold) -> tuple[bool, int, str, str, str, str]:
+    return hold.everywhere, hold.placed_unix_ms, hold.name, hold.data_class, hold.placed_by, hold.reason
