@@ -4,7 +4,7 @@ Each announcement is a row among the settings of the control group, so every nod
 
     absence.KIND.NODE   {"seconds": 1800, "closed": false, "job": 0, "by": "ann", "reason": "", "asked_ms": ...}
 
-Invariant: its time runs from the stamp that the log gave the row. The clock of the node that was asked plays no part.
+Invariant: an absence's duration counts from the row's log timestamp, not from the requesting node's clock.
 """
 
 from __future__ import annotations

@@ -2,13 +2,13 @@
 
 Invariants:
 * what an entry does depends on the entry and the database alone, never on the batch it came in;
-* a command is judged in full before its first write; a refusal that wrote is an InvariantViolation, which ends the
+* a command is fully validated before its first write; a later refusal is an InvariantViolation, which stops the
   replica, as is a command of another kind of group;
-* commands are judged by the group's active version (dwd.meta.core.versions), never by what the binary knows; one that
-  came with a later version is refused before it finds no table of its own (dwd.meta.core.command_versions);
-* a command a session sent before is answered from its memory, never executed again (dwd.meta.core.sessions);
+* commands follow the group's active version (dwd.meta.core.versions), never the binary's; a command from
+  a later version is refused before it can touch a missing table (dwd.meta.core.command_versions);
+* a repeated command gets the session's stored result, and is never executed again (dwd.meta.core.sessions);
 * refusals are stored in sessions and hashed, so their words never change (dwd.meta.core.stored_texts rewords them);
-* a closed shard changes no row, not even of a session: its children know what it has carried out.
+* a closed shard changes no row, not even of a session: its successors have its results.
 """
 
 from __future__ import annotations

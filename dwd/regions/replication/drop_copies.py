@@ -2,7 +2,7 @@
 
 Invariants:
 * nothing is dropped until a whole pass has found every version safe to drop, and each page is compared again;
-* nothing is fetched into this region, and nothing is deleted in a holder.
+* nothing is fetched into this region, and nothing is deleted in the bucket's current regions.
 """
 
 from __future__ import annotations

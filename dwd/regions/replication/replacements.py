@@ -30,7 +30,8 @@ from dwd.regions.replication.messages import TAKEN, WANTED, Acknowledgement, Off
 async def is_missing(meta: MetaClient, bucket: str, one: Offered, sender: RegionId, *, deadline: float) -> bool:
     """Returns whether this region has to wait for a replacement before it merges what is offered.
 
-    A replacement that lost here becomes a record once the sender has the winner. Raises Conflict if it refuses it.
+    A replacement that lost here becomes a record once the sender has the winner. Raises Conflict if the sender
+    refuses the winner.
     """
     replacement = one.register.replacement
     if replacement is None or one.without_replacement:

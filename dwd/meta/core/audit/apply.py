@@ -2,7 +2,7 @@
 
 Invariants:
 * a chunk lies in one span, and a span under one root, so trimming cuts neither;
-* the records under one root were all taken in the same hour.
+* the records under one root were all appended in the same hour.
 """
 
 from __future__ import annotations

@@ -2,8 +2,8 @@
 
     bucket_documents   bucket, kind | document, changed
 
-Version 5 of the control group. It keeps the bytes and does not read them, but for those that every row of a bucket
-tells (`VERSIONING`, `OBJECT_LOCK`, when `RULES` changed). They go with their bucket, but for its classification
+The table exists from control group version 5. Documents are opaque, except for what the bucket's row
+reports (`VERSIONING`, `OBJECT_LOCK`, when `RULES` changed). Deleting a bucket deletes all but its classification
 (`dwd.meta.core.control.protections`).
 """
 

@@ -7,7 +7,7 @@
 
 Invariants:
 * one runner at a time: each lease, pause and cancel raises the epoch, and a mutation under another epoch is refused;
-* an expired lease is only taken, never lost by itself: who reports under the present epoch still holds it;
+* an expired lease stays valid until another node takes it, so its holder may still report;
 * the lease of a node that is DOWN, or removed, may be taken before it expires: fences make that safe;
 * a job that is over never changes again.
 """

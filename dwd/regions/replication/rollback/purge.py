@@ -1,11 +1,11 @@
 """Removes versions from stale disks that a peer had received and has since deleted.
 
 Invariants:
-* a version goes only if it had reached the peer, and the peer holds the whole bucket. What was never sent stays;
+* a version is removed only if it had reached the peer, and the peer stores the whole bucket;
 * its tombstone ranks right after it, so it deletes no other write in any region;
-* in a strong bucket versions are withdrawn instead, since only a vote may give a key a later dot.
+* in a strong bucket versions are withdrawn instead, since only a vote may give a key a later write ID.
 
-Hazard: a peer that has lost an old version without noticing is taken to have deleted it.
+Hazard: a peer that has lost an old version without noticing is assumed to have deleted it.
 """
 
 from __future__ import annotations

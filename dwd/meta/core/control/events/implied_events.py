@@ -1,6 +1,6 @@
 """Derives the events that a control group command causes, from the state before it is applied.
 
-Invariant: a command that is refused, or that writes nothing, leaves no event. So the functions here judge nothing, and
+Invariant: a command that is refused, or that writes nothing, leaves no event. So these functions check nothing, and
 must not fail on a command that is malformed.
 
 Hazard: events are replicated rows. Any change to a command's events needs a new control group version.

@@ -5,10 +5,10 @@
 
 Invariants:
 * the events of a command are written in the command's own transaction, so that none is lost or doubled;
-* the order is that of the control group's log, and times never go back: no node's clock has a say in either;
+* the order is that of the control group's log, and times never go back: no node's clock affects either;
 * a cause comes before its effect;
 * `rows_before` of the oldest event counts all rows that were removed, also those of later events;
-* old events go only when a new one is written, so an idle cluster writes nothing.
+* old events are deleted only when a new one is written, so an idle cluster writes nothing.
 
 Hazard: one wrong stamp in the log would make every event look old. So ages are taken from `elapsed_ms`, in which a gap
 between two events counts for a day at most, and events are kept a day longer than promised.
