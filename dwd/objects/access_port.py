@@ -1,4 +1,4 @@
-"""What gateways ask and change of who may use buckets and objects."""
+"""Defines the interface through which gateways read and change the access settings of buckets and objects."""
 
 from __future__ import annotations
 
@@ -16,23 +16,26 @@ from dwd.objects.values import Caller
 
 @frozen
 class OwnedAcl:
-    """The access control list of a bucket or object, and whose that is."""
+    """The owner and ACL of a bucket or object."""
 
     owner: str
     acl: Acl
 
 
 class AccessControl(Protocol):
-    """Every method raises NotFound objects.no_such_bucket, PermissionDenied, and what all of `Objects` raises."""
+    """Manages policies, ACLs, object ownership and public access blocks.
+
+    Every method may raise NotFound objects.no_such_bucket, PermissionDenied, and the common errors of `Objects`.
+    """
 
     async def policy(self, caller: Caller, bucket: str, *, deadline: float) -> bytes:
-        """As it was given. Raises NotFound objects.no_policy."""
+        """Returns the bucket policy verbatim. Raises NotFound objects.no_policy."""
         ...
 
     async def set_policy(
         self, caller: Caller, bucket: str, document: bytes, *, may_unblock: bool = False, deadline: float
     ) -> None:
-        """Raises InvalidArgument access.malformed_policy, also for users that do not exist.
+        """Stores the policy. Raises InvalidArgument access.malformed_policy if it is invalid or lists unknown users.
 
         With `may_unblock`, a public policy lifts the default block of a MinIO-compatible bucket.
         """
@@ -41,13 +44,15 @@ class AccessControl(Protocol):
     async def remove_policy(self, caller: Caller, bucket: str, *, deadline: float) -> None: ...
 
     async def is_open(self, caller: Caller, bucket: str, *, deadline: float) -> bool:
-        """Whether the bucket's policy or its access control list lets in everybody."""
+        """Returns whether the bucket's policy or ACL makes it public."""
         ...
 
     async def bucket_acl(self, caller: Caller, bucket: str, *, deadline: float) -> OwnedAcl: ...
 
     async def set_bucket_acl(self, caller: Caller, bucket: str, wish: AclSpec, *, deadline: float) -> None:
-        """Raises InvalidArgument objects.acl_not_supported, objects.no_such_grantee, objects.no_such_address,
+        """Replaces the bucket's ACL with the one that `wish` specifies.
+
+        Raises InvalidArgument objects.acl_not_supported, objects.no_such_grantee, objects.no_such_address or
         access.malformed_acl.
         """
         ...
@@ -55,31 +60,34 @@ class AccessControl(Protocol):
     async def object_acl(
         self, caller: Caller, bucket: str, key: str, *, version: str = "", deadline: float
     ) -> OwnedAcl:
-        """Raises NotFound objects.no_such_key, objects.no_such_version."""
+        """Returns the object's owner and ACL. Raises NotFound objects.no_such_key or objects.no_such_version."""
         ...
 
     async def set_object_acl(
         self, caller: Caller, bucket: str, key: str, wish: AclSpec, *, version: str = "", deadline: float
     ) -> None:
-        """Raises as `set_bucket_acl` and `object_acl` do."""
+        """Replaces the object's ACL. Raises as `set_bucket_acl` and `object_acl` do."""
         ...
 
     async def ownership(self, caller: Caller, bucket: str, *, deadline: float) -> Ownership:
-        """Raises NotFound objects.no_ownership."""
+        """Returns the object ownership setting. Raises NotFound objects.no_ownership."""
         ...
 
     async def set_ownership(self, caller: Caller, bucket: str, ownership: Ownership | None, *, deadline: float) -> None:
-        """None removes it: then whoever writes an object owns it. Raises InvalidArgument objects.acl_in_the_way."""
+        """Sets object ownership. None removes the setting, so that writers own their objects.
+
+        Raises InvalidArgument objects.acl_in_the_way.
+        """
         ...
 
     async def public_access_block(self, caller: Caller, bucket: str, *, deadline: float) -> PublicAccessBlock:
-        """Raises NotFound objects.no_public_access_block."""
+        """Returns the bucket's public access block. Raises NotFound objects.no_public_access_block."""
         ...
 
     async def set_public_access_block(
         self, caller: Caller, bucket: str, block: PublicAccessBlock | None, *, deadline: float
     ) -> None:
-        """None removes it: then nothing is blocked."""
+        """Sets the public access block. None removes it, so that nothing is blocked."""
         ...
 
     async def explain(
@@ -92,5 +100,5 @@ class AccessControl(Protocol):
         said: Said = NOTHING_SAID,
         deadline: float,
     ) -> Decision:
-        """What would be decided on a request of `caller`, which would have what is `said` for conditions."""
+        """Returns the decision for a hypothetical request by `caller`, with the condition keys in `said`."""
         ...

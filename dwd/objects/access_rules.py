@@ -1,4 +1,4 @@
-"""What the documents of buckets say on access, read once for as long as they stay what they are."""
+"""Caches each bucket's parsed access rules until its documents change."""
 
 from __future__ import annotations
 
@@ -15,11 +15,11 @@ from dwd.objects.settings import MINIO_COMPATIBLE
 from dwd.runtime.turns import in_turns
 
 REMEMBERED_MAX = 1_000
-"""The most buckets that are cached. Beyond that, all are read again."""
+"""The most buckets in the cache. A full cache is cleared."""
 
 
 class Rules:
-    """One a node.
+    """The cache of bucket access rules. Each node has one.
 
     Hazard: anonymous callers are admitted by the local control state alone, so that has to be fresh.
     """
@@ -32,19 +32,24 @@ class Rules:
         return self._meta.view.documents(bucket)
 
     def is_minio_compatible(self, bucket: str) -> bool:
-        """Raises Unavailable if this node has no control state."""
+        """Returns whether the bucket follows MinIO's rules. Raises Unavailable if this node has no control state."""
         return MINIO_COMPATIBLE.of(self._meta.view.topology(), bucket=bucket)
 
     async def of(self, row: BucketRow) -> BucketRules:
-        """Raises Unavailable meta.control_stale, Corrupt."""
+        """Returns the bucket's access rules. Raises Unavailable meta.control_stale, or Corrupt."""
         freshness = self._meta.freshness
         if not freshness.is_fresh():
             await freshness.ensure()
         documents = self.documents(row.name)
-        known = self._known.get(row.name)
+        cached = self._known.get(row.name)
         as_minio = POLICY in documents and self.is_minio_compatible(row.name)
-        if known is not None and known[0] == row.owner and known[3] == as_minio and _same(known[1], documents):
-            return known[2]
+        if (
+            cached is not None
+            and cached[0] == row.owner
+            and cached[3] == as_minio
+            and _has_same_access(cached[1], documents)
+        ):
+            return cached[2]
         rules = await in_turns(bucket_rules(row.name, row.owner, documents))
         if as_minio and rules.policy is not None:
             rules = replace(rules, policy=Policy(tuple(map(_limit_to_unsigned, rules.policy.statements))))
@@ -55,13 +60,13 @@ class Rules:
 
 
 def _limit_to_unsigned(statement: Statement) -> Statement:
-    """In MinIO, an Allow for everyone gives nothing to signed requests. Users that it also names keep it."""
+    """Limits an Allow for everyone to anonymous requests and the users that it lists, as MinIO does."""
     named = statement.principals
     if not (statement.allows and named.everyone):
         return statement
     return replace(statement, principals=replace(named, everyone=False, users=named.users | {ANONYMOUS.user}))
 
 
-def _same(one: Mapping[str, bytes], other: Mapping[str, bytes]) -> bool:
-    """Whether they say the same on access."""
-    return one is other or all(one.get(kind) == other.get(kind) for kind in KINDS)
+def _has_same_access(cached: Mapping[str, bytes], current: Mapping[str, bytes]) -> bool:
+    """Returns whether both have the same access control documents."""
+    return cached is current or all(cached.get(kind) == current.get(kind) for kind in KINDS)

@@ -1,7 +1,11 @@
-"""How one object's bytes are to lie on devices, and how to get them back: which key, which packing.
+"""Chooses the keys and compression for storing an object, and recovers them for reading it.
 
-Invariants: a data key is drawn for one object or one upload and never again; an object stored after a bucket's change
-to encryption was acknowledged is encrypted: a put that began under the older setting is refused, not let through.
+A `sealing` is the encoded key envelope in an object's row. Packing means compressing and encrypting.
+
+Invariant: each data key is generated for exactly one object or upload.
+
+Invariant: once enabling a bucket's encryption is acknowledged, every new object is encrypted. A PUT that began under
+the old setting is refused.
 """
 
 from __future__ import annotations
@@ -36,7 +40,7 @@ from dwd.objects.values import ObjectHeaders
 from dwd.runtime.files import Buffer
 
 CIPHERS_MAX = 64
-"""Parts of one object whose keys a reader remembers."""
+"""The most part ciphers that a reader caches for one object."""
 
 _SCHEMES = {
     EncryptionMode.NONE: Scheme.NONE,
@@ -60,7 +64,7 @@ class NamedKeys(Protocol):
 
 
 class ObjectKeys:
-    """The keys above data keys, as this node opens them."""
+    """Provides the key encryption keys that wrap data keys: bucket keys and named keys."""
 
     def __init__(self, keyring: Keyring, named: NamedKeys, vault: VaultKeys | None = None) -> None:
         """`keyring` is the cluster's. Without `vault`, keys in Vault are never available."""
@@ -71,20 +75,21 @@ class ObjectKeys:
         self.keyring = keyring
 
     def new_bucket_key(self, bucket: str) -> bytes:
-        """A fresh key, sealed for the bucket's row."""
+        """Generates a bucket key, and returns it encrypted for storage in the bucket's row."""
         return self._buckets.seal(bucket, new_key())
 
     def bucket(self, row: BucketRow) -> WrappingKey:
-        """Raises Unavailable while this node has not got the keyring that the key is sealed with, Corrupt."""
+        """Returns the bucket's key. Raises Corrupt, or Unavailable if this node lacks the keyring to decrypt it."""
         try:
             return self._buckets.open(row.name, row.sealed_key)
         except VersionRefused as error:
             raise keyring_behind() from error
 
     def named(self, name: str) -> WrappingKey:
-        """Raises NotFound objects.no_such_named_key; PermissionDenied objects.named_key_disabled; as `bucket`.
+        """Returns a named key. A key in Vault raises Unavailable unless it is cached, so call `load` first if possible.
 
-        A key in Vault raises Unavailable unless it is cached. Whoever can wait calls `load` first.
+        Raises NotFound objects.no_such_named_key, PermissionDenied objects.named_key_disabled, or the errors of
+        `bucket`.
         """
         row = self._named.named_key(name)
         if row is None:
@@ -119,22 +124,22 @@ def keyring_behind() -> Unavailable:
 
 
 @lru_cache(maxsize=256)
-def _encryption(mode: EncryptionMode, named_key: str) -> Encryption:
+def _intern_encryption(mode: EncryptionMode, named_key: str) -> Encryption:
     return Encryption(mode=mode, named_key=named_key)
 
 
 def encryption_of(at_rest: rows.AtRest) -> Encryption:
-    """As gateways know it."""
-    return _encryption(_OF_BUCKETS[at_rest.encryption], at_rest.named_key)
+    """Converts a bucket's stored setting to the `Encryption` that gateways use."""
+    return _intern_encryption(_OF_BUCKETS[at_rest.encryption], at_rest.named_key)
 
 
 def bucket_encryption(row: BucketRow) -> Encryption:
-    """What the bucket asks of objects whose request says nothing."""
+    """Returns the bucket's default encryption."""
     return encryption_of(row.at_rest)
 
 
 def at_rest_of(compression: int, encryption: Encryption) -> rows.AtRest:
-    """Returns the form that the control group stores. Raises InvalidArgument for what no bucket can ask for."""
+    """Returns the form that the control group stores. Raises InvalidArgument for customer-provided keys."""
     setting = _FOR_BUCKETS.get(encryption.mode)
     if setting is None:
         raise InvalidArgument(
@@ -144,21 +149,21 @@ def at_rest_of(compression: int, encryption: Encryption) -> rows.AtRest:
 
 
 def object_encryption(sealing: bytes) -> Encryption:
-    """What an object's row says of it. Raises VersionRefused, Corrupt."""
+    """Returns the encryption recorded in an object's key envelope. Raises VersionRefused or Corrupt."""
     if not sealing:
         return NOT_ENCRYPTED
-    found = decode_key_envelope(sealing)
-    return Encryption(mode=_MODES[found.scheme], named_key=found.name)
+    envelope = decode_key_envelope(sealing)
+    return Encryption(mode=_MODES[envelope.scheme], named_key=envelope.name)
 
 
 def owner_of(bucket: str, key: str) -> bytes:
-    """What inline bytes and data keys are bound to: under another name they do not open."""
+    """Returns the encryption context that binds inline data and data keys to the object's name."""
     return bucket.encode() + b"\0" + key.encode()
 
 
 @dataclass(slots=True, kw_only=True)
 class Protection:
-    """Of one object or upload that is being stored. The data key is drawn when the first block wants it."""
+    """Settings for compressing and encrypting one object or upload. The data key is generated on first use."""
 
     keys: ObjectKeys = field(repr=False)
     row: BucketRow
@@ -167,18 +172,18 @@ class Protection:
     level: int
     name: str = ""
     asked: bool = False
-    """The request said it, not the bucket."""
+    """Whether the request chose the encryption, instead of using the bucket's default."""
     wrapping: WrappingKey | None = field(default=None, repr=False)
     _data_key: bytes = field(default=b"", repr=False)
 
     def packer(self, salt: bytes = b"") -> Packer | None:
-        """For the blocks of the object, or of a part; None when they stay as they are."""
+        """Returns the packer for an object's or part's blocks, or None if they are stored unchanged."""
         if self.scheme is Scheme.NONE:
             return Packer(level=self.level, cipher=None) if self.level else None
         return Packer(level=self.level, cipher=stream_cipher(self._key(), salt))
 
     def seal_inline(self, plain: Buffer) -> tuple[bytes, bytes]:
-        """(sealed bytes, sealing) of an object that rides in its command."""
+        """Returns the encrypted data and key envelope of an object that is stored inline in the metadata."""
         packing, data = 0, plain
         own_key = self.scheme in {Scheme.NAMED, Scheme.CUSTOMER}
         if len(plain) and (self.level or own_key):
@@ -189,15 +194,15 @@ class Protection:
         return sealed, self._sealing(packing, self._key() if own_key else b"")
 
     def seal(self, inline: Buffer | None) -> tuple[bytes | None, bytes]:
-        """(sealed inline bytes, sealing) of an object; None for one in blocks."""
+        """Returns an object's encrypted inline data and key envelope. The data is None for an object in blocks."""
         return (None, self.sealing()) if inline is None else self.seal_inline(inline)
 
     def sealing(self) -> bytes:
-        """For the row of an object in blocks, or of an upload."""
+        """Returns the key envelope for an upload, or for an object stored in blocks."""
         return self._sealing(0, b"" if self.scheme is Scheme.NONE else self._key())
 
     def require_current(self, now: BucketRow) -> BucketRow:
-        """The bucket as it is now, if what was stored still suits it. Raises Unavailable."""
+        """Returns the current row `now`. Raises Unavailable if a bucket change has invalidated these settings."""
         changed = now.at_rest.encryption is not self.row.at_rest.encryption and not self.asked
         if changed or (now.created, now.rules) != (self.row.created, self.row.rules):
             raise Unavailable(
@@ -206,7 +211,7 @@ class Protection:
         return now
 
     def encryption(self) -> Encryption:
-        return _encryption(_MODES[self.scheme], self.name)
+        return _intern_encryption(_MODES[self.scheme], self.name)
 
     def _key(self) -> bytes:
         self._data_key = self._data_key or new_key()
@@ -225,7 +230,10 @@ class Protection:
 def protect(
     keys: ObjectKeys, row: BucketRow, key: str, wanted: Encryption | None, headers: ObjectHeaders
 ) -> Protection:
-    """What the request asks for, else what the bucket does. Raises NotFound objects.no_such_named_key."""
+    """Returns the settings for a new object, using the requested encryption or else the bucket's default.
+
+    Raises NotFound objects.no_such_named_key.
+    """
     chosen = bucket_encryption(row) if wanted is None else wanted
     wrapping = None
     if chosen.mode is EncryptionMode.CUSTOMER_KEY:
@@ -249,24 +257,26 @@ def protect(
 
 
 def packing_level(row: BucketRow, headers: ObjectHeaders) -> int:
-    """With which level the bytes of an object are compressed; 0 where its client says they are already."""
+    """Returns the object's compression level, or 0 if its headers show that it is already compressed."""
     packed = is_packed_type(headers.content_type, headers.system.get("content-encoding", ""))
     return 0 if packed else row.at_rest.compression
 
 
 def customer_key(key: bytes) -> WrappingKey:
-    """Raises InvalidArgument."""
+    """Returns the wrapping key for an SSE-C key. Raises InvalidArgument if its length is wrong."""
     if len(key) != KEY_BYTES:
         raise InvalidArgument("objects.customer_key_invalid", f"a customer-provided key must be {KEY_BYTES} bytes")
     return WrappingKey(key)
 
 
 class Unsealer:
-    """The keys of one stored object or upload. Making it verifies a customer's key."""
+    """Holds the decrypted keys of one stored object or upload."""
 
     def __init__(self, keys: ObjectKeys, row: BucketRow, key: str, sealing: bytes, customer: bytes) -> None:
-        """Raises InvalidArgument objects.customer_key_needed, objects.customer_key_not_used; PermissionDenied
-        objects.customer_key_wrong; Corrupt; as ObjectKeys does.
+        """Unwraps the data key, which verifies any customer-provided key.
+
+        Raises InvalidArgument objects.customer_key_needed or objects.customer_key_not_used, PermissionDenied
+        objects.customer_key_wrong, Corrupt, or the errors of `ObjectKeys`.
         """
         self._keys, self._row, self._key = keys, row, key
         self._sealing = decode_key_envelope(sealing)
@@ -287,60 +297,60 @@ class Unsealer:
             self._data_key = self._unwrap(customer, box)
 
     def packer(self, level: int, salt: bytes) -> Packer | None:
-        """For a part of the upload; None when its blocks stay as they are."""
+        """Returns the packer for a part of the upload, or None if its blocks are stored unchanged."""
         if self._sealing.scheme is Scheme.NONE:
             return Packer(level=level, cipher=None) if level else None
-        return Packer(level=level, cipher=self._cipher(salt))
+        return Packer(level=level, cipher=self._get_cipher(salt))
 
     def block(self, *, packing: int, length: int, plain_length: int, position: int, salt: bytes) -> PackedBlock | None:
-        """How to read a block; None when its bytes are the object's. Raises Corrupt, VersionRefused."""
+        """Returns a block's decoder, or None if it is stored unchanged. Raises Corrupt or VersionRefused."""
         if not packing and self._sealing.scheme is Scheme.NONE:
             return None
-        cipher = None if self._sealing.scheme is Scheme.NONE else self._cipher(salt)
+        cipher = None if self._sealing.scheme is Scheme.NONE else self._get_cipher(salt)
         return PackedBlock(packing=packing, length=length, plain_length=plain_length, position=position, cipher=cipher)
 
     def open_inline(self, sealed: bytes, size: int) -> Buffer:
-        """The bytes of an object that came with its row. Raises Corrupt, VersionRefused."""
+        """Decrypts and decompresses an inline object. Raises Corrupt or VersionRefused."""
         data = self._keys.bucket(self._row).inline.open(sealed, context=owner_of(self._row.name, self._key))
         packing = self._sealing.inline_packing
         if not packing:
             return data
-        cipher = self._cipher(b"") if packing & SEALED else None
+        cipher = self._get_cipher(b"") if packing & SEALED else None
         packed = PackedBlock(packing=packing, length=len(data), plain_length=size, position=0, cipher=cipher)
         return packed.unpack(data, 0, size, None)
 
     def sealing_for(self, key: str) -> bytes:
-        """The same, for a copy of the object in its bucket that shares its blocks."""
+        """Returns the key envelope for a copy at `key` in the same bucket, which shares this object's blocks."""
         if not self._data_key:
             return encode_key_envelope(self._sealing)
-        box = self._wrapping(b"").wrap(self._data_key, owner_of(self._row.name, key))
+        box = self._get_wrapping_key(b"").wrap(self._data_key, owner_of(self._row.name, key))
         return encode_key_envelope(replace(self._sealing, box=box))
 
-    def _wrapping(self, customer: bytes) -> WrappingKey:
+    def _get_wrapping_key(self, customer: bytes) -> WrappingKey:
         if self._sealing.scheme is Scheme.CUSTOMER:
             return customer_key(customer)
         return self._keys.named(self._sealing.name) if self._sealing.name else self._keys.bucket(self._row)
 
     def _unwrap(self, customer: bytes, box: bytes) -> bytes:
         try:
-            return self._wrapping(customer).unwrap(box, owner_of(self._row.name, self._key))
+            return self._get_wrapping_key(customer).unwrap(box, owner_of(self._row.name, self._key))
         except Corrupt:
             if not customer:
                 raise
             raise PermissionDenied("objects.customer_key_wrong", "Access Denied") from None
 
-    def _cipher(self, salt: bytes) -> AESGCM:
+    def _get_cipher(self, salt: bytes) -> AESGCM:
         if not self._data_key:
             raise Corrupt("objects.sealing_differs", "the encryption state of an object does not match its blocks")
-        found = self._ciphers.get(salt)
-        if found is None:
+        cipher = self._ciphers.get(salt)
+        if cipher is None:
             if len(self._ciphers) >= CIPHERS_MAX:
                 self._ciphers.clear()
-            found = self._ciphers[salt] = stream_cipher(self._data_key, salt)
-        return found
+            cipher = self._ciphers[salt] = stream_cipher(self._data_key, salt)
+        return cipher
 
 
 def check_customer_key(keys: ObjectKeys, row: BucketRow, key: str, sealing: bytes, customer: bytes) -> None:
-    """Raises as Unsealer does, without opening what needs no customer's key."""
+    """Verifies the SSE-C key if the request or object has one. Raises as `Unsealer` does."""
     if customer or object_encryption(sealing).mode is EncryptionMode.CUSTOMER_KEY:
         Unsealer(keys, row, key, sealing, customer)

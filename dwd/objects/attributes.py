@@ -1,4 +1,4 @@
-"""An object and the parts it was made of, without its bytes."""
+"""Implements GetObjectAttributes, which returns an object's metadata and parts."""
 
 from __future__ import annotations
 
@@ -25,18 +25,21 @@ async def attributes(
     limit: int = 1_000,
     deadline: float,
 ) -> Attributes:
-    """Raises as `dwd.objects.read.head` does. The caller must be allowed to read the object and its attributes."""
-    at = await visit(context, caller, bucket, deadline=deadline)
-    name = await wanted_version(context, at.row, key, version, deadline=deadline)
-    query = GetObjectParts(bucket=bucket, key=key, version=name, after=after, limit=limit)
-    answer = await look(context, at, key, query.version, query, deadline=deadline)
-    looked = ObjectAnswer(object=answer.object)
-    found = at.found(Action.GET_OBJECT, key, looked, version=version)
-    at.found(Action.GET_OBJECT_ATTRIBUTES, key, looked, version=version)
-    if customer_key or found.sealing:
-        check_customer_key(context.keys, at.row, key, found.sealing, customer_key)
+    """Returns an object's metadata and a page of its parts. Raises as `dwd.objects.read.head` does.
+
+    The caller must be allowed to read both the object and its attributes.
+    """
+    access = await visit(context, caller, bucket, deadline=deadline)
+    version_id = await wanted_version(context, access.row, key, version, deadline=deadline)
+    query = GetObjectParts(bucket=bucket, key=key, version=version_id, after=after, limit=limit)
+    answer = await look(context, access, key, query.version, query, deadline=deadline)
+    object_answer = ObjectAnswer(object=answer.object)
+    row = access.found(Action.GET_OBJECT, key, object_answer, version=version)
+    access.found(Action.GET_OBJECT_ATTRIBUTES, key, object_answer, version=version)
+    if customer_key or row.sealing:
+        check_customer_key(context.keys, access.row, key, row.sealing, customer_key)
     parts = (
         PartFacts(number=number, size=part.size, checksum=parse_checksum(part.checksum))
         for number, part in enumerate(answer.parts, start=after + 1)
     )
-    return Attributes(object=object_info(found), parts=tuple(parts))
+    return Attributes(object=object_info(row), parts=tuple(parts))

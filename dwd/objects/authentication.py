@@ -1,4 +1,4 @@
-"""Access keys as gateways find them."""
+"""Defines how gateways look up access keys."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from dwd.objects.values import Caller
 
 @frozen
 class Credential:
-    """An access key in the open, for verifying a signature; never logged (the secret is left out of repr)."""
+    """An access key with its plaintext secret, for verifying signatures. The repr omits the secret."""
 
     caller: Caller
     secret: str = field(repr=False)
@@ -20,20 +20,21 @@ class Credential:
     """0 if it does not expire."""
     session: Session | None = None
     who: str = ""
-    """Who is behind it, as the audit log names them. By default that is the user of `caller`."""
+    """The identity to record in the audit log. It defaults to the user of `caller`."""
 
 
 class Credentials(Protocol):
-    """Where gateways find access keys. Local: authentication never leaves the node."""
+    """Looks up access keys in this node's local state."""
 
     async def find(self, access_key: str) -> Credential | None:
-        """Return the credential of an access key; None when it is unknown or disabled. Raises Unauthenticated if
-        it has expired, and Unavailable when the local control state is too old to trust.
+        """Returns an access key's credential, or None if it is unknown or disabled.
+
+        Raises Unauthenticated if it has expired, or Unavailable if the local control state is too stale.
         """
         ...
 
     async def find_session(self, access_key: str, token: str) -> Credential | None:
-        """Does the same for temporary credentials. Raises PermissionDenied once they have expired or were revoked."""
+        """Looks up temporary credentials like `find`. Raises PermissionDenied if they are expired or revoked."""
         ...
 
     def is_revoked(self, signature: str) -> bool:

@@ -1,4 +1,4 @@
-"""Authorises requests. This is the only place where the object API allows or denies one.
+"""Authorizes requests. This is the only place where the object API allows or denies one.
 
 The bucket's owner and administrators are allowed at once if neither they nor the bucket have a policy, and it has no
 objects of other owners. Otherwise `dwd.objects.access` decides. The rights of cluster operators are in
@@ -40,7 +40,7 @@ OF_VERSIONS = {
     Action.PUT_OBJECT_ACL: Action.PUT_OBJECT_VERSION_ACL,
     Action.PUT_OBJECT_TAGGING: Action.PUT_OBJECT_VERSION_TAGGING,
 }
-"""What an action is called when the request names a version."""
+"""Maps each action to its counterpart for requests with a version ID."""
 
 
 @fast_dataclass
@@ -51,40 +51,44 @@ class BucketAccess:
     caller: Caller
     rules: BucketRules | None
     is_minio_compatible: Callable[[str], bool] | None = None
-    """Takes the name of a bucket. MinIO tells whoever may read a key that it is missing."""
+    """Tests a bucket name. MinIO reveals that a key is missing to anyone who may read that key."""
 
     def require(self, action: Action, key: str | None = None, *, version: str = "", said: Said = NOTHING_SAID) -> None:
-        """Raises PermissionDenied objects.access_denied unless the caller may do that to the bucket, or at `key`
-        whatever is there.
+        """Authorizes an action on the bucket, or on `key` regardless of the object there.
+
+        Raises PermissionDenied objects.access_denied.
         """
         if self.rules is not None:
-            self._insist(action, key, version=version, said=said)
+            self._enforce(action, key, version=version, said=said)
 
     def require_upload(self, action: Action, key: str, upload: UploadRow | None) -> None:
-        """As `require`; who began the upload may look at it and give it up. That there is none is told to those who may
-        begin one.
+        """Authorizes an action on an upload, like `require`. Its initiator may list its parts and abort it.
+
+        Callers who may start an upload are allowed to learn that it does not exist.
         """
         if self.rules is None:
             return
         if upload is not None:
-            self._insist(action, key, decode_headers(upload.headers), initiator=initiator_of(upload.headers))
+            self._enforce(action, key, decode_headers(upload.headers), initiator=initiator_of(upload.headers))
         elif not self.decide(Action.PUT_OBJECT, key).allowed:
-            self._insist(action, key)
+            self._enforce(action, key)
 
     def found(
         self, action: Action, key: str, answer: ObjectAnswer, *, version: str = "", said: Said = NOTHING_SAID
     ) -> ObjectRow:
-        """The object that was looked up, if the caller may do that to it. That there is none is told to those who may
-        list the bucket. Raises PermissionDenied objects.access_denied, and as `require_object` does.
+        """Authorizes the action on the object in `answer`, and returns its row.
+
+        Callers who may list the bucket are allowed to learn that it does not exist. Raises PermissionDenied
+        objects.access_denied, or the errors of `require_object`.
         """
         if self.rules is not None:
             row = answer.object
             if row is None or row.marker:
                 as_minio = self.is_minio_compatible is not None and self.is_minio_compatible(self.row.name)
                 if not (as_minio and self.decide(action, key, version=version, said=said).allowed):
-                    self._insist(Action.LIST_BUCKET, None, said={"s3:prefix": (key,)})
+                    self._enforce(Action.LIST_BUCKET, None, said={"s3:prefix": (key,)})
             else:
-                self._insist(action, key, decode_headers(row.headers), version=version, said=said)
+                self._enforce(action, key, decode_headers(row.headers), version=version, said=said)
         return require_object(answer, self.row.name, key, version)
 
     def allows_all(self, action: Action, prefix: str, *, exact: bool) -> bool:
@@ -99,13 +103,13 @@ class BucketAccess:
         return [*policies, self.rules.policy] if self.rules and self.rules.policy else policies
 
     def owner_of(self, headers: ObjectHeaders) -> str:
-        """Whose an object or upload is."""
+        """Returns the owner of an object or upload."""
         if self.rules is None or self.rules.ownership is Ownership.ENFORCED:
             return self.row.owner
         return decode_object(headers.access, self.row.owner).owner
 
     def initiator(self, headers: ObjectHeaders) -> str:
-        """Whom to remember with an upload that the caller begins; empty where it is theirs anyway."""
+        """Returns the initiator to store with a new upload, or an empty string if the caller already controls it."""
         return "" if self.rules is None or self.caller.user == self.owner_of(headers) else self.caller.user
 
     def decide(
@@ -118,24 +122,26 @@ class BucketAccess:
         version: str = "",
         said: Said = NOTHING_SAID,
     ) -> Decision:
-        """`headers` of the object or upload that is at `key`, for actions that depend on it; `initiator` of the upload,
-        whose it then is.
+        """Decides whether the caller may perform the action.
+
+        Pass the `headers` of the object or upload at `key` if the action depends on it. An upload's `initiator` counts
+        as its owner.
         """
         if self.rules is None:
             return Decision(allowed=True, reason=Reason.OWNS_BUCKET)
         if version:
             action, said = OF_VERSIONS.get(action, action), {**said, "s3:versionid": (version,)}
-        found, tags = None, None
+        object_rules, tags = None, None
         if headers is not None:
-            found = decode_object(headers.access, self.row.owner)
-            found = replace(found, owner=initiator) if initiator else found
+            object_rules = decode_object(headers.access, self.row.owner)
+            object_rules = replace(object_rules, owner=initiator) if initiator else object_rules
             tags = headers.tags
         request = request_of(
-            self.caller, action, self.row.name, key, owner=self.row.owner, said=said, found=found, tags=tags
+            self.caller, action, self.row.name, key, owner=self.row.owner, said=said, found=object_rules, tags=tags
         )
         return decide(request, self.rules)
 
-    def _insist(
+    def _enforce(
         self,
         action: Action,
         key: str | None,
@@ -169,7 +175,7 @@ def request_of(
 
 
 def add_node_facts(context: Context, caller: Caller) -> Caller:
-    """Adds the region and the time where the entrance, or the job, has not given them."""
+    """Adds this node's region and the time to the request, unless the API or job has set them."""
     if (facts := caller.facts).region:
         return caller
     unix_ms = facts.unix_ms or context.clock.unix_ms()
@@ -184,8 +190,10 @@ def require_allowed(action: Action, decision: Decision) -> None:
 async def visit(
     context: Context, caller: Caller, bucket: str, *, source: bool = False, deadline: float
 ) -> BucketAccess:
-    """`source`: of a copy. Raises NotFound objects.no_such_bucket; PermissionDenied where the caller expects another
-    owner of the bucket; Unavailable meta.control_stale, geo.region_removed.
+    """Loads the bucket and the rules for authorizing the caller. `source` marks the source bucket of a copy.
+
+    Raises NotFound objects.no_such_bucket, or PermissionDenied if the owner is not the expected one. Raises Unavailable
+    meta.control_stale or geo.region_removed.
     """
     row = await bucket_row(context, bucket, deadline=deadline)
     expectation = EXPECTED_SOURCE_OWNER if source else EXPECTED_OWNER
@@ -215,10 +223,10 @@ def require_expected_owner(caller: Caller, row: BucketRow, header: str = EXPECTE
 async def bucket_for(
     context: Context, caller: Caller, action: Action, bucket: str, key: str | None = None, *, deadline: float
 ) -> BucketRow:
-    """The bucket's row, if the caller may do that there. Raises as `visit` and `BucketAccess.require` do."""
-    at = await visit(context, caller, bucket, deadline=deadline)
-    at.require(action, key)
-    return at.row
+    """Authorizes the action and returns the bucket's row. Raises as `visit` and `BucketAccess.require` do."""
+    access = await visit(context, caller, bucket, deadline=deadline)
+    access.require(action, key)
+    return access.row
 
 
 offer_moved_names(__name__)

@@ -1,4 +1,4 @@
-"""A body that is there already."""
+"""Wraps in-memory data as an upload body."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from dwd.objects.values import Checksum
 from dwd.runtime.files import Buffer
 
 PIECE_BYTES = 256 * KIB
-"""Who digests a body as it passes lets others have their turn in between."""
+"""The chunk size. Code that hashes a body lets other tasks run between chunks."""
 
 
 class GivenBody:
@@ -24,8 +24,8 @@ class GivenBody:
 
     async def chunks(self) -> AsyncGenerator[Buffer, None]:
         view = memoryview(self._data)
-        for at in range(0, len(view), PIECE_BYTES):
-            yield view[at : at + PIECE_BYTES]
+        for offset in range(0, len(view), PIECE_BYTES):
+            yield view[offset : offset + PIECE_BYTES]
 
     def checksum(self) -> Checksum | None:
         return None

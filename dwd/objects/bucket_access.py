@@ -1,7 +1,7 @@
-"""Who may use a bucket: its policy, access control list, object ownership and block on public access.
+"""Reads and changes a bucket's policy, ACL, object ownership and public access block.
 
-Each is a document of the bucket in the control group. What is changed here is known to this node when the call returns,
-and to the others as soon as they hear of it.
+Each is a bucket document in the control group. A change is visible on this node when the call returns, and on other
+nodes once it replicates.
 """
 
 from __future__ import annotations
@@ -52,13 +52,13 @@ async def set_policy(
     context: Context, caller: Caller, bucket: str, document: bytes, *, may_unblock: bool = False, deadline: float
 ) -> None:
     await _require_policy_access(context, caller, bucket, Action.PUT_BUCKET_POLICY, deadline=deadline)
-    read = await in_turns(read_policy(document, bucket))
-    await _require_users(context, read, deadline=deadline)
+    parsed_policy = await in_turns(read_policy(document, bucket))
+    await _require_users(context, parsed_policy, deadline=deadline)
     if names_sessions(document):
         require_known(context, VERSION)
     block = stored_block(context.rules.documents(bucket))
     lifted = b""
-    if block is not None and block.block_public_policy and is_public_policy(read):
+    if block is not None and block.block_public_policy and is_public_policy(parsed_policy):
         if not (may_unblock and await _can_unblock(context, caller, bucket, deadline=deadline)):
             raise blocked("policies", "BlockPublicPolicy")
         lifted = encode_block(replace(block, block_public_policy=False, restrict_public_buckets=False))
@@ -68,7 +68,10 @@ async def set_policy(
 
 
 async def _can_unblock(context: Context, caller: Caller, bucket: str, *, deadline: float) -> bool:
-    """MinIO has no public access block. It still holds if somebody set it, or a framework or a Deny protects it."""
+    """Returns whether a public policy may lift the default public access block, which MinIO does not have.
+
+    The block stays if it was set explicitly, or if a compliance framework or a Deny protects it.
+    """
     if BLOCK in context.rules.documents(bucket) or not context.rules.is_minio_compatible(bucket):
         return False
     if frameworks_of(context.meta.view.topology(), bucket):
@@ -84,11 +87,13 @@ async def remove_policy(context: Context, caller: Caller, bucket: str, *, deadli
 
 
 async def is_open(context: Context, caller: Caller, bucket: str, *, deadline: float) -> bool:
-    """Whether policy or list let in everybody."""
+    """Returns whether the bucket's policy or ACL makes it public."""
     row = await bucket_for(context, caller, Action.GET_BUCKET_POLICY_STATUS, bucket, deadline=deadline)
     rules = await context.rules.of(row)
-    listed = rules.ownership is not Ownership.ENFORCED and not rules.block.ignore_public_acls and is_public(rules.acl)
-    return rules.policy_is_public or listed
+    acl_is_public = (
+        rules.ownership is not Ownership.ENFORCED and not rules.block.ignore_public_acls and is_public(rules.acl)
+    )
+    return rules.policy_is_public or acl_is_public
 
 
 async def acl(context: Context, caller: Caller, bucket: str, *, deadline: float) -> OwnedAcl:
@@ -100,9 +105,9 @@ async def acl(context: Context, caller: Caller, bucket: str, *, deadline: float)
 async def set_acl(context: Context, caller: Caller, bucket: str, wish: AclSpec, *, deadline: float) -> None:
     row = await bucket_for(context, caller, Action.PUT_BUCKET_ACL, bucket, deadline=deadline)
     owner = row.owner
-    wanted = await list_wanted(context, await context.rules.of(row), wish, owner, deadline=deadline)
-    private = wanted == canned_acl(Canned.PRIVATE, owner, owner)
-    await keep_document(context, bucket, ACL, b"" if private else encode_acl(wanted), deadline=deadline)
+    new_acl = await list_wanted(context, await context.rules.of(row), wish, owner, deadline=deadline)
+    private = new_acl == canned_acl(Canned.PRIVATE, owner, owner)
+    await keep_document(context, bucket, ACL, b"" if private else encode_acl(new_acl), deadline=deadline)
 
 
 async def ownership(context: Context, caller: Caller, bucket: str, *, deadline: float) -> Ownership:
@@ -148,16 +153,20 @@ async def set_public_access_block(
 async def _require_policy_access(
     context: Context, caller: Caller, bucket: str, action: Action, *, deadline: float
 ) -> None:
-    """The owner and administrators may always handle the policy, also one that locks them out or cannot be read."""
+    """Authorizes a policy action. Owners and administrators bypass the bucket policy, even if it is unreadable."""
     row = await bucket_row(context, bucket, deadline=deadline)
     require_expected_owner(caller, row)
     if caller.rights is not None or not (caller.admin or caller.user == row.owner):
         await bucket_for(context, caller, action, bucket, deadline=deadline)
 
 
-async def _require_users(context: Context, read: Policy, *, deadline: float) -> None:
-    """Raises InvalidArgument access.malformed_policy unless all users that are named as such exist."""
-    named = {name for one in read.statements for name in one.principals.users - one.principals.accounts}
+async def _require_users(context: Context, parsed_policy: Policy, *, deadline: float) -> None:
+    """Raises InvalidArgument access.malformed_policy unless every listed user and role exists."""
+    named = {
+        name
+        for statement in parsed_policy.statements
+        for name in statement.principals.users - statement.principals.accounts
+    }
     for name in sorted(named):
         is_role = name.startswith(ROLE) and context.meta.view.iam(Entity.ROLE, name.removeprefix(ROLE))
         if not is_role and not await is_user(context, name, deadline=deadline):

@@ -1,8 +1,7 @@
-"""Buckets: create, delete, look.
+"""Creates, configures, reads and deletes buckets.
 
-A bucket is its owner's alone unless its maker, or the cluster, says otherwise: everything in it is the owner's, and
-public access is blocked. What differs is kept in documents, which come after the bucket: until they are there it lets
-in fewer, not more.
+By default, the bucket's owner owns every object and public access is blocked. The request or a cluster setting can
+relax this. Such settings are stored after the bucket is created, so until then it is more restrictive, never less.
 """
 
 from __future__ import annotations
@@ -63,19 +62,21 @@ async def create_bucket(
     then: Sequence[Action] = (),
     deadline: float,
 ) -> BucketInfo:
-    """Raises AlreadyExists objects.bucket_owned_by_you / objects.bucket_exists, InvalidArgument (name, profile, too few
-    devices for it), NotFound objects.no_such_named_key; as `access_documents` does.
+    """Creates a bucket and stores its access settings. The caller must also be allowed the actions in `then`.
+
+    Raises AlreadyExists objects.bucket_owned_by_you or objects.bucket_exists, or InvalidArgument for a bad name, a bad
+    profile or too few devices. Also raises NotFound objects.no_such_named_key, and the errors of `access_documents`.
     """
     if not caller.user:
         raise PermissionDenied("objects.access_denied", "anonymous requests cannot create buckets")
     caller = add_node_facts(context, caller)
     require_allowed(Action.CREATE_BUCKET, decide_on_cluster(request_of(caller, Action.CREATE_BUCKET, bucket)))
     owner = _choose_owner(context, caller)
-    opening = {
+    extra_actions = {
         Action.PUT_BUCKET_ACL: grants_more(acl, owner),
         Action.PUT_BUCKET_OWNERSHIP_CONTROLS: ownership not in {None, Ownership.ENFORCED},
     }
-    for action in (*then, *(one for one, is_needed in opening.items() if is_needed)):
+    for action in (*then, *(extra for extra, is_needed in extra_actions.items() if is_needed)):
         require_allowed(action, decide(request_of(caller, action, bucket, owner=owner), BucketRules(owner=owner)))
     await context.gate.await_open(deadline=deadline)
     NEW_BUCKET_NAME.check(bucket)
@@ -112,9 +113,10 @@ async def create_bucket(
 
 
 def _choose_owner(context: Context, caller: Caller) -> str:
-    """Roles and users from MinIO have only the rights of their policies, so they do not own what they create.
+    """Returns a new bucket's owner.
 
-    An admin can still name such a user as the owner.
+    Roles and users from MinIO have only the rights of their policies, so they do not own what they create. An
+    administrator can still name such a user as the owner.
     """
     attributes = context.meta.view.iam(Entity.USER, caller.user)
     is_from_minio = MINIO_USER in attributes and NO_NEW_BUCKETS in attributes and not caller.admin
@@ -122,7 +124,7 @@ def _choose_owner(context: Context, caller: Caller) -> str:
 
 
 async def _create(context: Context, caller: Caller, command: CreateBucket, deadline: float) -> Receipt:
-    """All roles create buckets under one owner, so none can take an existing one for its own."""
+    """Proposes the new bucket. All roles share one owner, so they are never told that they already own it."""
     try:
         return await context.meta.control(command, deadline=deadline)
     except AlreadyExists:
@@ -142,7 +144,7 @@ async def _create(context: Context, caller: Caller, command: CreateBucket, deadl
 
 
 def default_encryption(context: Context) -> Encryption:
-    """Of buckets that are told nothing: the cluster's setting, else none."""
+    """Returns the cluster's default encryption for buckets."""
     encrypted = DEFAULT_ENCRYPTION.of(context.meta.view.topology())
     return Encryption(mode=EncryptionMode.CLUSTER) if encrypted else NOT_ENCRYPTED
 
@@ -158,8 +160,9 @@ async def set_bucket_at_rest(
     options: EncryptionOptions | None = None,
     deadline: float,
 ) -> BucketInfo:
-    """Acknowledged once every shard refuses who saw the bucket before. Raises NotFound objects.no_such_bucket,
-    objects.no_such_named_key; InvalidArgument; PermissionDenied.
+    """Changes the bucket's compression or encryption, and waits until all shards refuse the old settings.
+
+    Raises NotFound objects.no_such_bucket or objects.no_such_named_key, InvalidArgument, or PermissionDenied.
     """
     await bucket_for(context, caller, Action.PUT_ENCRYPTION_CONFIGURATION, bucket, deadline=deadline)
     if options is not None and options.blocks_customer_keys:
@@ -177,7 +180,7 @@ async def set_bucket_at_rest(
         except Conflict as error:
             if error.code != "meta.bucket_changed":
                 raise
-    changed("at-rest", _words(row.at_rest), _words(at_rest))
+    changed("at-rest", _describe_at_rest(row.at_rest), _describe_at_rest(at_rest))
     if options is not None and context.meta.version(CONTROL_GROUP) >= OPTIONS_VERSION:
         document = encode_options(options)
         if document != await kept_document(context, row.name, ENCRYPTION_OPTIONS, deadline=deadline):
@@ -185,14 +188,14 @@ async def set_bucket_at_rest(
     return bucket_info(await fresh_bucket(context, row.name, deadline=deadline))
 
 
-def _words(at_rest: AtRest) -> str:
+def _describe_at_rest(at_rest: AtRest) -> str:
     return (
         f"encryption {at_rest.encryption.name.lower()} {at_rest.named_key}".rstrip() + f", level {at_rest.compression}"
     )
 
 
 async def delete_bucket(context: Context, caller: Caller, bucket: str, *, deadline: float) -> None:
-    """Raises NotFound objects.no_such_bucket, Conflict objects.bucket_not_empty, PermissionDenied."""
+    """Deletes a bucket. Raises NotFound objects.no_such_bucket, Conflict objects.bucket_not_empty, PermissionDenied."""
     row = await bucket_for(context, caller, Action.DELETE_BUCKET, bucket, deadline=deadline)
     await context.gate.await_open(deadline=deadline)
     if context.meta.view.pact(row.name):
@@ -218,7 +221,7 @@ async def bucket(
     key: str | None = None,
     deadline: float,
 ) -> BucketInfo:
-    """Raises NotFound objects.no_such_bucket, PermissionDenied."""
+    """Authorizes `action`, if any, and returns the bucket. Raises NotFound objects.no_such_bucket, PermissionDenied."""
     if action is None:
         row = await bucket_row(context, name, deadline=deadline)
         require_expected_owner(caller, row)
@@ -234,7 +237,10 @@ async def require_writable(context: Context, caller: Caller, name: str, prefix: 
 async def access_documents(
     context: Context, owner: str, ownership: Ownership | None, wish: AclSpec | None, *, deadline: float
 ) -> dict[str, bytes]:
-    """By kind. Raises InvalidArgument objects.acl_in_the_way, objects.acl_blocked, and as `list_wanted` does."""
+    """Returns a new bucket's access documents by kind. `wish` is the requested ACL.
+
+    Raises InvalidArgument objects.acl_in_the_way or objects.acl_blocked, or the errors of `list_wanted`.
+    """
     classic = CLASSIC_BUCKETS.of(context.meta.view.topology())
     documents: dict[str, bytes] = {}
     if classic:

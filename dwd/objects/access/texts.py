@@ -1,4 +1,4 @@
-"""The texts that a policy gives for a resource or a condition: wildcards, and variables that each request fills in.
+"""Compiles a policy's resource and condition values, which may contain wildcards and per-request variables.
 
 Source: AWS IAM "Policy variables and tags": ${aws:username}, ${aws:username, 'default'}, and ${*}, ${?}, ${$} for the
 characters themselves. What a request puts in for a variable is taken as it is: a star in it is a star.
@@ -23,18 +23,20 @@ _ESCAPED = frozenset("*?$")
 @frozen(kw_only=False)
 class Variable:
     key: str
-    """Of a condition, in lower case."""
+    """The lowercase condition key that supplies the value."""
     default: str | None
     folded: bool
 
 
 Match = Callable[[str, Context], bool]
-"""Whether a text of the request matches one that the policy gives."""
+"""Returns whether a request's value matches any of the policy's values."""
 
 
 def match_of(texts: Iterable[str], *, variables: bool, wildcards: bool = True, folded: bool = False) -> Match:
-    """`variables`: as the version of the policy says. `folded` texts match in any case: they are to be compared with
-    folded ones. Raises InvalidArgument access.malformed_policy.
+    """Returns a matcher for any of the texts. Raises InvalidArgument access.malformed_policy.
+
+    `variables` depends on the policy's version. With `folded`, matching ignores case, and the caller must casefold the
+    input.
     """
     exact: set[str] = set()
     prefixes: list[str] = []
@@ -53,22 +55,22 @@ def match_of(texts: Iterable[str], *, variables: bool, wildcards: bool = True, f
             prefixes.append(pattern.prefix)
         else:
             patterns.append(pattern)
-    return _quickest(frozenset(exact), tuple(prefixes), patterns, templates)
+    return _build_matcher(frozenset(exact), tuple(prefixes), patterns, templates)
 
 
 def list_variables(texts: Iterable[str]) -> set[str]:
     """Returns the condition keys that the texts use as variables."""
     contents = (content for text in texts for content in _VARIABLE.findall(text))
-    return {_variable(content, folded=False).key for content in contents if content not in _ESCAPED}
+    return {_parse_variable(content, folded=False).key for content in contents if content not in _ESCAPED}
 
 
-def _quickest(
+def _build_matcher(
     exact: frozenset[str],
     prefixes: tuple[str, ...],
     patterns: list[Pattern],
     templates: list[tuple[Part | Variable, ...]],
 ) -> Match:
-    """Hundreds of statements are asked for one request, and nearly all name whole texts or beginnings."""
+    """Returns the cheapest matcher. A request may test hundreds of statements, mostly exact values or prefixes."""
     if not (patterns or templates):
         if not exact:
             return lambda text, _context: text.startswith(prefixes)
@@ -77,12 +79,12 @@ def _quickest(
         text in exact
         or text.startswith(prefixes)
         or any(pattern.matches(text) for pattern in patterns)
-        or any(_fits(parts, text, context) for parts in templates)
+        or any(_matches_template(parts, text, context) for parts in templates)
     )
 
 
-def _fits(parts: tuple[Part | Variable, ...], text: str, context: Context) -> bool:
-    """Whether `text` matches once the variables are filled in; never where one has no single value."""
+def _matches_template(parts: tuple[Part | Variable, ...], text: str, context: Context) -> bool:
+    """Returns whether `text` matches after substitution. It never does if a variable has no single value."""
     filled: list[Part] = []
     for part in parts:
         if not isinstance(part, Variable):
@@ -98,19 +100,19 @@ def _fits(parts: tuple[Part | Variable, ...], text: str, context: Context) -> bo
 
 def _parse(text: str, *, variables: bool, wildcards: bool, folded: bool) -> Iterable[Part | Variable]:
     start = 0
-    for found in _VARIABLE.finditer(text) if variables else ():
-        yield from _fixed(text[start : found.start()], wildcards=wildcards, folded=folded)
-        yield found[1] if found[1] in _ESCAPED else _variable(found[1], folded=folded)
-        start = found.end()
-    yield from _fixed(text[start:], wildcards=wildcards, folded=folded)
+    for match in _VARIABLE.finditer(text) if variables else ():
+        yield from _parse_constant(text[start : match.start()], wildcards=wildcards, folded=folded)
+        yield match[1] if match[1] in _ESCAPED else _parse_variable(match[1], folded=folded)
+        start = match.end()
+    yield from _parse_constant(text[start:], wildcards=wildcards, folded=folded)
 
 
-def _fixed(text: str, *, wildcards: bool, folded: bool) -> Iterable[Part]:
+def _parse_constant(text: str, *, wildcards: bool, folded: bool) -> Iterable[Part]:
     text = text.casefold() if folded else text
     return parts_of(text) if wildcards else (text,)
 
 
-def _variable(content: str, *, folded: bool) -> Variable:
+def _parse_variable(content: str, *, folded: bool) -> Variable:
     default = _WITH_DEFAULT.fullmatch(content)
     key = (default[1] if default else content).strip().lower()
     if not is_known_key(key):

@@ -1,6 +1,6 @@
-"""What a token allows on objects: its role says what may be done, its scopes say where.
+"""Checks an API token's access to objects. Its role limits the operations, and its scopes limit the keys.
 
-This narrows. Whether the user as whom a token acts may do the thing is decided with the object (`dwd.objects`).
+This only restricts access. `dwd.objects` separately authorizes the user that the token acts as.
 """
 
 from __future__ import annotations
@@ -16,10 +16,10 @@ class Need(Enum):
     """What a request does with an object."""
 
     LOOK = "look"
-    """List it, and read what is said of it."""
+    """Listing objects and reading their metadata."""
     READ = "read"
     WRITE = "write"
-    """Store it, or delete it."""
+    """Storing or deleting objects."""
 
 
 _WRITING = frozenset({TokenRole.WRITER, TokenRole.OPERATOR, TokenRole.ADMIN})
@@ -32,12 +32,12 @@ _SCOPE_DENIES = {ScopeAccess.READ: Need.WRITE, ScopeAccess.WRITE: Need.READ}
 
 
 def roles_for(need: Need) -> tuple[str, ...]:
-    """The names of the roles that may do this."""
+    """Returns the names of the roles that allow this kind of access."""
     return tuple(sorted(role.name.lower() for role in ROLES[need]))
 
 
 def require(role: TokenRole, scopes: tuple[TokenScope, ...], need: Need, bucket: str, start: str = "") -> None:
-    """May a token do this with the keys of `bucket` that begin with `start`? Raises PermissionDenied."""
+    """Raises PermissionDenied unless the token has this access to the keys in `bucket` under the prefix `start`."""
     if role not in ROLES[need]:
         raise PermissionDenied(
             "rest.role",
@@ -57,5 +57,5 @@ def covers(scope: TokenScope, need: Need, bucket: str, start: str) -> bool:
 
 
 def reaches(scopes: tuple[TokenScope, ...], bucket: str) -> bool:
-    """Whether there is anything in `bucket` for a token of these scopes."""
+    """Returns whether the scopes cover any part of the bucket."""
     return not scopes or any(scope.bucket == bucket for scope in scopes)

@@ -1,4 +1,4 @@
-"""Values of conditions that are more than text: numbers, dates, addresses. What cannot be read equals nothing."""
+"""Parses the numbers, dates and IP addresses in conditions. An invalid value becomes None and matches nothing."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from datetime import UTC, datetime
 from functools import lru_cache
 
 READ_MAX = 1_024
-"""Addresses and dates remembered: hundreds of statements ask for those of the same request."""
+"""The size of the parse caches. Hundreds of statements may test the same request's address or date."""
 
 
 def read_number(text: str) -> float | None:
@@ -21,7 +21,7 @@ def read_number(text: str) -> float | None:
 
 @lru_cache(maxsize=READ_MAX)
 def read_date(text: str) -> float | None:
-    """Seconds since 1970 of an ISO 8601 date or of such seconds; without an offset it is in UTC."""
+    """Parses an ISO 8601 date or a Unix time into Unix seconds. A date without an offset is in UTC."""
     number = read_number(text)
     if number is not None:
         return number
@@ -37,7 +37,7 @@ Network = tuple[int, int, int]
 
 @lru_cache(maxsize=READ_MAX)
 def read_address(text: str) -> tuple[int, int] | None:
-    """Version and integer; an IPv4 address that came in IPv6 form is one of IPv4."""
+    """Returns the IP version and the address as an integer. IPv4-mapped addresses count as IPv4."""
     with suppress(ValueError):
         address = ipaddress.ip_address(text)
         if isinstance(address, ipaddress.IPv6Address) and address.ipv4_mapped is not None:
@@ -47,7 +47,7 @@ def read_address(text: str) -> tuple[int, int] | None:
 
 
 def read_network(text: str) -> Network | None:
-    """Of CIDR form or a single address; bits below the mask are not looked at."""
+    """Parses a CIDR range or a single address, ignoring host bits."""
     with suppress(ValueError):
         network = ipaddress.ip_network(text, strict=False)
         return network.version, int(network.network_address), int(network.netmask)

@@ -1,6 +1,6 @@
-"""The jobs `bucket.empty` and `object.delete`: they delete what a bucket, or a prefix of it, held when they began.
+"""Implements the jobs `bucket.empty` and `object.delete`, which delete the existing objects of a bucket or prefix.
 
-Locked versions do not stop the rest. They fail the job at its end, by name.
+Locked versions do not stop other deletions. At the end, the job fails and lists the first few.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ REGIONS_SECONDS = 30.0
 """How long a job waits for the earlier writes of other regions."""
 
 PendingSenders = Callable[[str, int], Awaitable[Sequence[str]]]
-"""Names the regions that may still send changes of a bucket from up to a stamp, or with 0 from any time."""
+"""Returns the regions that may still send a bucket's changes from up to a timestamp. 0 means any time."""
 
 
 async def _no_regions(_bucket: str, _until: int) -> Sequence[str]:
@@ -47,47 +47,47 @@ class EmptyingKind:
         self._meta, self._clock, self._senders = meta, clock, senders
 
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:  # noqa: ARG002 - nothing to override
-        listing = self._listing(arguments)
+        listing = self._make_listing(arguments)
         bucket = await listing.bucket()
         require_possible(self._meta.view, bucket)
-        found = await self._estimate(listing, bucket)
-        amount = f"{'' if found.whole else 'more than '}{found.count:,} {_unit(listing, bucket)}"
+        estimate = await self._estimate(listing, bucket)
+        amount = f"{'' if estimate.whole else 'more than '}{estimate.count:,} {_choose_unit(listing, bucket)}"
         return JobPlan(
             steps=("delete",),
-            lines=tuple(_lines(listing, bucket)),
+            lines=tuple(_describe_plan(listing, bucket)),
             warnings=("the objects are also deleted in the bucket's other regions",)
             if self._meta.view.federation()
             else (),
             estimates=(
-                f"{amount}, {format_bytes(found.size)}",
-                *((f"at least {found.locked:,} of them are locked and will be kept",) if found.locked else ()),
+                f"{amount}, {format_bytes(estimate.size)}",
+                *((f"at least {estimate.locked:,} of them are locked and will be kept",) if estimate.locked else ()),
             ),
-            total=found.count if found.whole else 0,
-            unit=_unit(listing, bucket),
+            total=estimate.count if estimate.whole else 0,
+            unit=_choose_unit(listing, bucket),
             details=str(bucket.created).encode(),
         )
 
     async def run(self, job: RunningJob) -> None:
-        """Raises Conflict emptying.locked if versions have to stay."""
-        listing = self._listing(job.arguments)
+        """Deletes the objects. Raises Conflict emptying.locked if some versions cannot be deleted."""
+        listing = self._make_listing(job.arguments)
         walk = Walk(job, listing, created=int(job.plan.details))
-        ended = await walk.run(partial(self._wait_for_regions, job, listing.spec.bucket))
-        if ended.refused:
-            raise _locked(ended)
+        progress = await walk.run(partial(self._wait_for_regions, job, listing.spec.bucket))
+        if progress.refused:
+            raise _build_locked_error(progress)
 
     async def verify(self, job: RunningJob) -> None:
-        """Tells what is there now. The step's last pass has shown that all of it is newer than the job."""
-        listing = self._listing(job.arguments)
+        """Reports what was deleted and what remains. The last pass proved that the remainder is newer than the job."""
+        listing = self._make_listing(job.arguments)
         row = (await self._meta.read(GetJob(job=job.id), deadline=listing.soon())).job
         bucket = await listing.bucket()
         pending = await self._senders(bucket.name, 0)  # asked first, so that a write cannot escape both counts
         late = f"; writes from {first_few(pending)} may still arrive, so check again later" if pending else ""
-        left = await listing.glance(bucket)
+        remaining = await listing.glance(bucket)
         verb = "deleted" if listing.marking(bucket) is Versioning.OFF else "put delete markers on"
-        were = "was" if left.count == 1 else "were"
+        were = "was" if remaining.count == 1 else "were"
         newer = (
-            f"; {'' if left.whole else 'over '}{left.count:,} {were} written during the job and {were} kept"
-            if left.count
+            f"; {'' if remaining.whole else 'over '}{remaining.count:,} {were} written during the job and {were} kept"
+            if remaining.count
             else ""
         )
         done, total = (row.done, row.total) if row else (0, 0)
@@ -96,7 +96,7 @@ class EmptyingKind:
         job.conclude(f"{verb} {amount} {job.plan.unit} in {listing.spec.place}{newer}{late}")
 
     async def cancelled(self, job: RunningJob) -> None:
-        """What was deleted stays deleted."""
+        """Does nothing, because deletions are not undone."""
 
     async def _wait_for_regions(self, job: RunningJob, bucket: str, until: int) -> None:
         limit = self._clock.monotonic() + REGIONS_SECONDS
@@ -104,20 +104,20 @@ class EmptyingKind:
             await job.report(blocker=f"earlier writes from {first_few(pending)}, which may still arrive")
             await job.wait(LOOK_SECONDS)
 
-    def _listing(self, arguments: Mapping[str, str]) -> Listing:
+    def _make_listing(self, arguments: Mapping[str, str]) -> Listing:
         return Listing(meta=self._meta, clock=self._clock, spec=read_spec(self.name, arguments))
 
     async def _estimate(self, listing: Listing, bucket: BucketRow) -> SizeEstimate:
-        found = await listing.glance(bucket)
-        if found.whole or listing.spec.prefix:
-            return found
-        held = [one async for one in usage(self._meta, [bucket.name], deadline=listing.soon())]
-        count, size = sum(one.objects for one in held), sum(one.bytes for one in held)
-        return SizeEstimate(count=count, size=size, locked=found.locked, whole=True)
+        sample = await listing.glance(bucket)
+        if sample.whole or listing.spec.prefix:
+            return sample
+        usages = [row async for row in usage(self._meta, [bucket.name], deadline=listing.soon())]
+        count, size = sum(row.objects for row in usages), sum(row.bytes for row in usages)
+        return SizeEstimate(count=count, size=size, locked=sample.locked, whole=True)
 
 
 def require_possible(view: ControlView, bucket: BucketRow) -> None:
-    """Raises where this region cannot delete the bucket's objects in batches."""
+    """Raises if this region cannot delete the bucket's objects in batches."""
     federation = view.federation()
     if federation is None:
         return
@@ -131,11 +131,11 @@ def require_possible(view: ControlView, bucket: BucketRow) -> None:
         )
 
 
-def _unit(listing: Listing, bucket: BucketRow) -> str:
+def _choose_unit(listing: Listing, bucket: BucketRow) -> str:
     return "versions" if listing.spec.all_versions and bucket.versioning is not Versioning.OFF else "objects"
 
 
-def _lines(listing: Listing, bucket: BucketRow) -> Iterator[str]:
+def _describe_plan(listing: Listing, bucket: BucketRow) -> Iterator[str]:
     spec = listing.spec
     if listing.marking(bucket) is Versioning.OFF:
         versions = "" if bucket.versioning is Versioning.OFF else ", including all versions and delete markers"
@@ -149,12 +149,14 @@ def _lines(listing: Listing, bucket: BucketRow) -> Iterator[str]:
     yield "objects written after the job starts are kept"
 
 
-def _locked(ended: Progress) -> Conflict:
-    named = f": {'; '.join(ended.locks)}" if ended.locks else ""
-    refused = counted(ended.refused, "version that is locked or hides", "versions that are locked or hide", commas=True)
+def _build_locked_error(progress: Progress) -> Conflict:
+    examples = f": {'; '.join(progress.locks)}" if progress.locks else ""
+    refused = counted(
+        progress.refused, "version that is locked or hides", "versions that are locked or hide", commas=True
+    )
     return Conflict(
         "emptying.locked",
-        f"deleted everything except {refused} locked versions{named}",
+        f"deleted everything except {refused} locked versions{examples}",
         hint=(
             "run the job again after the locks expire, or remove legal holds and governance retention with an S3 "
             "client; see `dwctl compliance classes` for data class retention"

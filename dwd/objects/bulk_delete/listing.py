@@ -22,9 +22,9 @@ GLANCE_PAGES = 10
 
 @frozen
 class Page:
-    """Versions by key, newest first. If there are `more`, they lie behind `key` and `version`.
+    """Versions in key order, newest first. If `more` is set, the next page starts after `key` and `version`.
 
-    Their locks include what their data classes ask.
+    Their locks include the retention that their data classes require.
     """
 
     rows: tuple[ObjectRow, ...]
@@ -59,7 +59,7 @@ class Listing:
         return row
 
     async def same_bucket(self, created: int) -> BucketRow:
-        """Does as `bucket`. Raises Conflict emptying.another_bucket unless that is the one which was `created` then."""
+        """Returns the bucket. Raises Conflict emptying.another_bucket if its creation time is no longer `created`."""
         row = await self.bucket()
         await self.meta.refresh_view(deadline=self.soon())  # so that its classes and holds are no older than the row
         if row.created != created:
@@ -71,7 +71,7 @@ class Listing:
         return row
 
     def marking(self, bucket: BucketRow) -> Versioning:
-        """Returns how objects get delete markers, or OFF if they go for good."""
+        """Returns the versioning mode for writing delete markers, or OFF for permanent deletion."""
         return Versioning.OFF if self.spec.all_versions else bucket.versioning
 
     async def page(self, bucket: BucketRow, key: str, version: int) -> Page:
@@ -81,14 +81,14 @@ class Listing:
             objects = await self.meta.list_objects(current, deadline=self.soon())
             return Page(rows=objects.objects, more=objects.truncated, key=objects.next_after)
         query = ListVersions(bucket=name, prefix=prefix, after_key=key, after_version=version, limit=PAGE)
-        found = await self.meta.list_versions(query, deadline=self.soon())
-        keeping = retention_classes(self.meta.view, bucket)
+        listed = await self.meta.list_versions(query, deadline=self.soon())
+        retention = retention_classes(self.meta.view, bucket)
         rows = (
-            await converted(with_class_lock(keeping, row) for row in found.versions)
-            if keeping.keeps
-            else found.versions
+            await converted(with_class_lock(retention, row) for row in listed.versions)
+            if retention.keeps
+            else listed.versions
         )
-        return Page(rows=rows, more=found.truncated, key=found.next_key, version=found.next_version)
+        return Page(rows=rows, more=listed.truncated, key=listed.next_key, version=listed.next_version)
 
     async def uploads(self, key: str, upload: str) -> UploadsAnswer:
         query = ListUploads(
@@ -97,7 +97,7 @@ class Listing:
         return await self.meta.list_uploads(query, deadline=self.soon())
 
     async def glance(self, bucket: BucketRow) -> SizeEstimate:
-        """Counts up to GLANCE_PAGES pages."""
+        """Estimates the size of the deletion from at most GLANCE_PAGES pages."""
         page, now_ms = Page(rows=(), more=True, key=""), self.clock.unix_ms()
         count = size = locked = 0
         for _ in range(GLANCE_PAGES):
@@ -110,4 +110,5 @@ class Listing:
         return SizeEstimate(count=count, size=size, locked=locked, whole=not page.more)
 
     def soon(self) -> float:
+        """Returns the deadline for a call that starts now."""
         return self.clock.monotonic() + CALL_SECONDS

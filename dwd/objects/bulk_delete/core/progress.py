@@ -1,4 +1,4 @@
-"""How far a job that empties is. This is its cursor, and it names keys only, never shards: those split and merge."""
+"""Defines the cursor of a bulk deletion job. It refers to keys and never to shards, which can split and merge."""
 
 from __future__ import annotations
 
@@ -25,22 +25,22 @@ class Phase(StrEnum):
 @frozen
 class Progress:
     until: Stamp
-    """What was written after this stamp stays."""
+    """Versions written after this timestamp are kept."""
     phase: Phase
     key: str = ""
-    """The phase goes on behind this key, and behind `version` or `upload` of it."""
+    """The phase resumes after this key and its `version` or `upload`."""
     version: int = 0
     upload: str = ""
     counted: int = 0
     deleted: int = 0
     passes: int = 0
-    """The passes over all keys that have ended."""
+    """The number of completed passes over all keys."""
     again: bool = False
-    """This pass changed something, or left something to the next one."""
+    """Whether another pass is needed, because this one changed or deferred something."""
     refused: int = 0
-    """The versions that stayed in this pass, although they are old enough."""
+    """The number of versions that this pass could not delete, although they are old enough."""
     locks: tuple[str, ...] = ()
-    """The first of them that are locked, in words."""
+    """Descriptions of the first few locked versions."""
 
     def begin(self, phase: Phase) -> Progress:
         return replace(self, phase=phase, key="", version=0, upload="")
@@ -49,10 +49,10 @@ class Progress:
         return replace(self.begin(Phase.VERSIONS), passes=self.passes + 1, again=False, refused=0, locks=())
 
     def with_locks(self, rows: Sequence[ObjectRow]) -> Progress:
-        return replace(self, locks=(*self.locks, *map(_lock_words, rows[:NAMED_MAX]))[:NAMED_MAX])
+        return replace(self, locks=(*self.locks, *map(_describe_lock, rows[:NAMED_MAX]))[:NAMED_MAX])
 
 
-def _lock_words(row: ObjectRow) -> str:
+def _describe_lock(row: ObjectRow) -> str:
     key = repr(row.key[:KEY_CHARACTERS_MAX])
     if row.lock.hold or row.lock.mode is LockMode.NONE:
         return f"{key} is under legal hold"

@@ -20,9 +20,9 @@ class DeleteSpec:
     bucket: str
     prefix: str
     all_versions: bool
-    """Earlier versions, delete markers and open uploads go too. Otherwise objects go as a client would delete them."""
+    """Whether to also delete old versions, delete markers and uploads. Otherwise, the job acts like DeleteObject."""
     pace: int
-    """Seconds of rest for each second of work."""
+    """The seconds to pause for each second of work."""
 
     @property
     def place(self) -> str:
@@ -30,9 +30,9 @@ class DeleteSpec:
 
 
 def read_spec(kind: str, arguments: Mapping[str, str]) -> DeleteSpec:
-    """Raises InvalidArgument."""
+    """Parses and validates the job's arguments. Raises InvalidArgument."""
     if unknown := set(arguments) - _ARGUMENTS[kind]:
-        raise _refusal(kind, f"{kind} does not accept {', '.join(sorted(unknown))[:80]}")
+        raise _build_argument_error(kind, f"{kind} does not accept {', '.join(sorted(unknown))[:80]}")
     bucket, prefix = arguments.get("bucket", ""), arguments.get("prefix", "")
     BUCKET_NAME.check(bucket)
     if kind == DELETE:
@@ -45,14 +45,14 @@ def read_spec(kind: str, arguments: Mapping[str, str]) -> DeleteSpec:
         KEY.check(prefix)
     versions = arguments.get("versions", "all" if kind == EMPTY else "current")
     if versions not in {"all", "current"}:
-        raise _refusal(kind, f"versions must be all or current, not {versions[:40]!r}")
+        raise _build_argument_error(kind, f"versions must be all or current, not {versions[:40]!r}")
     pace = parse_number(arguments.get("pace", str(PACE_DEFAULT)))
     if pace is None or not 0 <= pace <= PACE_MAX:
-        raise _refusal(kind, f"the pace must be a whole number from 0 to {PACE_MAX}")
+        raise _build_argument_error(kind, f"the pace must be a whole number from 0 to {PACE_MAX}")
     return DeleteSpec(bucket=bucket, prefix=prefix, all_versions=versions == "all", pace=pace)
 
 
-def _refusal(kind: str, message: str) -> InvalidArgument:
+def _build_argument_error(kind: str, message: str) -> InvalidArgument:
     return InvalidArgument(
         "emptying.arguments", message, hint=f"valid arguments: {', '.join(sorted(_ARGUMENTS[kind]))}"
     )
