@@ -62,10 +62,8 @@ async def create_bucket(
     then: Sequence[Action] = (),
     deadline: float,
 ) -> BucketInfo:
-    """Creates a bucket and stores its access settings. The caller must also be allowed the actions in `then`.
-
-    Raises AlreadyExists objects.bucket_owned_by_you or objects.bucket_exists, or InvalidArgument for a bad name, a bad
-    profile or too few devices. Also raises NotFound objects.no_such_named_key, and the errors of `access_documents`.
+    """Creates a bucket. Raises AlreadyExists objects.bucket_owned_by_you or objects.bucket_exists, InvalidArgument
+    (name, profile, too few devices), NotFound objects.no_such_named_key, and as `access_documents` does.
     """
     if not caller.user:
         raise PermissionDenied("objects.access_denied", "anonymous requests cannot create buckets")

@@ -1,4 +1,4 @@
-"""Computes the checksums that no client sends, and says which algorithms the cluster may store."""
+"""Computes checksums that the client did not send, and checks which algorithms the cluster can store."""
 
 from __future__ import annotations
 
@@ -25,23 +25,25 @@ def with_checksum(context: Context, body: Body, kind: ChecksumKind | None) -> Bo
 
 
 def storable(context: Context, checksum: Checksum | None) -> Checksum | None:
-    """Returns None for an algorithm that some node may not know. Release 1.1 accepts such writes, so they go on."""
+    """Returns the checksum, or None if some node may lack its algorithm. The write succeeds, as in release 1.1."""
     return checksum if checksum is not None and _is_known(context, checksum.kind) else None
 
 
 def without_unstorable(
     context: Context, parts: tuple[CompletedPart, ...], claim: Claim
 ) -> tuple[tuple[CompletedPart, ...], Claim]:
-    """Removes from a completion the checksums that its parts could not keep. Release 1.1 ignores them too."""
+    """Drops the checksums that could not be stored from a completion request. Release 1.1 ignores them too."""
     unknown = {kind for kind in NEWER_KINDS if not _is_known(context, kind)}
     if not unknown:
         return parts, claim
-    kept = (replace(one, checksum=None) if one.checksum and one.checksum.kind in unknown else one for one in parts)
-    return tuple(kept), replace(claim, checksum=storable(context, claim.checksum))
+    cleaned = (
+        replace(part, checksum=None) if part.checksum and part.checksum.kind in unknown else part for part in parts
+    )
+    return tuple(cleaned), replace(claim, checksum=storable(context, claim.checksum))
 
 
 def require_storable(context: Context, kind: ChecksumKind | None) -> None:
-    """Raises Unavailable objects.upgrade_under_way."""
+    """Raises Unavailable objects.upgrade_under_way if some node may not support the algorithm."""
     if kind is not None and not _is_known(context, kind):
         raise upgrade_under_way()
 

@@ -1,10 +1,10 @@
-"""Keeps the versions that their data class retains, or that are on legal hold.
+"""Enforces the retention periods and legal holds of data classes.
 
-A bucket whose classes keep anything has object lock, so overwrites and plain deletions destroy nothing. Whoever deletes
-a version for good asks here first: clients, lifecycle rules and the jobs that empty.
+A bucket whose classes retain anything has object lock, so overwrites and plain deletes destroy nothing. Clients,
+lifecycle rules and bulk deletion all check here before they delete a version permanently.
 
 Invariant: the classification is a fenced document. Once a hold is acknowledged, shards refuse every command that was
-made without knowing it.
+built without it.
 """
 
 from __future__ import annotations
@@ -30,9 +30,9 @@ def changing(bucket: str) -> Unavailable:
 
 
 def classification_of(view: ControlView, bucket: BucketRow) -> Classification:
-    """Returns one that is at least as new as the row. Raises Unavailable while the local control state is older."""
-    known = view.bucket(bucket.name)
-    if known is None or known.epoch < bucket.epoch:
+    """Returns a classification at least as new as the bucket's row. Raises Unavailable if this node is behind."""
+    local_row = view.bucket(bucket.name)
+    if local_row is None or local_row.epoch < bucket.epoch:
         raise changing(bucket.name)
     return view.classification(bucket.name)
 
@@ -43,7 +43,7 @@ def retention_classes(view: ControlView, bucket: BucketRow) -> Classification:
 
 
 def retained(lock: Lock, until_unix_ms: int) -> Lock:
-    """Returns the lock, made a compliance lock until then if it would end earlier."""
+    """Extends the lock to `until_unix_ms` in compliance mode, unless it already lasts that long."""
     if until_unix_ms <= lock.until_unix_ms:
         return lock
     return Lock(mode=LockMode.COMPLIANCE, until_unix_ms=until_unix_ms, hold=lock.hold)
@@ -59,7 +59,7 @@ def with_class_lock(classification: Classification, version: ObjectRow) -> Objec
 
 
 def require_deletable(classification: Classification, version: ObjectRow, now_unix_ms: int) -> None:
-    """Raises PermissionDenied classification.held, classification.retained."""
+    """Raises PermissionDenied classification.held or classification.retained if a class protects the version."""
     if version.marker:
         return
     classes = classification.of(version.key, decode_headers(version.headers).tags)
@@ -83,7 +83,7 @@ def require_class_kept(
     """Checks new tags. Raises PermissionDenied classification.lowering, and as `require_deletable` does."""
     before = classification.of(version.key, decode_headers(version.headers).tags)
     after = classification.of(version.key, changed.tags)
-    lost = tuple(one for one in classification.labels if one.data_class in before - after)
+    lost = tuple(label for label in classification.labels if label.data_class in before - after)
     require_deletable(replace(classification, labels=lost), version, now_unix_ms)
     if lowers(before, after) and not caller.admin:
         raise PermissionDenied(

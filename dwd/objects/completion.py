@@ -1,6 +1,6 @@
-"""What completing an upload comes to: the stored part of each one named, the etag, the checksum of the whole.
+"""Validates the parts of a completed multipart upload, and computes the object's ETag and checksum.
 
-An upload has up to 10,000 parts, whose CRCs are combined one by one. So this is work in pieces.
+An upload has up to 10,000 parts, whose CRCs are combined one by one, so the work yields periodically.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ PARTS_A_PIECE = 250
 
 @frozen
 class Completion:
-    """The object that the parts become; `chosen` is what the state machine checks once more."""
+    """The object assembled from the parts. The state machine verifies `chosen` again."""
 
     chosen: tuple[ChosenPart, ...]
     etag: str
@@ -33,7 +33,10 @@ class Completion:
 def complete(
     upload: UploadInfo, parts: tuple[CompletedPart, ...], stored: Mapping[int, PartRow], claim: Claim
 ) -> Work[Completion]:
-    """Raises InvalidArgument objects.invalid_part, objects.invalid_part_order; as `_check` does."""
+    """Checks the listed parts against the stored ones, and returns the resulting object.
+
+    Raises InvalidArgument objects.invalid_part or objects.invalid_part_order, or the errors of `_check`.
+    """
     if not parts:
         raise InvalidArgument("objects.invalid_part", "at least one part is required to complete an upload")
     if any(earlier.number >= later.number for earlier, later in pairwise(parts)):
@@ -42,30 +45,32 @@ def complete(
         )
     size = 0
     chosen: list[ChosenPart] = []
-    known: list[tuple[Checksum | None, int]] = []
+    part_checksums: list[tuple[Checksum | None, int]] = []
     for position, part in enumerate(parts):
         if position and not position % PARTS_A_PIECE:
             yield
-        row, checksum = _stored(part, stored)
+        row, checksum = _find_stored_part(part, stored)
         size += row.size
         chosen.append(ChosenPart(number=row.number, etag=row.etag, checksum=row.checksum))
-        known.append((checksum, row.size))
-    whole = yield from _whole(upload, known, claim)
-    _check(claim, whole, size)
+        part_checksums.append((checksum, row.size))
+    object_checksum = yield from _combine_checksums(upload, part_checksums, claim)
+    _check(claim, object_checksum, size)
     etag = composite_etag([part.etag for part in chosen])
-    return Completion(chosen=tuple(chosen), etag=etag, size=size, checksum=whole)
+    return Completion(chosen=tuple(chosen), etag=etag, size=size, checksum=object_checksum)
 
 
 def _check(claim: Claim, whole: Checksum | None, size: int) -> None:
-    """Raises InvalidArgument objects.size_mismatch, objects.checksum_mismatch, objects.checksum_not_combinable (there
-    is none of this kind to compare with).
+    """Verifies the size and checksum that the client claims.
+
+    Raises InvalidArgument objects.size_mismatch or objects.checksum_mismatch. Raises objects.checksum_not_combinable if
+    the object has no checksum with that algorithm.
     """
     if claim.size not in {None, size}:
         raise InvalidArgument("objects.size_mismatch", f"the parts total {size} bytes, not {claim.size}", size=size)
     if whole is not None and claim.checksum_composite not in {None, whole.composite}:
-        kept = "COMPOSITE" if whole.composite else "FULL_OBJECT"
+        upload_type = "COMPOSITE" if whole.composite else "FULL_OBJECT"
         raise InvalidArgument(
-            "objects.checksum_mismatch", f"the checksum type must match the upload's checksum type, {kept}"
+            "objects.checksum_mismatch", f"the checksum type must match the upload's checksum type, {upload_type}"
         )
     if claim.checksum is None:
         return
@@ -83,27 +88,29 @@ def _check(claim: Claim, whole: Checksum | None, size: int) -> None:
         )
 
 
-def _stored(part: CompletedPart, stored: Mapping[int, PartRow]) -> tuple[PartRow, Checksum | None]:
-    """The row the client means and its checksum."""
+def _find_stored_part(part: CompletedPart, stored: Mapping[int, PartRow]) -> tuple[PartRow, Checksum | None]:
+    """Returns the stored row and checksum of a listed part. Raises InvalidArgument if it is missing or differs."""
     row = stored.get(part.number)
-    known = parse_checksum(row.checksum) if row is not None else None
-    differs = part.checksum is not None and part.checksum != known
+    checksum = parse_checksum(row.checksum) if row is not None else None
+    differs = part.checksum is not None and part.checksum != checksum
     if row is None or row.etag != part.etag or differs:
         raise InvalidArgument(
             "objects.invalid_part",
             f"part {part.number} was not uploaded, or its ETag or checksum does not match",
             part=part.number,
         )
-    return row, known
+    return row, checksum
 
 
 def _matches(claimed: Checksum, whole: Checksum) -> bool:
-    """A client may leave out the number of parts behind a composite checksum."""
+    """Compares the checksums. A client may omit the "-N" suffix of a composite checksum."""
     return claimed.value in {whole.value, whole.value.partition("-")[0]}
 
 
-def _whole(upload: UploadInfo, known: Sequence[tuple[Checksum | None, int]], claim: Claim) -> Work[Checksum | None]:
-    """The whole object's checksum, where the upload or else the claim names an algorithm that every part has."""
+def _combine_checksums(
+    upload: UploadInfo, known: Sequence[tuple[Checksum | None, int]], claim: Claim
+) -> Work[Checksum | None]:
+    """Computes the object's checksum with the upload's algorithm, or else the claim's. Every part must have it."""
     claimed = claim.checksum if upload.checksum_kind is None else None
     kind = upload.checksum_kind if claimed is None else claimed.kind
     values = [(checksum.value, size) for checksum, size in known if checksum is not None and checksum.kind is kind]

@@ -1,4 +1,4 @@
-"""What being in a federation adds to a request: where it is served, and at which consistency level.
+"""Decides which region of a federation serves a request, and at which consistency level.
 
 Outside of a federation each function only checks the cached federation config once. Reads and conditional writes also
 check for a running restore, since versions that it has not restored yet are read through it.
@@ -30,17 +30,17 @@ _REGIONAL = (Consistency.LOCAL, Consistency.EVENTUAL)
 
 
 async def look(context: Context, at: BucketAccess, key: str, version: int, query: Query[A], *, deadline: float) -> A:
-    """Answers a query about a version at the request's level. Raises as `require_served` and `Majority` do."""
+    """Queries a version at the request's consistency level. Raises as `require_served` and `Majority` do."""
     meta, restores = context.meta, context.restores.running()
-    if restores and (loan := await restores.find(at.row, key, version, deadline=deadline)):
-        return await remote_answer(loan, at.row, key, version, query)
+    if restores and (remote := await restores.find(at.row, key, version, deadline=deadline)):
+        return await remote_answer(remote, at.row, key, version, query)
     federation = meta.view.federation()
     if federation is None:
         return await meta.read(query, deadline=deadline)
     await context.regions.await_first_check(context.clock, deadline=deadline)
-    settings, level = _terms(context, federation, at.caller, at.row)
-    if federation.charter.pacts and _strong_level(at.caller) is Consistency.STRONG:
-        await settle(context, at.row, key, deadline=deadline)  # also while it opens: elsewhere it may be active
+    settings, level = _resolve_level(context, federation, at.caller, at.row)
+    if federation.charter.pacts and _get_strong_read_level(at.caller) is Consistency.STRONG:
+        await settle(context, at.row, key, deadline=deadline)  # even if OPENING: it may be active elsewhere
     if level in _REGIONAL and (settings.read_through or open_seeding(meta.view, federation.own, settings, at.row.name)):
         return await read_through(context, federation, settings, at.row, key, version, query, deadline=deadline)
     if level is Consistency.EVENTUAL:
@@ -48,8 +48,8 @@ async def look(context: Context, at: BucketAccess, key: str, version: int, query
     if level is not Consistency.QUORUM:
         return await meta.read(query, deadline=deadline)
     if open_seeding(meta.view, federation.own, settings, at.row.name):  # a majority may consist of new regions
-        await _bring(context, federation, settings, at.row, key, version, deadline=deadline)
-    majority = _others(context).majority(federation, at.row, settings, key, deadline=deadline)
+        await _fetch_remote(context, federation, settings, at.row, key, version, deadline=deadline)
+    majority = _get_other_regions(context).majority(federation, at.row, settings, key, deadline=deadline)
     await majority.learn(version)
     answer = await meta.read(query, deadline=deadline)
     await majority.spread(version, written=False)  # after the read, so that no later one returns something older
@@ -66,39 +66,41 @@ async def begin_write(
     blind: bool = False,
     deadline: float,
 ) -> Majority | None:
-    """Returns what `end_write` needs. Raises as `require_served` and `OtherRegions` do; nothing is written then.
+    """Prepares a write, and returns the quorum to pass to `end_write`, if its level needs one.
+
+    Raises as `require_served` and `OtherRegions` do, before anything is written.
 
     A `blind` write does not depend on what the key holds. Any other first fetches what a read-through would return.
     Otherwise a deletion would find nothing to delete, and the object would arrive afterwards.
     """
     restores = None if blind else context.restores.running()
-    if restores and (loan := await restores.find(row, key, version, deadline=deadline)):
-        await loan.bring()
+    if restores and (remote := await restores.find(row, key, version, deadline=deadline)):
+        await remote.bring()
     federation = context.meta.view.federation()
     if federation is None:
         return None
     await context.regions.await_first_check(context.clock, deadline=deadline)
-    settings, level = _terms(context, federation, caller, row)
+    settings, level = _resolve_level(context, federation, caller, row)
     if settings.rpo_guard is not RpoGuard.OFF:
-        await _others(context).guard(row, settings, deadline=deadline)
+        await _get_other_regions(context).guard(row, settings, deadline=deadline)
     unseeded = level is Consistency.QUORUM and open_seeding(context.meta.view, federation.own, settings, row.name)
     if not blind and (level in _REGIONAL or unseeded):
-        await _bring(context, federation, settings, row, key, version, deadline=deadline)
+        await _fetch_remote(context, federation, settings, row, key, version, deadline=deadline)
     if level is not Consistency.QUORUM:
         return None
-    majority = _others(context).majority(federation, row, settings, key, deadline=deadline)
+    majority = _get_other_regions(context).majority(federation, row, settings, key, deadline=deadline)
     await majority.learn(version)
     return majority
 
 
 async def end_write(majority: Majority | None, version: int) -> None:
-    """Returns once the committed write may be answered. Raises OutcomeUnknown geo.quorum_incomplete."""
+    """Waits until a quorum write reaches a majority of regions. Raises OutcomeUnknown geo.quorum_incomplete."""
     if majority is not None:
         await majority.spread(version, written=True)
 
 
 async def settle(context: Context, row: BucketRow, key: str, *, deadline: float) -> None:
-    """Has this region show what holds of a key, where the bucket is strong. Raises as `StrongReads` does."""
+    """Brings a key of a strongly consistent bucket up to date in this region. Raises as `StrongReads` does."""
     if pact := context.meta.view.pact(row.name):
         await plugged(context.regions.strong_reads).settle(pact, key, deadline=deadline)
 
@@ -106,7 +108,7 @@ async def settle(context: Context, row: BucketRow, key: str, *, deadline: float)
 async def begin_listing(
     context: Context, caller: Caller, row: BucketRow, prefix: str, after: str, *, deadline: float
 ) -> dict[str, Unavailable]:
-    """Returns once this region may list at the request's level, with the keys to pass to `require_listable`.
+    """Waits until this region can list at the request's level. Returns unavailable keys for `require_listable`.
 
     Raises as `require_served` and `StrongReads` do.
     """
@@ -114,13 +116,13 @@ async def begin_listing(
         await context.regions.await_first_check(context.clock, deadline=deadline)
     require_served(context, caller, row, listing=True)
     pact = context.meta.view.pact(row.name)
-    if pact is not None and _strong_level(caller) is Consistency.STRONG:
+    if pact is not None and _get_strong_read_level(caller) is Consistency.STRONG:
         return await plugged(context.regions.strong_reads).settle_range(pact, prefix, after, deadline=deadline)
     return {}
 
 
 def require_listable(away: dict[str, Unavailable], *, prefixes: tuple[str, ...] = (), last: str | None = None) -> None:
-    """Raises the error of the first key that would change a page. `last` is where a truncated page ends."""
+    """Raises the error of the first unavailable key that affects the page. A truncated page ends at `last`."""
     for key in sorted(away):
         if (last is None or key <= last) and not key.startswith(prefixes):
             raise away[key]
@@ -128,16 +130,16 @@ def require_listable(away: dict[str, Unavailable], *, prefixes: tuple[str, ...] 
 
 def skipped_prefix(prefix: str, delimiter: str, after: str) -> tuple[str, ...]:
     """Returns the common prefix, if any, that a page skips because it begins after a key in it."""
-    at = after.find(delimiter, len(prefix)) if delimiter and after.startswith(prefix) else -1
-    return () if at < 0 else (after[: at + len(delimiter)],)
+    index = after.find(delimiter, len(prefix)) if delimiter and after.startswith(prefix) else -1
+    return () if index < 0 else (after[: index + len(delimiter)],)
 
 
 def require_served(context: Context, caller: Caller, row: BucketRow, *, listing: bool = False) -> None:
-    """Raises Conflict geo.bucket_elsewhere, and InvalidArgument for a level that is not offered."""
+    """Raises Conflict geo.bucket_elsewhere if this region cannot serve it, or InvalidArgument for a bad level."""
     federation = context.meta.view.federation()
     if federation is None:
         return
-    _, level = _terms(context, federation, caller, row)
+    _, level = _resolve_level(context, federation, caller, row)
     if listing and level is Consistency.QUORUM and HEADER in caller.facts.headers:
         raise InvalidArgument(
             "geo.level_not_offered",
@@ -146,19 +148,19 @@ def require_served(context: Context, caller: Caller, row: BucketRow, *, listing:
 
 
 def elsewhere(federation: Federation, settings: Replication, bucket: str) -> Conflict:
-    """Returns the refusal of a request that needs more of the bucket than this region holds."""
+    """Returns the error for a request that needs more of the bucket than this region holds."""
     holders = ", ".join(region.name for region in federation.peers() if settings.holds_all(region))
-    held = "stores only part of" if settings.holds(federation.own) else "does not store"
+    coverage = "stores only part of" if settings.holds(federation.own) else "does not store"
     return Conflict(
         "geo.bucket_elsewhere",
-        f"region {federation.own.name} {held} bucket {bucket}; it is stored in {holders or 'removed regions'}",
+        f"region {federation.own.name} {coverage} bucket {bucket}; it is stored in {holders or 'removed regions'}",
         hint=f"send the request there, or add this region with `dwctl geo bucket {bucket} --regions`",
         regions=holders,
         bucket=bucket,
     )
 
 
-async def _bring(
+async def _fetch_remote(
     context: Context,
     federation: Federation,
     settings: Replication,
@@ -168,15 +170,17 @@ async def _bring(
     *,
     deadline: float,
 ) -> None:
-    """Returns once this region stores what it would have read from another."""
-    loan = await find_remote(context, federation, settings, row, key, version, writing=True, deadline=deadline)
-    if loan is not None:
+    """Copies the version into this region, if a read would fetch it from another region."""
+    remote = await find_remote(context, federation, settings, row, key, version, writing=True, deadline=deadline)
+    if remote is not None:
         if settings.is_filtered(federation.own):
             raise elsewhere(federation, settings, row.name)
-        await loan.bring()
+        await remote.bring()
 
 
-def _terms(context: Context, federation: Federation, caller: Caller, row: BucketRow) -> tuple[Replication, Consistency]:
+def _resolve_level(
+    context: Context, federation: Federation, caller: Caller, row: BucketRow
+) -> tuple[Replication, Consistency]:
     require_caught_up(context.meta.view, federation)
     settings = context.meta.view.replication(row.name)
     if not settings.holds(federation.own):
@@ -184,9 +188,9 @@ def _terms(context: Context, federation: Federation, caller: Caller, row: Bucket
     if pact := context.meta.view.pact(row.name):
         _require_voter(federation, pact)
         if pact.state is not PactState.OPENING:  # until then this region may lack earlier writes
-            return settings, _strong_level(caller)
-    asked = caller.facts.headers.get(HEADER)
-    level = settings.consistency if asked is None else parse_consistency(asked)
+            return settings, _get_strong_read_level(caller)
+    requested = caller.facts.headers.get(HEADER)
+    level = settings.consistency if requested is None else parse_consistency(requested)
     if level is Consistency.STRONG:
         if pact:
             raise changing(row.name)
@@ -200,8 +204,8 @@ def _terms(context: Context, federation: Federation, caller: Caller, row: Bucket
     return settings, level
 
 
-def _strong_level(caller: Caller) -> Consistency:
-    """Returns the level of a read in a strong bucket. Its writes are put to the vote whatever they ask for."""
+def _get_strong_read_level(caller: Caller) -> Consistency:
+    """Returns the level of a read in a strong bucket. Writes there always use consensus, whatever they request."""
     level = parse_consistency(caller.facts.headers.get(HEADER, Consistency.STRONG))
     return Consistency.STRONG if level is Consistency.QUORUM else level
 
@@ -218,5 +222,5 @@ def _require_voter(federation: Federation, pact: Pact) -> None:
         )
 
 
-def _others(context: Context) -> OtherRegions:
+def _get_other_regions(context: Context) -> OtherRegions:
     return plugged(context.regions.port)

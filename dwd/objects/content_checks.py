@@ -27,21 +27,21 @@ from dwd.runtime.turns import in_turns
 
 
 async def validator_for(context: Context, row: BucketRow, *, deadline: float) -> ContentValidator | None:
-    """Returns None for a bucket without rules. Raises Unavailable while they are being changed."""
+    """Returns the bucket's validator, or None if it has no rules. Raises Unavailable while the rules change."""
     if not row.rules:
         return None
-    judge = context.validators.known(row.name, row.rules)
-    if judge is not None:
-        return judge
-    found = context.meta.view.document(row.name, RULES)
-    if found is None or found.changed != row.rules:
+    validator = context.validators.known(row.name, row.rules)
+    if validator is not None:
+        return validator
+    stored = context.meta.view.document(row.name, RULES)
+    if stored is None or stored.changed != row.rules:
         answer = await context.meta.read(GetBucketDocuments(bucket=row.name), deadline=deadline)
-        found = next((one for one in answer.documents if one.kind == RULES), None)
-    if found is None or found.changed != row.rules:
+        stored = next((document for document in answer.documents if document.kind == RULES), None)
+    if stored is None or stored.changed != row.rules:
         raise changing(row.name)
-    judge = await in_turns(build_validator(decode_rules(found.document)))
-    context.validators.keep(row.name, row.rules, judge)
-    return judge
+    validator = await in_turns(build_validator(decode_rules(stored.document)))
+    context.validators.keep(row.name, row.rules, validator)
+    return validator
 
 
 def require_same_rules(seen: BucketRow, now: BucketRow) -> BucketRow:
@@ -56,31 +56,31 @@ async def validated(
 ) -> Body:
     """Wraps `body` so that it is validated while it is read. Raises if the key or headers break a rule."""
     body = screened(context, row.name, key, headers, body)
-    judge = await validator_for(context, row, deadline=deadline)
-    if judge is None:
+    validator = await validator_for(context, row, deadline=deadline)
+    if validator is None:
         return body
-    judge.admit(key, headers)
-    return _ValidatedBody(context, judge, headers, body)
+    validator.admit(key, headers)
+    return _ValidatedBody(context, validator, headers, body)
 
 
 async def validate_copy(
     context: Context, row: BucketRow, key: str, headers: ObjectHeaders, size: int, *, deadline: float
 ) -> bool:
     """Checks a copy's metadata, and returns whether its bytes must pass through `validated` too."""
-    looked_at = is_screened(context, row.name, key, headers)
-    judge = await validator_for(context, row, deadline=deadline)
-    if judge is None:
-        return looked_at
-    judge.admit(key, headers)
-    judge.admit_size(size)
-    return looked_at or judge.looks_inside
+    needs_screening = is_screened(context, row.name, key, headers)
+    validator = await validator_for(context, row, deadline=deadline)
+    if validator is None:
+        return needs_screening
+    validator.admit(key, headers)
+    validator.admit_size(size)
+    return needs_screening or validator.looks_inside
 
 
 class _ValidatedBody:
     """A body that is validated as it streams. It buffers only what the checks need."""
 
     def __init__(self, context: Context, judge: ContentValidator, headers: ObjectHeaders, body: Body) -> None:
-        self._context, self._judge, self._headers, self._body = context, judge, headers, body
+        self._context, self._validator, self._headers, self._body = context, judge, headers, body
 
     @property
     def length(self) -> int | None:
@@ -90,24 +90,24 @@ class _ValidatedBody:
         return self._body.checksum()
 
     async def chunks(self) -> AsyncGenerator[Buffer, None]:
-        """Raises InvalidArgument objects.rule_size, objects.rule_broken, and what the body does."""
-        judge, head, document, size = self._judge, b"", [], 0
-        judge.admit_size(self.length or 0)
+        """Yields the chunks. Raises InvalidArgument objects.rule_size or objects.rule_broken, or the body's errors."""
+        validator, head, document, size = self._validator, b"", [], 0
+        validator.admit_size(self.length or 0)
         async with aclosing(self._body.chunks()) as chunks:
             async for chunk in chunks:
                 size += len(chunk)
-                judge.admit_size(size)
+                validator.admit_size(size)
                 if len(head) < HEAD_BYTES:
                     head += bytes(chunk[: HEAD_BYTES - len(head)])
                     if len(head) == HEAD_BYTES:
-                        judge.admit_head(self._headers, head)
-                if judge.schema is not None:
+                        validator.admit_head(self._headers, head)
+                if validator.schema is not None:
                     document.append(chunk)
                 yield chunk
                 del chunk
         if len(head) < HEAD_BYTES:
-            judge.admit_head(self._headers, head)
-        await validate_document(self._context, judge, self._headers, document)
+            validator.admit_head(self._headers, head)
+        await validate_document(self._context, validator, self._headers, document)
 
 
 async def validate_document(
@@ -138,7 +138,7 @@ async def validate_upload(
     judge.admit_size(size)
     if not judge.looks_inside:
         return
-    wanted = HEAD_BYTES if judge.schema is None else size
-    head = await read_part(context, row, begun, first, 0, wanted, deadline=deadline)
+    bytes_needed = HEAD_BYTES if judge.schema is None else size
+    head = await read_part(context, row, begun, first, 0, bytes_needed, deadline=deadline)
     judge.admit_head(headers, head[:HEAD_BYTES])
     await validate_document(context, judge, headers, [head])

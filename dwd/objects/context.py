@@ -1,4 +1,4 @@
-"""What every verb of `dwd.objects` works with, and the questions they all ask first."""
+"""Provides the shared dependencies of object operations, and their common lookups and proposals."""
 
 from __future__ import annotations
 
@@ -62,9 +62,9 @@ DOCUMENTS_AT_ONCE = 4
 """Limits concurrent schema checks, since a parsed document takes ten times its size in memory."""
 BUCKET_LOOKS_MAX = 3
 ROWS_A_PIECE = 32
-"""Of a listing. To read the headers of so many takes a few milliseconds where each has hundreds."""
+"""The listing rows converted between yields. They take a few milliseconds if each has hundreds of headers."""
 _TOO_EARLY = frozenset({"meta.version_needed", "meta.command_version"})
-"""How shards refuse what their active version does not know; the second is the word of leaders of earlier releases."""
+"""The error codes for a command that is too new for its shard. Leaders on older releases use the second."""
 ANONYMOUS = "Anonymous"
 REQUEST_ID_CHARACTERS_MAX = 128
 
@@ -87,10 +87,11 @@ class ValidatorCache:
 
 @frozen
 class Context:
-    """Shared by all verbs of one node. `inline_bytes_max` is the largest object that rides in its command; `hashing`
-    runs digests of large buffers beside the event loop; `tasks` owns reads ahead of what a client has taken; `rooms`
-    bound the bytes of blocks under way; `rules` are what buckets say on access, `judges` know what they ask of objects,
-    `quotas` how much may still be stored.
+    """The dependencies that all object operations on a node share.
+
+    `inline_bytes_max` is the size of the largest object stored inside its command. `hashing` computes large digests off
+    the event loop, and `tasks` owns read-ahead tasks. `budgets` limits the memory of blocks in flight. `rules` caches
+    bucket access rules, `validators` caches content rules, and `quotas` limits what can be stored.
     """
 
     meta: MetaClient
@@ -104,9 +105,9 @@ class Context:
     rules: Rules
     quotas: Quotas
     batcher: PutBatcher | None = None
-    """Without one, no objects share a block."""
+    """Packs small objects into shared blocks. None disables this."""
     screen: Screen | None = None
-    """Without one, classification refuses no write. What dwd writes for itself goes without."""
+    """Checks writes against data classification. It is None for dwd's internal writes, which are not checked."""
     validators: ValidatorCache = field(default_factory=ValidatorCache)
     regions: RegionPorts = field(default_factory=RegionPorts)
     restores: RestoresSocket = field(default_factory=RestoresSocket)
@@ -119,7 +120,7 @@ class Context:
 
 
 async def bucket_row(context: Context, bucket: str, *, deadline: float) -> BucketRow:
-    """The bucket's row, whoever asks. Raises NotFound objects.no_such_bucket.
+    """Returns the bucket's row without authorization. Raises NotFound objects.no_such_bucket.
 
     Answers from the local control state. For an unknown bucket it asks the control group, so that a bucket just created
     through another node is found.
@@ -160,12 +161,13 @@ async def propose(
     deadline: float,
     once: Once | None = None,
 ) -> Receipt:
-    """Propose what `make` builds for the bucket as it is; looks again when the shard knows a newer bucket. Blocks that
-    were written before the bucket changed its policy are accepted with their target noted, and re-encoded later.
+    """Proposes the command that `make` builds from the bucket's row. Retries with a fresh row if that one is stale.
+
+    Blocks written under an older storage policy are accepted, marked with their new target, and re-encoded later.
     """
     written_under = row
     for _ in range(BUCKET_LOOKS_MAX):
-        command = _for_policy(context, make(row), row, written_under)
+        command = _retarget_blocks(context, make(row), row, written_under)
         shard = context.meta.view.group_of(row.name, command.key)
         if isinstance(command, (PutObject, CopyInsideShard, CompleteUpload)):
             room = await context.quotas.room_for(row, command.key, deadline=deadline)
@@ -175,7 +177,7 @@ async def propose(
                 return await _commit(context, row, command, once, deadline)
             return await context.gate.write(partial(_commit, context, row, command, once, deadline), deadline=deadline)
         except PermissionDenied as error:
-            # In another shard the write is tried again: its quota was that of a shard which has been merged since.
+            # If the key has moved, retry: the quota share belonged to a shard that has since been merged.
             if shard == context.meta.view.group_of(row.name, command.key):
                 raise context.quotas.explain(error, row) from None
         except Conflict as error:
@@ -197,8 +199,8 @@ def _commit(
     return context.meta.keyed(command, deadline=deadline, once=once, origin=origin_for(context.meta, row))
 
 
-def _for_policy(context: Context, command: KeyedCommand, row: BucketRow, written_under: BucketRow) -> KeyedCommand:
-    """Returns the command with blocks that say what they should be."""
+def _retarget_blocks(context: Context, command: KeyedCommand, row: BucketRow, written_under: BucketRow) -> KeyedCommand:
+    """Marks the command's blocks with their new target, if the bucket's storage policy has changed."""
     changed = row is not written_under and row.policy != written_under.policy
     if changed and isinstance(command, (PutObject, PutPart, StageBlocks)):
         policy = policy_for(context, row, command.storage_class)
@@ -207,7 +209,7 @@ def _for_policy(context: Context, command: KeyedCommand, row: BucketRow, written
 
 
 def upgrade_under_way() -> Unavailable:
-    """What a client is told that uses what some nodes, or the shard of its key, do not know yet."""
+    """Returns the error for a feature that some nodes, or the key's shard, do not support yet."""
     return Unavailable(
         "objects.upgrade_under_way",
         "this feature is not available until the cluster upgrade is complete",
@@ -216,22 +218,22 @@ def upgrade_under_way() -> Unavailable:
 
 
 def policy_for(context: Context, row: BucketRow, storage_class: str) -> Policy:
-    """What the bucket's objects of that class ask of the block store."""
+    """Returns the block storage policy for this bucket and storage class."""
     topology = context.meta.view.topology()
     return class_policy(storage_class, policy_of(row, topology), topology)
 
 
 def lock_for(context: Context, row: BucketRow, key: str, headers: ObjectHeaders) -> Lock:
-    """The lock of a version that is written now. An imported one gets no default retention.
+    """Returns the lock for a new version. An imported version gets no default retention.
 
     Raises InvalidArgument objects.bucket_without_lock.
     """
     rule = decode_rule(row.object_lock)
     if rule is None and headers.lock is not None:
         raise InvalidArgument("objects.bucket_without_lock", "Bucket is missing Object Lock Configuration")
-    now, keeping = context.clock.unix_ms(), retention_classes(context.meta.view, row)
+    now, classes = context.clock.unix_ms(), retention_classes(context.meta.view, row)
     lock = lock_of(rule, headers.lock, now) if headers.origin is None else headers.lock or UNLOCKED
-    return retained(lock, keeping.kept_until(keeping.of(key, headers.tags), now)) if keeping.retentions else lock
+    return retained(lock, classes.kept_until(classes.of(key, headers.tags), now)) if classes.retentions else lock
 
 
 def bucket_info(row: BucketRow) -> BucketInfo:
@@ -250,7 +252,7 @@ def bucket_info(row: BucketRow) -> BucketInfo:
 def object_info(
     row: ObjectRow, headers: ObjectHeaders | None = None, *, replication: ReplicationStatus | None = None
 ) -> ObjectInfo:
-    """The row as gateways see it; listings pass the headers they tell of."""
+    """Converts an object's row for gateways. Listings pass `headers` with only the fields that they show."""
     return ObjectInfo(
         bucket=row.bucket,
         key=row.key,
@@ -274,41 +276,42 @@ def version_id(row: ObjectRow) -> str:
 
 
 async def converted(made: Iterable[Item], piece: int = ROWS_A_PIECE) -> tuple[Item, ...]:
-    """All of a listing, while others have turns."""
+    """Collects the items, yielding to the event loop after every `piece` of them."""
     return tuple(await in_turns(collect(made, piece)))
 
 
 def listed(row: ObjectRow) -> ObjectHeaders:
-    """What listings tell of what was said of an object: its storage class, and until when it is restored."""
-    said = decode_more(row.headers)
-    if not said.storage_class:
+    """Returns the headers that listings show: the storage class and the restore expiration."""
+    headers = decode_more(row.headers)
+    if not headers.storage_class:
         return DEFAULT
-    return ObjectHeaders(storage_class=said.storage_class, restored_until_ms=said.restored_until_ms)
+    return ObjectHeaders(storage_class=headers.storage_class, restored_until_ms=headers.restored_until_ms)
 
 
 def require_object(answer: ObjectAnswer, bucket: str, key: str, version: str = "") -> ObjectRow:
-    """The object of an answer; `version` is what the client asked for. Raises NotFound objects.no_such_key,
-    objects.no_such_version, objects.is_delete_marker.
+    """Returns the object in a query result. `version` is the version ID that the client requested.
+
+    Raises NotFound objects.no_such_key, objects.no_such_version or objects.is_delete_marker.
     """
-    found = answer.object
-    if found is None and version:
+    row = answer.object
+    if row is None and version:
         raise NotFound("objects.no_such_version", "The specified version does not exist.", key=key, version_id=version)
-    if found is None:
+    if row is None:
         raise NotFound("objects.no_such_key", f"object {key!r} not found in bucket {bucket!r}", bucket=bucket, key=key)
-    if found.marker:
+    if row.marker:
         code = "objects.is_delete_marker" if version else "objects.no_such_key"
         message = "The specified method is not allowed against a delete marker." if version else "no such key"
-        raise NotFound(code, message, key=key, marker=True, version=version_id(found))
-    return found
+        raise NotFound(code, message, key=key, marker=True, version=version_id(row))
+    return row
 
 
 def origin_for(meta: MetaClient, row: BucketRow) -> RequestOrigin | None:
-    """Returns None where the bucket has no rules, and for what the cluster does by itself.
+    """Returns the request details for event notifications, or None for internal work and buckets without rules.
 
     New rules give the bucket a new epoch. So a row that is newer than the local control state may have some.
     """
     view = meta.view
-    if KIND not in view.documents(row.name) and (known := view.bucket(row.name)) and known.epoch >= row.epoch:
+    if KIND not in view.documents(row.name) and (local_row := view.bucket(row.name)) and local_row.epoch >= row.epoch:
         return None
     request = changing()
     if request is None or request.bucket != row.name or meta.version(CONTROL_GROUP) < OUTBOX_VERSION:

@@ -1,4 +1,4 @@
-"""Copy: inside a shard blocks are shared, across shards (and for small objects) bytes are copied.
+"""Copies objects and parts. Within a shard, blocks are shared; small objects and other copies are rewritten.
 
 A copied part can name extents of its source's blocks, so that no byte is written (ADR 0053).
 """
@@ -53,7 +53,7 @@ from dwd.runtime.files import Buffer
 COPY_BYTES_MAX = 5 * 1024**3
 """S3's limit of one copy; larger objects are copied part by part."""
 KEPT_PER_BYTE_MAX = 3
-"""A part keeps at most so many times its own size alive in blocks. A smaller range gets blocks of its own."""
+"""The most bytes of shared blocks that a part may keep alive per byte of its own. Smaller ranges are rewritten."""
 
 
 class ReaderBody:
@@ -88,10 +88,10 @@ async def copy(
     acl: AclSpec | None = None,
     deadline: float,
 ) -> ObjectInfo:
-    """Raises NotFound objects.no_such_key, Conflict objects.precondition_failed, InvalidArgument objects.too_large
-    and for a key S3 does not allow.
+    """Copies an object. It keeps the source's checksum algorithm by default; a new checksum rewrites the data.
 
-    The source's checksum algorithm is kept unless the client names another. A new checksum moves the bytes.
+    Raises NotFound objects.no_such_key, Conflict objects.precondition_failed, and InvalidArgument for an invalid key or
+    with objects.too_large.
     """
     NEW_KEY.check(key)
     reader = await open_object(
@@ -107,17 +107,17 @@ async def copy(
     check_source(source, reader.info)
     if reader.info.size > COPY_BYTES_MAX:
         raise InvalidArgument("objects.too_large", "a single copy is limited to 5 GiB", hint="use a multipart copy")
-    at = await visit(context, caller, bucket, deadline=deadline)
-    row, kept = at.row, headers(reader.info.headers)
-    at.require(Action.PUT_OBJECT, key)
-    looked_at = await validate_copy(context, row, key, kept, reader.info.size, deadline=deadline)
+    access = await visit(context, caller, bucket, deadline=deadline)
+    row, new_headers = access.row, headers(reader.info.headers)
+    access.require(Action.PUT_OBJECT, key)
+    must_inspect = await validate_copy(context, row, key, new_headers, reader.info.size, deadline=deadline)
     require_storable(context, checksum)
-    kind, reusable = _checksum_plan(reader.info.checksum, checksum)
-    # Where nothing else changes, it is to be encrypted again.
-    onto_itself = (source.bucket, source.key) == (bucket, key) and _says_the_same(kept, reader.info.headers)
-    alike = (checksum is None or reusable) and kept.storage_class == reader.info.headers.storage_class
-    if alike and not (looked_at or onto_itself) and _shareable(context, source, row, key, reader, encryption):
-        admitted = await admit(context, at, key, kept, acl, encryption, deadline=deadline)
+    kind, reusable = _plan_checksum(reader.info.checksum, checksum)
+    # A copy onto itself with the same headers is meant to re-encrypt the object.
+    onto_itself = (source.bucket, source.key) == (bucket, key) and _has_same_headers(new_headers, reader.info.headers)
+    alike = (checksum is None or reusable) and new_headers.storage_class == reader.info.headers.storage_class
+    if alike and not (must_inspect or onto_itself) and _is_shareable(context, source, row, key, reader, encryption):
+        admitted = await admit(context, access, key, new_headers, acl, encryption, deadline=deadline)
         if shared := await _share(context, caller, row, key, source, reader, admitted, precondition, deadline=deadline):
             return shared
     body = ReaderBody(reader, reusable) if reusable else with_checksum(context, ReaderBody(reader, None), kind)
@@ -127,7 +127,7 @@ async def copy(
         bucket,
         key,
         body,
-        headers=kept,
+        headers=new_headers,
         precondition=precondition,
         encryption=encryption,
         acl=acl,
@@ -148,7 +148,7 @@ async def copy_part(
     customer_key: bytes = b"",
     deadline: float,
 ) -> PartInfo:
-    """A part from (a range of) another object. Raises as `copy` and `put_part` do."""
+    """Copies an object, or a range of it, into a part. Raises as `copy` and `put_part` do."""
     reader = await open_object(
         context,
         caller,
@@ -176,7 +176,7 @@ async def copy_part(
 
 
 def check_inside(wanted: RangeRequest | None, size: int) -> None:
-    """A part is never shorter than its copier thinks. Raises InvalidArgument objects.range_not_satisfiable."""
+    """Raises InvalidArgument objects.range_not_satisfiable for a range past the end, instead of truncating it."""
     if wanted is not None and wanted.last is not None and wanted.last >= size:
         raise InvalidArgument(
             "objects.range_not_satisfiable",
@@ -186,23 +186,23 @@ def check_inside(wanted: RangeRequest | None, size: int) -> None:
 
 
 def check_source(source: CopySource, info: ObjectInfo) -> None:
-    """Raises Conflict objects.precondition_failed. Dates count in whole seconds, as HTTP dates do."""
-    wanted, modified = source.precondition, info.modified_unix_ms // 1000
+    """Raises Conflict objects.precondition_failed if the source fails a condition. Dates use whole seconds."""
+    condition, modified = source.precondition, info.modified_unix_ms // 1000
     since, until = source.modified_since_unix_ms, source.unmodified_since_unix_ms
-    failed = bool(wanted.if_match) and not {"*", info.etag} & set(wanted.if_match)
-    failed |= bool({"*", info.etag} & set(wanted.if_none_match))
-    failed |= since is not None and not wanted.if_none_match and modified <= since // 1000
-    failed |= until is not None and not wanted.if_match and modified > until // 1000
+    failed = bool(condition.if_match) and not {"*", info.etag} & set(condition.if_match)
+    failed |= bool({"*", info.etag} & set(condition.if_none_match))
+    failed |= since is not None and not condition.if_none_match and modified <= since // 1000
+    failed |= until is not None and not condition.if_match and modified > until // 1000
     if failed:
         raise Conflict("objects.precondition_failed", f"{info.bucket}/{info.key} does not meet the copy preconditions")
 
 
 def can_share(context: Context, source: Reader, bucket: str, key: str) -> bool:
-    """Returns whether a part of that key may name the blocks of the opened range."""
+    """Returns whether a part of that key can share the blocks of the opened range."""
     info, view = source.info, context.meta.view
-    kept = sum(placed.content.plain_length for placed in source.extents)
+    shared_bytes = sum(placed.content.plain_length for placed in source.extents)
     return (
-        0 < kept <= KEPT_PER_BYTE_MAX * (source.range.end - source.range.start)
+        0 < shared_bytes <= KEPT_PER_BYTE_MAX * (source.range.end - source.range.start)
         and not (source.sealing or info.headers.storage_class)
         and info.bucket == bucket
         and view.group_of(bucket, info.key) == view.group_of(bucket, key)
@@ -218,13 +218,13 @@ async def share_part(
     Returns None where the bytes have to be written after all: the upload is sealed, screened or has a storage
     class or a checksum, the source changed meanwhile, or the shard does not know extents yet.
     """
-    row, begun = await upload_for_part(context, caller, source.info.bucket, key, upload_id, number, deadline=deadline)
-    headers = decode_headers(begun.headers)
-    if begun.sealing or begun.checksum or headers.storage_class or is_screened(context, row.name, key, headers):
+    row, upload = await upload_for_part(context, caller, source.info.bucket, key, upload_id, number, deadline=deadline)
+    headers = decode_headers(upload.headers)
+    if upload.sealing or upload.checksum or headers.storage_class or is_screened(context, row.name, key, headers):
         return None
     size = source.range.end - source.range.start
     await context.quotas.admit_part(row, size, deadline=deadline)
-    etag = await _etag_of(context, source)
+    etag = await _compute_etag(context, source)
     try:
         receipt = await propose(
             context,
@@ -252,24 +252,24 @@ async def share_part(
     return PartInfo(number=number, size=size, etag=etag, modified_unix_ms=stamp_ms(receipt.stamp), checksum=None)
 
 
-def _says_the_same(wanted: ObjectHeaders, source: ObjectHeaders) -> bool:
+def _has_same_headers(wanted: ObjectHeaders, source: ObjectHeaders) -> bool:
     """Returns whether a copy changes no header, apart from those of its encryption."""
     return replace(wanted, kms=None) == as_copied(source)
 
 
-def _checksum_plan(had: Checksum | None, asked: ChecksumKind | None) -> tuple[ChecksumKind | None, Checksum | None]:
+def _plan_checksum(
+    existing: Checksum | None, requested: ChecksumKind | None
+) -> tuple[ChecksumKind | None, Checksum | None]:
     """Returns the algorithm of a copy, and the source's checksum if that holds for the copy too."""
-    if had is None or asked not in {None, had.kind}:
-        return asked, None
-    return had.kind, None if had.composite else had
+    if existing is None or requested not in {None, existing.kind}:
+        return requested, None
+    return existing.kind, None if existing.composite else existing
 
 
-def _shareable(
+def _is_shareable(
     context: Context, source: CopySource, row: BucketRow, key: str, reader: Reader, wanted: Encryption | None
 ) -> bool:
-    """Blocks can be shared inside a bucket, when one shard owns both keys (ADR 0012), and the copy is to be encrypted
-    as they are.
-    """
+    """Returns whether the copy can share blocks. It needs the same bucket, shard (ADR 0012) and encryption."""
     view, info = context.meta.view, reader.info
     target = bucket_encryption(row) if wanted is None else wanted
     if target != info.encryption or target.mode is EncryptionMode.CUSTOMER_KEY:
@@ -289,13 +289,13 @@ async def _share(
     key: str,
     source: CopySource,
     reader: Reader,
-    kept: ObjectHeaders,
+    headers: ObjectHeaders,
     precondition: Precondition,
     *,
     deadline: float,
 ) -> ObjectInfo | None:
-    """Returns None where the shard was split between the two keys meanwhile."""
-    encoded = kept_headers(context, kept)
+    """Commits a copy that shares the source's blocks. Returns None if a split has separated the two keys."""
+    encoded = kept_headers(context, headers)
     condition, info = shard_precondition(precondition), reader.info
     sealing = reader.unsealer.sealing_for(key)
     majority = await begin_write(context, caller, row, key, blind=precondition == NO_CONDITION, deadline=deadline)
@@ -317,7 +317,7 @@ async def _share(
                 source_version=reader.version,
                 source_seen=reader.seen,
                 versioning=now.versioning,
-                lock=lock_for(context, now, key, kept),
+                lock=lock_for(context, now, key, headers),
             ),
             deadline=deadline,
         )
@@ -330,13 +330,13 @@ async def _share(
         info,
         bucket=row.name,
         key=key,
-        headers=kept,
+        headers=headers,
         modified_unix_ms=stamp_ms(receipt.stamp),
         version=version_name(receipt.count),
     )
 
 
-async def _etag_of(context: Context, source: Reader) -> str:
+async def _compute_etag(context: Context, source: Reader) -> str:
     """Reads the range, because clients expect the ETag of a part to be its MD5."""
     md5, loop = hashlib.md5(usedforsecurity=False), asyncio.get_running_loop()
     async with aclosing(source.chunks()) as chunks:

@@ -1,4 +1,4 @@
-"""Walks over a bucket's keys and deletes what it finds, until a whole pass finds nothing that can go.
+"""Scans a bucket's keys and deletes their versions, until a full pass finds nothing more to delete.
 
 Invariants:
 * Nothing goes that was written after the job began. The shard checks that itself, so a late command is harmless.
@@ -36,7 +36,7 @@ LOOK_SECONDS = 1.0
 
 
 async def time_of_shards(job: RunningJob, listing: Listing) -> Stamp:
-    """Takes the time from the shards: they stamp the versions, and their clocks may differ from this one."""
+    """Returns the latest time of the bucket's shards. They timestamp versions, and this node's clock may differ."""
     stamps = [(await job.shard(group, HoldFence())).stamp for group in listing.meta.holders(listing.spec.bucket)]
     if not stamps:
         raise Unavailable("meta.no_shards", "this node has not loaded the shard map yet")
@@ -44,27 +44,27 @@ async def time_of_shards(job: RunningJob, listing: Listing) -> Stamp:
 
 
 async def wait_for_older_objects(job: RunningJob, listing: Listing) -> None:
-    """Waits while objects are still arriving with their old times. They would appear after the job was done."""
-    while blocker := _still_arriving(listing.meta.view, listing.spec.bucket, job.id):
+    """Waits for restores and region seeding, which could add objects with old timestamps after the job ends."""
+    while blocker := _describe_pending_writes(listing.meta.view, listing.spec.bucket, job.id):
         await job.report(blocker=blocker)
         await job.wait(LOOK_SECONDS)
 
 
-def _still_arriving(view: ControlView, bucket: str, job: JobId) -> str:
-    for other in view.live_jobs():
-        if other.kind == "backup.restore" and other.job < job:
-            said = {one.name: one.value for one in other.arguments}
-            if (said.get("to_bucket") or said.get("bucket", "")) in {"", bucket}:
-                return f"restore job {job_name(other.job)} may still write objects to {bucket}"
+def _describe_pending_writes(view: ControlView, bucket: str, job: JobId) -> str:
+    for other_job in view.live_jobs():
+        if other_job.kind == "backup.restore" and other_job.job < job:
+            arguments = {argument.name: argument.value for argument in other_job.arguments}
+            if (arguments.get("to_bucket") or arguments.get("bucket", "")) in {"", bucket}:
+                return f"restore job {job_name(other_job.job)} may still write objects to {bucket}"
     if (federation := view.federation()) and open_seeding(view, federation.own, view.replication(bucket), bucket):
         return f"other regions are still sending existing objects of {bucket}"
     return ""
 
 
 class Walk:
-    """One runner's walk, from the job's cursor on. `created` tells the bucket from a later one of the same name.
+    """Deletes the versions and uploads that match `chosen`, resuming from the job's cursor.
 
-    It passes over the versions and uploads that are not `chosen`.
+    `created` distinguishes the bucket from a later one with the same name.
     """
 
     def __init__(
@@ -80,33 +80,33 @@ class Walk:
         self._pacer = Pacer(self._spec.pace)
 
     async def run(self, wait_for_writes: Callable[[Stamp], Awaitable[None]] | None = None) -> Progress:
-        """Returns what the last pass found. Raises NotFound or Conflict once the bucket is gone.
+        """Runs all passes and returns the final progress. Raises NotFound or Conflict if the bucket is deleted.
 
         `wait_for_writes` is awaited before anything is deleted, with the time at which the job began.
         """
-        at = from_json(Progress, self._job.cursor) if self._job.cursor else await self._begin()
+        progress = from_json(Progress, self._job.cursor) if self._job.cursor else await self._begin()
         await wait_for_older_objects(self._job, self._listing)
         if wait_for_writes is not None:
-            await wait_for_writes(at.until)
+            await wait_for_writes(progress.until)
         while True:
             began, bucket = self._clock.monotonic(), await self._listing.same_bucket(self._created)
-            if at.phase is Phase.COUNT:
-                at = await self._count(bucket, at)
-            elif at.phase is Phase.UPLOADS:
-                at = await self._abort_uploads(at)
+            if progress.phase is Phase.COUNT:
+                progress = await self._count(bucket, progress)
+            elif progress.phase is Phase.UPLOADS:
+                progress = await self._abort_uploads(progress)
             else:
-                at, more = await self._delete_page(bucket, at)
-                if not (more or at.again):
-                    return at
-                at = at if more else at.next_pass()
-            await self._job.report(done=at.deleted, cursor=to_json(at))
+                progress, more = await self._delete_page(bucket, progress)
+                if not (more or progress.again):
+                    return progress
+                progress = progress if more else progress.next_pass()
+            await self._job.report(done=progress.deleted, cursor=to_json(progress))
             await self._job.wait(self._pacer.pause_after(self._clock.monotonic() - began))
 
     async def _begin(self) -> Progress:
         until = await time_of_shards(self._job, self._listing)
-        at = Progress(until=until, phase=Phase.UPLOADS if self._job.plan.total else Phase.COUNT)
-        await self._job.report(cursor=to_json(at), flush=True)
-        return at
+        progress = Progress(until=until, phase=Phase.UPLOADS if self._job.plan.total else Phase.COUNT)
+        await self._job.report(cursor=to_json(progress), flush=True)
+        return progress
 
     async def _count(self, bucket: BucketRow, at: Progress) -> Progress:
         page = await self._listing.page(bucket, at.key, at.version)
@@ -114,65 +114,65 @@ class Walk:
         await self._job.report(total=at.counted)
         return at if page.more else at.begin(Phase.UPLOADS)
 
-    async def _abort_uploads(self, at: Progress) -> Progress:
+    async def _abort_uploads(self, progress: Progress) -> Progress:
         if not self._spec.all_versions:
-            return at.begin(Phase.VERSIONS)
+            return progress.begin(Phase.VERSIONS)
 
         async def abort(row: UploadRow) -> None:
             command = AbortUpload(bucket=row.bucket, key=row.key, upload=row.upload)
             with suppress(NotFound):
                 await self._job.shard(self._meta.view.group_of(row.bucket, row.key), command)
 
-        page = await self._listing.uploads(at.key, at.upload)
-        due = (row for row in page.uploads if row.initiated <= at.until and self._chosen(row))
+        page = await self._listing.uploads(progress.key, progress.upload)
+        due = (row for row in page.uploads if row.initiated <= progress.until and self._chosen(row))
         await for_each_concurrent(due, abort, at_once=ABORTS_AT_ONCE)
         if not page.truncated:
-            return at.begin(Phase.VERSIONS)
-        return replace(at, key=page.uploads[-1].key, upload=page.uploads[-1].upload)
+            return progress.begin(Phase.VERSIONS)
+        return replace(progress, key=page.uploads[-1].key, upload=page.uploads[-1].upload)
 
-    async def _delete_page(self, bucket: BucketRow, at: Progress) -> tuple[Progress, bool]:
-        """Returns the progress behind the next page, and whether the pass has more pages."""
-        page = await self._listing.page(bucket, at.key, at.version)
-        due = [row for row in reversed(page.rows) if row.modified <= at.until and self._chosen(row)]
-        if page.more and not at.passes:
+    async def _delete_page(self, bucket: BucketRow, progress: Progress) -> tuple[Progress, bool]:
+        """Deletes one page of versions. Returns the new progress, and whether the pass has more pages."""
+        page = await self._listing.page(bucket, progress.key, progress.version)
+        due = [row for row in reversed(page.rows) if row.modified <= progress.until and self._chosen(row)]
+        if page.more and not progress.passes:
             # The last key may have older versions on the next page. Its latest one waits for the next pass.
-            kept = [row for row in due if not (row.latest and row.key == page.key)]
-            at, due = replace(at, again=at.again or len(kept) < len(due)), kept
-        gone = await self._delete(bucket, at, due)
+            due_now = [row for row in due if not (row.latest and row.key == page.key)]
+            progress, due = replace(progress, again=progress.again or len(due_now) < len(due)), due_now
+        deleted_count = await self._delete(bucket, progress, due)
         now_ms = self._clock.unix_ms()
-        at = replace(
-            at.with_locks([row for row in reversed(due) if row.lock.protects(now_ms)]),
+        progress = replace(
+            progress.with_locks([row for row in reversed(due) if row.lock.protects(now_ms)]),
             key=page.key,
             version=page.version,
-            deleted=at.deleted + gone,
+            deleted=progress.deleted + deleted_count,
             # What the first pass could not delete may have been deleted by a client: the next one tells.
-            again=at.again or gone > 0 or bool(due and not at.passes),
-            refused=at.refused + len(due) - gone,
+            again=progress.again or deleted_count > 0 or bool(due and not progress.passes),
+            refused=progress.refused + len(due) - deleted_count,
         )
-        return at, page.more
+        return progress, page.more
 
     async def _delete(self, bucket: BucketRow, at: Progress, due: Sequence[ObjectRow]) -> int:
-        """Returns how many versions went."""
-        marking, gone = self._listing.marking(bucket), 0
+        """Deletes the versions in batches per shard, and returns how many were deleted."""
+        marking, deleted_count = self._listing.marking(bucket), 0
         if (
             marking is Versioning.OFF and retention_classes(self._meta.view, bucket).keeps
         ):  # shards know nothing of classes
             due = [row for row in due if not row.lock.protects(self._clock.unix_ms())]
         for group, rows in groupby(due, lambda row: self._meta.view.group_of(row.bucket, row.key)):
-            for some in batches(rows, lambda row: row.size):
-                named = tuple(
+            for batch in batches(rows, lambda row: row.size):
+                versions = tuple(
                     NamedVersion(key=row.key, version=row.version if marking is Versioning.OFF else CURRENT)
-                    for row in some
+                    for row in batch
                 )
                 command = DeleteVersions(
-                    bucket=bucket.name, bucket_epoch=bucket.epoch, until=at.until, marking=marking, versions=named
+                    bucket=bucket.name, bucket_epoch=bucket.epoch, until=at.until, marking=marking, versions=versions
                 )
                 try:
-                    gone += (await self._job.shard(group, command)).count
+                    deleted_count += (await self._job.shard(group, command)).count
                 except Conflict as error:
                     if error.code == "meta.version_needed":
                         raise upgrade_under_way() from error
                     if error.code == "meta.bucket_stale":
                         raise Unavailable(error.code, error.message) from error
                     raise
-        return gone
+        return deleted_count

@@ -1,4 +1,4 @@
-"""Checksums of objects: as text in metadata, and of a whole from those of its parts.
+"""Encodes object checksums for metadata, and combines part checksums into an object's checksum.
 
 Text: "KIND:base64", where a composite one ends in "-N" (N parts), as S3 shows it. A composite checksum is the hash of
 the parts' raw checksums one after another. A full-object CRC is combined from the parts' CRCs and lengths.
@@ -39,7 +39,7 @@ _DIGEST_CHARACTERS = 32
 
 
 def checksum_text(checksum: Checksum | None) -> str:
-    """Write a checksum as metadata keeps it; "" for none."""
+    """Encodes a checksum for metadata. None becomes an empty string."""
     if checksum is None:
         return ""
     text = f"{checksum.kind.value}:{checksum.value}"
@@ -53,7 +53,7 @@ def unwrapped(text: str) -> str:
 
 
 def parse_checksum(text: str) -> Checksum | None:
-    """Invert `checksum_text`."""
+    """Decodes the output of `checksum_text`."""
     if not text:
         return None
     kind, _, value = unwrapped(text).partition(":")
@@ -61,12 +61,12 @@ def parse_checksum(text: str) -> Checksum | None:
 
 
 def wanted_text(kind: ChecksumKind | None, *, composite: bool) -> str:
-    """Write what an upload keeps of the checksum its client wants: "", "CRC32:composite" or "CRC32:full"."""
+    """Encodes an upload's requested checksum, such as "CRC32:composite" or "CRC32:full". None becomes ""."""
     return "" if kind is None else f"{kind.value}:{'composite' if composite else 'full'}"
 
 
 def parse_wanted(text: str) -> tuple[ChecksumKind | None, bool]:
-    """Invert `wanted_text`: (kind, composite)."""
+    """Decodes the output of `wanted_text` into the algorithm and whether it is composite."""
     if not text:
         return None, True
     kind, _, form = text.partition(":")
@@ -74,15 +74,15 @@ def parse_wanted(text: str) -> tuple[ChecksumKind | None, bool]:
 
 
 def composite(kind: ChecksumKind, parts: Sequence[str]) -> Checksum:
-    """Compute the composite checksum of parts whose checksums are `parts` (base64)."""
+    """Computes a composite checksum from the parts' base64 checksums."""
     hasher = new_hasher(kind)
-    hasher.update(b"".join(_raw(part) for part in parts))
+    hasher.update(b"".join(_decode_base64(part) for part in parts))
     digest = hasher.digest()
     return Checksum(kind=kind, value=f"{base64.b64encode(digest).decode()}-{len(parts)}", composite=True)
 
 
 def full_object(kind: ChecksumKind, parts: Sequence[tuple[str, int]]) -> Work[Checksum]:
-    """Compute the checksum of the whole from (base64 checksum, bytes) of each part.
+    """Computes a full-object checksum from each part's base64 checksum and size.
 
     Raises InvalidArgument for kinds that cannot be combined (SHA).
     """
@@ -95,19 +95,20 @@ def full_object(kind: ChecksumKind, parts: Sequence[tuple[str, int]]) -> Work[Ch
     for position, (text, length) in enumerate(parts):
         if position and not position % PARTS_A_PIECE:
             yield
-        value = int.from_bytes(_raw(text))
+        value = int.from_bytes(_decode_base64(text))
         total = value if position == 0 else _shift(kind, total, length) ^ value
     return Checksum(kind=kind, value=base64.b64encode(total.to_bytes(width // 8)).decode())
 
 
 def is_digest(etag: str) -> bool:
-    """Whether it looks like the MD5 of some bytes."""
+    """Returns whether the ETag looks like a hexadecimal MD5."""
     return len(etag) == _DIGEST_CHARACTERS and not set(etag) - set("0123456789abcdef")
 
 
 def composite_etag(parts: Sequence[str]) -> str:
-    """The etag of an object, of its parts': the MD5 of their raw MD5s, then "-" and their number. Empty where one of
-    them is no MD5.
+    """Returns a multipart ETag: the MD5 of the parts' raw MD5s, then "-" and the part count.
+
+    The result is empty if any part's ETag is not an MD5.
     """
     if not all(map(is_digest, parts)):
         return ""
@@ -115,7 +116,7 @@ def composite_etag(parts: Sequence[str]) -> str:
     return f"{hashlib.md5(digests, usedforsecurity=False).hexdigest()}-{len(parts)}"
 
 
-def _raw(text: str) -> bytes:
+def _decode_base64(text: str) -> bytes:
     try:
         return base64.b64decode(text, validate=True)
     except binascii.Error as error:
@@ -123,18 +124,18 @@ def _raw(text: str) -> bytes:
 
 
 def _shift(kind: ChecksumKind, value: int, length: int) -> int:
-    """Compute the CRC `value` after `length` zero bytes, without the final inversions (they cancel out)."""
+    """Computes the CRC `value` after `length` zero bytes, without the final inversions (they cancel out)."""
     power = 0
     while length:
         if length & 1:
-            value = _times(_zero_bytes(kind, power), value)
+            value = _multiply(_get_shift_matrix(kind, power), value)
         length >>= 1
         power += 1
     return value
 
 
-def _zero_bytes(kind: ChecksumKind, power: int) -> list[int]:
-    """Return the matrix that appends 2^power zero bytes; column i is the image of bit i."""
+def _get_shift_matrix(kind: ChecksumKind, power: int) -> list[int]:
+    """Returns the matrix that appends 2^power zero bytes; column i is the image of bit i."""
     cached = _MATRIX_CACHE.get((kind, power))
     if cached is not None:
         return cached
@@ -144,16 +145,16 @@ def _zero_bytes(kind: ChecksumKind, power: int) -> list[int]:
         for _ in range(3):
             matrix = _square(matrix)
     else:
-        matrix = _square(_zero_bytes(kind, power - 1))
+        matrix = _square(_get_shift_matrix(kind, power - 1))
     _MATRIX_CACHE[kind, power] = matrix
     return matrix
 
 
 def _square(matrix: list[int]) -> list[int]:
-    return [_times(matrix, column) for column in matrix]
+    return [_multiply(matrix, column) for column in matrix]
 
 
-def _times(matrix: list[int], vector: int) -> int:
+def _multiply(matrix: list[int], vector: int) -> int:
     total, position = 0, 0
     while vector:
         if vector & 1:

@@ -1,4 +1,4 @@
-"""Rules that a bucket has for what is stored in it, as the control group keeps them: a document of the bucket.
+"""Defines a bucket's content rules, and the JSON document that stores them in the control group.
 
     {"form": 1, "max-size": 1048576, "types": ["image/*"], "key": "cats/.*", "plain-keys": true, "schema": "{...}"}
 
@@ -32,21 +32,21 @@ _ATTRIBUTES = {
 
 @frozen
 class ContentRules:
-    """Left at its default a rule allows everything."""
+    """The restrictions on a bucket's new objects. Each default allows everything."""
 
     bytes_max: int = 0
-    """Of an object."""
+    """The maximum object size."""
     types: tuple[str, ...] = ()
-    """What an object may be declared as, and be."""
+    """The allowed content types, both as declared and as detected."""
     key: str = ""
-    """A pattern that matches every whole key."""
+    """A pattern that each key must match in full."""
     plain_keys: bool = False
-    """Keys are paths that are safe to make a file of, wherever and however often somebody decodes them."""
+    """Whether keys must be safe as file paths on any system, even after repeated decoding."""
     schema: str = ""
-    """JSON: the schema that the content of every object fits."""
+    """The JSON schema that each object's content must satisfy."""
 
     def changed(self) -> dict[str, Any]:
-        """What is not at its default, by attribute."""
+        """Returns the non-default rules by attribute name."""
         return {attribute: value for attribute in _ATTRIBUTES.values() if (value := getattr(self, attribute))}
 
 
@@ -54,19 +54,19 @@ NO_RULES = ContentRules()
 
 
 def encode_rules(rules: ContentRules) -> bytes:
-    """Empty, which is no document, where there are none."""
-    found = {name: value for name, attribute in _ATTRIBUTES.items() if (value := getattr(rules, attribute))}
-    return json.dumps({"form": FORM, **found}, separators=(",", ":"), ensure_ascii=False).encode() if found else b""
+    """Encodes the rules as JSON. Without any rules the result is empty, which means no document."""
+    fields = {name: value for name, attribute in _ATTRIBUTES.items() if (value := getattr(rules, attribute))}
+    return json.dumps({"form": FORM, **fields}, separators=(",", ":"), ensure_ascii=False).encode() if fields else b""
 
 
 def decode_rules(document: bytes) -> ContentRules:
-    """Raises VersionRefused (a later form), Corrupt."""
+    """Decodes a rules document. Raises Corrupt, or VersionRefused for a newer format."""
     if not document:
         return NO_RULES
     try:
-        found = json.loads(document)
-        if found.pop("form") == FORM:
-            values = {_ATTRIBUTES[name]: value for name, value in found.items()}
+        fields = json.loads(document)
+        if fields.pop("form") == FORM:
+            values = {_ATTRIBUTES[name]: value for name, value in fields.items()}
             return ContentRules(**{**values, "types": tuple(values.get("types", ()))})
     except (ValueError, TypeError, KeyError, AttributeError) as error:
         raise Corrupt("objects.rules_damaged", "the bucket's validation rules are corrupt") from error
@@ -74,7 +74,7 @@ def decode_rules(document: bytes) -> ContentRules:
 
 
 def without(rules: ContentRules, names: Iterable[str]) -> ContentRules:
-    """`rules` less those of `names`. Raises InvalidArgument objects.no_such_rule."""
+    """Returns the rules with `names` reset to their defaults. Raises InvalidArgument objects.no_such_rule."""
     defaults: dict[str, Any] = {}
     for name in names:
         if name not in _ATTRIBUTES:

@@ -53,88 +53,90 @@ class ContentValidator:
     def admit(self, key: str, headers: ObjectHeaders) -> None:
         """Checks the key and headers. Raises InvalidArgument objects.rule_broken, as all these checks do."""
         if self.key is not None and not self.key.matches(key):
-            raise _broken("object.key", KEY, f"keys that match {self.rules.key}")
+            raise _build_violation("object.key", KEY, f"keys that match {self.rules.key}")
         if self.rules.plain_keys and not PLAIN_PATH.holds(key):
-            raise _broken("object.key", PLAIN_KEYS, PLAIN_PATH.allowed)
+            raise _build_violation("object.key", PLAIN_KEYS, PLAIN_PATH.allowed)
         if not self.looks_inside:
             return
-        if _encoding(headers) not in ENCODINGS:
-            raise _broken(
+        if _get_encoding(headers) not in ENCODINGS:
+            raise _build_violation(
                 "object.content-encoding", TYPES if self.rules.types else SCHEMA, "no encoding other than gzip"
             )
         if self.rules.types and not is_allowed(essence(headers.content_type), self.rules.types):
-            raise self._wrong_type("object.content-type")
+            raise self._build_type_error("object.content-type")
 
     def admit_upload(self, key: str, headers: ObjectHeaders, encryption: Encryption | None) -> None:
         """Checks a new multipart upload. Its parts are inspected on completion, without the customer's key."""
         self.admit(key, headers)
         if self.looks_inside and encryption is not None and encryption.mode is EncryptionMode.CUSTOMER_KEY:
             allowed = "SSE-C objects only as single-part uploads, because encrypted parts cannot be inspected"
-            raise _broken("object.encryption", TYPES if self.rules.types else SCHEMA, allowed)
+            raise _build_violation("object.encryption", TYPES if self.rules.types else SCHEMA, allowed)
 
     def admit_size(self, size: int) -> None:
-        """Raises objects.rule_size."""
+        """Raises InvalidArgument objects.rule_size if the object is too large."""
         if self.bytes_max and size > self.bytes_max:
             rule = MAX_SIZE if self.bytes_max == self.rules.bytes_max else SCHEMA
             allowed = f"at most {format_bytes(self.bytes_max)}"
-            refusal = Refusal(code="objects.rule_size", message=_message(rule, allowed))
+            refusal = Refusal(code="objects.rule_size", message=_format_message(rule, allowed))
             raise refused("object.size", rule, allowed, refusal, size=size, max_size_allowed=self.bytes_max)
 
     def admit_head(self, headers: ObjectHeaders, head: bytes) -> None:
         """Checks the first HEAD_BYTES of the object, or all of a shorter one."""
         if not self.rules.types:
             return
-        found = sniffed(_plain(headers, head, HEAD_BYTES, TYPES))
-        # Clients name `a.csv.gz` after what is packed: that passes where packed files are allowed as such.
-        packed = found in PACKED and is_allowed(found, self.rules.types)
-        if not packed and not goes_with(essence(headers.content_type), found):
-            raise self._wrong_type("object.content")
+        detected_type = sniffed(_decompress(headers, head, HEAD_BYTES, TYPES))
+        # Clients declare `a.csv.gz` with its inner type. That passes if the compressed type is allowed too.
+        packed = detected_type in PACKED and is_allowed(detected_type, self.rules.types)
+        if not packed and not goes_with(essence(headers.content_type), detected_type):
+            raise self._build_type_error("object.content")
 
     def admit_document(self, headers: ObjectHeaders, data: Buffer) -> Work[None]:
-        """Checks the whole object."""
+        """Checks the whole object against the JSON schema."""
         if self.schema is None:
             return
-        plain = _plain(headers, bytes(data), DOCUMENT_BYTES_MAX + 1, SCHEMA)
+        plain = _decompress(headers, bytes(data), DOCUMENT_BYTES_MAX + 1, SCHEMA)
         try:
             document = yield from read_json(plain, bytes_max=DOCUMENT_BYTES_MAX)
             yield from self.schema.check(document)
         except InvalidArgument as error:
-            raise _broken("object.content", SCHEMA, str(error.fields["allowed"]), why=error.message) from error
+            raise _build_violation("object.content", SCHEMA, str(error.fields["allowed"]), why=error.message) from error
 
-    def _wrong_type(self, field: str) -> InvalidArgument:
-        return _broken(field, TYPES, " or ".join(self.rules.types))
+    def _build_type_error(self, field: str) -> InvalidArgument:
+        return _build_violation(field, TYPES, " or ".join(self.rules.types))
 
 
 def build_validator(rules: ContentRules) -> Work[ContentValidator]:
-    """Raises InvalidArgument for a pattern or a schema that cannot be used."""
+    """Compiles the rules. Raises InvalidArgument for an invalid pattern or schema."""
     schema = None
     if rules.schema:
         schema = yield from read_schema((yield from read_json(rules.schema.encode(), bytes_max=DOCUMENT_BYTES_MAX)))
     return ContentValidator(rules=rules, key=Pattern(rules.key) if rules.key else None, schema=schema)
 
 
-def _encoding(headers: ObjectHeaders) -> str:
+def _get_encoding(headers: ObjectHeaders) -> str:
     return headers.system.get("content-encoding", "").strip().lower()
 
 
-def _plain(headers: ObjectHeaders, data: bytes, at_most: int, rule: str) -> bytes:
+def _decompress(headers: ObjectHeaders, data: bytes, at_most: int, rule: str) -> bytes:
     """Returns the first `at_most` bytes of `data` after decompression. For SCHEMA, `data` is the whole object."""
-    if _encoding(headers) != "gzip" or not data:
+    if _get_encoding(headers) != "gzip" or not data:
         return data
-    unpacking = zlib.decompressobj(zlib.MAX_WBITS | 16)
+    decompressor = zlib.decompressobj(zlib.MAX_WBITS | 16)
     try:
-        plain = unpacking.decompress(data, at_most)
+        plain = decompressor.decompress(data, at_most)
     except zlib.error:
         plain = b""
-    cut = rule == SCHEMA and len(plain) < at_most and (not unpacking.eof or unpacking.unused_data)
-    if not plain or cut:
-        raise _broken("object.content", rule, "only content that matches its content-encoding")
+    is_malformed = rule == SCHEMA and len(plain) < at_most and (not decompressor.eof or decompressor.unused_data)
+    if not plain or is_malformed:
+        raise _build_violation("object.content", rule, "only content that matches its content-encoding")
     return plain
 
 
-def _broken(field: str, rule: str, allowed: str, **facts: str) -> InvalidArgument:
-    return refused(field, rule, allowed, Refusal(code="objects.rule_broken", message=_message(rule, allowed)), **facts)
+def _build_violation(field: str, rule: str, allowed: str, **facts: str) -> InvalidArgument:
+    return refused(
+        field, rule, allowed, Refusal(code="objects.rule_broken", message=_format_message(rule, allowed)), **facts
+    )
 
 
-def _message(rule: str, allowed: str) -> str:
+def _format_message(rule: str, allowed: str) -> str:
     return f"The bucket rule {rule} accepts {allowed}."

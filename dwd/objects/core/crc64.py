@@ -1,4 +1,4 @@
-"""CRC-64/NVME: the definition, table-driven, and a place for a faster one.
+"""Computes CRC-64/NVME with a lookup table, unless a faster implementation is installed.
 
 The table runs at some MB/s. `dwd.api.s3.native_crc64` finds ISA-L's at start and installs it; the values are the same.
 
@@ -12,7 +12,7 @@ from collections.abc import Callable
 from dwd.runtime.files import Buffer
 
 Update = Callable[[int, Buffer], int]
-"""(value so far, 0 at first; more bytes) to the value after them."""
+"""Takes the CRC so far (initially 0) and more data, and returns the updated CRC."""
 
 CHECK_INPUT = b"123456789"
 CHECK_VALUE = 0xAE8B14860A799888
@@ -21,12 +21,12 @@ _MASK = 0xFFFFFFFFFFFFFFFF
 
 
 def update(value: int, data: Buffer) -> int:
-    """By the installed function, the table unless there is a better one."""
+    """Updates the CRC with the installed implementation."""
     return _installed[-1](value, data)
 
 
 def install(better: Update) -> bool:
-    """Compute by `better` from now on; False, and nothing changes, when it gives the check string a wrong value."""
+    """Switches to `better`. Returns False and changes nothing if it computes a wrong check value."""
     if better(0, CHECK_INPUT) != CHECK_VALUE:
         return False
     _installed[:] = [better]
@@ -34,14 +34,14 @@ def install(better: Update) -> bool:
 
 
 def table_update(value: int, data: Buffer) -> int:
-    """One byte at a time: the definition, and the fallback."""
+    """Updates the CRC one byte at a time. This is the reference implementation and the fallback."""
     crc = value ^ _MASK
     for byte in memoryview(data):
         crc = _TABLE[(crc ^ byte) & 0xFF] ^ (crc >> 8)
     return crc ^ _MASK
 
 
-def _table() -> tuple[int, ...]:
+def _build_table() -> tuple[int, ...]:
     rows = []
     for byte in range(256):
         crc = byte
@@ -51,5 +51,5 @@ def _table() -> tuple[int, ...]:
     return tuple(rows)
 
 
-_TABLE = _table()
+_TABLE = _build_table()
 _installed: list[Update] = [table_update]

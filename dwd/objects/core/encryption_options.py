@@ -1,4 +1,4 @@
-"""What PutBucketEncryption says besides the default encryption. A bucket keeps it as a JSON document."""
+"""Stores the PutBucketEncryption options other than the default encryption, as a JSON bucket document."""
 
 from __future__ import annotations
 
@@ -31,13 +31,15 @@ def encode_options(options: EncryptionOptions) -> bytes:
 
 
 def decode_options(document: bytes) -> EncryptionOptions:
-    """Raises Corrupt."""
+    """Decodes the options document. Raises Corrupt."""
     if not document:
         return NO_OPTIONS
     try:
-        kept = json.loads(document)
+        fields = json.loads(document)
         return EncryptionOptions(
-            key_id=kept["key_id"], bucket_key=kept["bucket_key"], blocks_customer_keys=kept["blocks_customer_keys"]
+            key_id=fields["key_id"],
+            bucket_key=fields["bucket_key"],
+            blocks_customer_keys=fields["blocks_customer_keys"],
         )
     except (ValueError, TypeError, KeyError) as error:
         raise Corrupt("objects.encryption_options", "the bucket's encryption options are corrupt") from error
