@@ -27,12 +27,12 @@ from dwd.runtime.clock import SystemClock
 
 OPENED_MAX = 10_000
 _UNDATED_SESSION_MS = 12 * 3_600_000
-"""Tokens of release 1.2 have no issue time. They count as old as they can be, so that a Deny by age reaches them."""
+"""Tokens of release 1.2 have no issue time. They are assumed to be this old at expiry, so a Deny by age applies."""
 _USERS = (Part.USERS,)
 
 
 class ControlCredentials:
-    """Implements `dwd.objects.authentication.Credentials`. It remembers what it found until a user or policy changes.
+    """Implements `dwd.objects.authentication.Credentials`. It caches credentials until a user or policy changes.
 
     `guests` are keys that the control group does not know: those of this node's running self-test.
     """
@@ -65,69 +65,73 @@ class ControlCredentials:
             await self._freshness.ensure()
         revision = self._view.revision(_USERS)
         self._freshness.require()
-        opened = self._opened.get((access_key, token))
-        if opened is None or opened[0] != revision:
-            found = await (self._of_session(access_key, token) if token else self._of_key(access_key))
-            if found is None:
+        cached = self._opened.get((access_key, token))
+        if cached is None or cached[0] != revision:
+            loaded = await (self._load_session(access_key, token) if token else self._load_key(access_key))
+            if loaded is None:
                 return None
             if len(self._opened) >= OPENED_MAX:
                 self._opened.clear()
-            opened = self._opened[access_key, token] = revision, found
-        credential = opened[1]
+            cached = self._opened[access_key, token] = revision, loaded
+        credential = cached[1]
         if credential.expires_unix_ms and credential.expires_unix_ms <= self._clock.unix_ms():
             if token:
                 raise PermissionDenied("s3.expired_token", "The provided token has expired.")
             raise Unauthenticated("s3.invalid_access_key", "The access key has expired.")
         return credential
 
-    async def _of_key(self, access_key: str, session: Session | None = None) -> Credential | None:
+    async def _load_key(self, access_key: str, session: Session | None = None) -> Credential | None:
         if self._view.access_key(access_key).key is None:  # the cache keeps guessers away from the database
             return None
-        answer, limits, own = self._view.key_with_limits(access_key)
+        answer, limits, user_attributes = self._view.key_with_limits(access_key)
         key, user = answer.key, answer.user
         if key is None or user is None or Standing.DISABLED in {key.standing, user.standing}:
             return None
         document = limits.get(DOCUMENT, "")
         if session is not None and session.role:
-            if session.role not in Entity.ROLE.among(own):
-                raise _revoked()
-            caller = await self._in_role(access_key, session, own, document)
+            if session.role not in Entity.ROLE.among(user_attributes):
+                raise _build_revoked_error()
+            caller = await self._build_role_caller(access_key, session, user_attributes, document)
         else:
-            rights = await self._policies.of_user(own, key=document, session=session.policy if session else "")
+            rights = await self._policies.of_user(
+                user_attributes, key=document, session=session.policy if session else ""
+            )
             caller = Caller(user=user.name, access_key=access_key, admin=user.admin, rights=rights)
         return Credential(
             caller=caller,
-            secret=self._secret_of(key),
+            secret=self._decrypt_secret(key),
             expires_unix_ms=int(limits.get(EXPIRES, 0)),
             who=f"user/{user.name}",
         )
 
-    async def _of_session(self, access_key: str, token: str) -> Credential:
-        sealing = self._view.access_key(sessions.sealing_key_of(token)).key
-        if sealing is None or sealing.user != STS_USER:
+    async def _load_session(self, access_key: str, token: str) -> Credential:
+        token_key = self._view.access_key(sessions.sealing_key_of(token)).key
+        if token_key is None or token_key.user != STS_USER:
             raise invalid_token()
-        session = sessions.unseal(token, access_key, self._secret_of(sealing))
-        if sealing.standing is Standing.DISABLED:
-            raise _revoked()
+        session = sessions.unseal(token, access_key, self._decrypt_secret(token_key))
+        if token_key.standing is Standing.DISABLED:
+            raise _build_revoked_error()
         if session.key:
-            origin = await self._of_key(session.key, session)
+            origin = await self._load_key(session.key, session)
             limits = self._view.iam(Entity.KEY, session.key)
             if origin is None or sessions.digest_of(origin.secret, limits) != session.key_digest:
-                raise _revoked()
+                raise _build_revoked_error()
             caller, who = origin.caller, origin.who
         else:
             if session.provider not in Entity.PROVIDER.among(self._view.iam(Entity.ROLE, session.role)):
-                raise _revoked()
-            caller, who = await self._in_role(access_key, session, {}), session.web_identity
+                raise _build_revoked_error()
+            caller, who = await self._build_role_caller(access_key, session, {}), session.web_identity
         caller = replace(caller, session_keys=self._list_condition_keys(session))
         return Credential(
             caller=caller, secret=session.secret, expires_unix_ms=session.expires_unix_ms, session=session, who=who
         )
 
-    async def _in_role(self, access_key: str, session: Session, user: Attributes, key_policy: str = "") -> Caller:
-        """Raises PermissionDenied if the sessions of the role were revoked."""
+    async def _build_role_caller(
+        self, access_key: str, session: Session, user: Attributes, key_policy: str = ""
+    ) -> Caller:
+        """Returns the caller for a role's session. Raises PermissionDenied if the role's sessions were revoked."""
         if self._view.iam(Entity.ROLE, session.role).get(GENERATION) != session.generation:
-            raise _revoked()
+            raise _build_revoked_error()
         rights = await self._policies.of_role(session.role, user=user, key=key_policy, session=session.policy)
         return Caller(user=ROLE + session.role, access_key=access_key, admin=False, rights=rights)
 
@@ -144,10 +148,10 @@ class ControlCredentials:
             keys["aws:federatedprovider"] = (session.provider, issuer, f"arn:aws:iam:::oidc-provider/{issuer}")
         return keys
 
-    def _secret_of(self, key: AccessKeyRow) -> str:
+    def _decrypt_secret(self, key: AccessKeyRow) -> str:
         return decrypt_secret(self._keyring, key.access_key, key.sealed_secret)
 
 
-def _revoked() -> PermissionDenied:
-    """A token that was once valid is no guess, and must not count toward a lockout as Unauthenticated would."""
+def _build_revoked_error() -> PermissionDenied:
+    """Returns the error for a revoked session. Unlike Unauthenticated, it does not count toward a lockout."""
     return PermissionDenied("s3.invalid_token", "The session has been revoked. Request a new one.")

@@ -1,4 +1,4 @@
-"""Delete an object: whatever it is, or only if it is what the client saw."""
+"""Deletes an object, either unconditionally or only if it matches the client's conditions."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from dwd.objects.version_ids import latest_version, wanted_version
 from dwd.objects.versions import delete_version
 
 TRIES = 5
-"""Looks at an object that others keep changing."""
+"""The most attempts at a conditional delete while the object is being modified concurrently."""
 
 
 async def delete(
@@ -32,8 +32,9 @@ async def delete(
     idempotency_key: str = "",
     deadline: float,
 ) -> Deletion:
-    """Where versions are kept a delete marker hides them. Raises Conflict objects.precondition_failed,
-    objects.idempotency_key_reused.
+    """Deletes the object, or adds a delete marker in a versioned bucket.
+
+    Raises Conflict objects.precondition_failed or objects.idempotency_key_reused.
     """
     row = await bucket_for(context, caller, Action.DELETE_OBJECT, bucket, key, deadline=deadline)
     marks = row.versioning is Versioning.ENABLED and precondition == NO_CONDITION
@@ -59,12 +60,12 @@ async def delete(
 
 
 async def _is_marked(context: Context, row: BucketRow, key: str, *, deadline: float) -> bool:
-    """Whether a delete marker is all that is to be seen."""
+    """Returns whether the key's latest version is a delete marker."""
     if row.versioning is Versioning.OFF:
         return False
     query = HeadObject(bucket=row.name, key=key, version=latest_version(row))
-    found = (await context.meta.read(query, deadline=deadline)).object
-    return found is not None and found.marker
+    latest = (await context.meta.read(query, deadline=deadline)).object
+    return latest is not None and latest.marker
 
 
 async def delete_seen(
@@ -78,31 +79,33 @@ async def delete_seen(
     bypass: bool = False,
     deadline: float,
 ) -> Deletion:
-    """Delete the object, or the version named, if it is as the client says; what is not there is deleted already.
-    Raises Conflict objects.precondition_failed, InvalidArgument objects.null_is_not_fixed; as `delete_version` does.
+    """Deletes the object or version if it matches the conditions in `sighting`. A missing one counts as deleted.
+
+    Raises Conflict objects.precondition_failed, InvalidArgument objects.null_is_not_fixed, or the errors of
+    `delete_version`.
     """
-    at = await visit(context, caller, bucket, deadline=deadline)
-    at.require(Action.DELETE_OBJECT, key, version=version)
-    if version == NULL and at.row.versioning is not Versioning.OFF:
+    access = await visit(context, caller, bucket, deadline=deadline)
+    access.require(Action.DELETE_OBJECT, key, version=version)
+    if version == NULL and access.row.versioning is not Versioning.OFF:
         raise InvalidArgument("objects.null_is_not_fixed", "conditions on the null version are not supported")
-    name = await wanted_version(context, at.row, key, version, deadline=deadline)
-    majority = await begin_write(context, caller, at.row, key, name, deadline=deadline)
+    name = await wanted_version(context, access.row, key, version, deadline=deadline)
+    majority = await begin_write(context, caller, access.row, key, name, deadline=deadline)
     for _ in range(TRIES):
-        await settle(context, at.row, key, deadline=deadline)
+        await settle(context, access.row, key, deadline=deadline)
         query = HeadObject(bucket=bucket, key=key, version=name)
-        found = (await context.meta.read(query, deadline=deadline)).object
-        if found is None:
+        row = (await context.meta.read(query, deadline=deadline)).object
+        if row is None:
             await end_write(majority, query.version)
             return Deletion(existed=False, version=version)
-        if found.marker or not sighting.is_of(object_info(found)):
+        if row.marker or not sighting.is_of(object_info(row)):
             raise Conflict("objects.precondition_failed", "the object does not match the delete conditions")
-        if version and version != NULL:  # a version stays what it is
+        if version and version != NULL:  # versions are immutable
             return await delete_version(context, caller, bucket, key, version, bypass=bypass, deadline=deadline)
-        seen = found.changed
+        seen = row.changed
         try:
             receipt = await propose(
                 context,
-                at.row,
+                access.row,
                 lambda now, seen=seen: DeleteSeen(  # type: ignore[misc]
                     bucket=bucket, key=key, bucket_epoch=now.epoch, versioning=now.versioning, seen=seen
                 ),

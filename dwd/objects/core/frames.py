@@ -1,4 +1,4 @@
-"""Compressed blocks: zstd frames of 256 KiB each, and a table that says where each one lies.
+"""Compresses a block as zstd frames of 256 KiB each, followed by a seek table.
 
     stream: frame* table
     frame:  one zstd frame (RFC 8878), its header telling how many bytes it unpacks to
@@ -25,7 +25,7 @@ from dwd.base.units import KIB
 from dwd.runtime.files import Buffer
 
 FRAME_BYTES = 256 * KIB
-"""Of plain bytes, but for the last one. Measured in docs/adr/0010: larger frames save at most another 4 %."""
+"""The uncompressed size of every frame but the last. Larger frames save at most 4 % more (docs/adr/0010)."""
 LEVEL_MAX = 19
 
 _HEAD = struct.Struct("<II")
@@ -40,22 +40,22 @@ def frame_count(plain_length: int) -> int:
 
 
 def table_length(plain_length: int) -> int:
-    """Return the bytes of the table behind so many plain bytes."""
+    """Returns the seek table's size for a block with this uncompressed length."""
     return _HEAD.size + frame_count(plain_length) * _ENTRY.size + _FOOT.size
 
 
 def compress(data: Buffer, level: int, *, length_max: int) -> list[bytes] | None:
-    """Return the pieces of the stream, or None as soon as it is longer than `length_max`. Releases the GIL."""
+    """Returns the pieces of the stream, or None as soon as it is longer than `length_max`. Releases the GIL."""
     view = memoryview(data)
     compressor = zstandard.ZstdCompressor(level=level, write_content_size=True)
-    left = length_max - table_length(len(view))
+    remaining = length_max - table_length(len(view))
     pieces: list[bytes] = []
     entries: list[bytes] = []
     for start in range(0, len(view), FRAME_BYTES):
         plain = view[start : start + FRAME_BYTES]
         frame = compressor.compress(plain)
-        left -= len(frame)
-        if left < 0:
+        remaining -= len(frame)
+        if remaining < 0:
             return None
         pieces.append(frame)
         entries.append(_ENTRY.pack(len(frame), len(plain)))
@@ -66,22 +66,24 @@ def compress(data: Buffer, level: int, *, length_max: int) -> list[bytes] | None
 
 @frozen
 class Frames:
-    """Where the frames of a stream lie: `starts` has one more than there are frames."""
+    """The frame offsets of a stream. The last entry of `starts` is the end of the last frame."""
 
     starts: tuple[int, ...]
     plain_length: int
 
     def span(self, start: int, end: int) -> tuple[int, int]:
-        """Return the bytes [first, last) of the stream that hold the plain bytes [start, end), which are not none."""
+        """Returns the compressed range that contains the non-empty uncompressed range [start, end)."""
         return self.starts[start // FRAME_BYTES], self.starts[frame_count(end)]
 
     def unpack(self, data: Buffer, start: int, end: int) -> Buffer:
-        """Return the plain bytes [start, end), from the bytes of the stream that `span` names. Raises Corrupt."""
+        """Decompresses the range [start, end) from `data`, the bytes that `span` selected. Raises Corrupt."""
         view, first, last = memoryview(data), start // FRAME_BYTES, frame_count(end)
         base = self.starts[first]
         decompressor = zstandard.ZstdDecompressor()
         pieces = [
-            self._frame(decompressor, view[self.starts[number] - base : self.starts[number + 1] - base], number)
+            self._decompress_frame(
+                decompressor, view[self.starts[number] - base : self.starts[number + 1] - base], number
+            )
             for number in range(first, last)
         ]
         if end < min(last * FRAME_BYTES, self.plain_length):
@@ -90,39 +92,40 @@ class Frames:
             pieces[0] = memoryview(pieces[0])[start - first * FRAME_BYTES :]
         return pieces[0] if len(pieces) == 1 else b"".join(pieces)
 
-    def _frame(self, decompressor: zstandard.ZstdDecompressor, frame: memoryview, number: int) -> Buffer:
-        wanted = min(FRAME_BYTES, self.plain_length - number * FRAME_BYTES)
+    def _decompress_frame(self, decompressor: zstandard.ZstdDecompressor, frame: memoryview, number: int) -> Buffer:
+        expected = min(FRAME_BYTES, self.plain_length - number * FRAME_BYTES)
         try:
-            told = zstandard.get_frame_parameters(frame).content_size
-            plain = decompressor.decompress(frame, max_output_size=wanted) if told == wanted else b""
+            declared = zstandard.get_frame_parameters(frame).content_size
+            plain = decompressor.decompress(frame, max_output_size=expected) if declared == expected else b""
         except zstandard.ZstdError as error:
             raise Corrupt("objects.frame_damaged", "cannot decompress a frame") from error
-        if len(plain) != wanted:
-            raise Corrupt("objects.frame_damaged", f"a frame contains {len(plain)} bytes, expected {wanted}")
+        if len(plain) != expected:
+            raise Corrupt("objects.frame_damaged", f"a frame contains {len(plain)} bytes, expected {expected}")
         return plain
 
 
 def read_table(table: Buffer, *, plain_length: int, stream_length: int) -> Frames:
-    """Read the last `table_length(plain_length)` bytes of a stream. Raises Corrupt unless every size in them agrees
-    with those of the block.
+    """Parses the seek table, which is the last `table_length(plain_length)` bytes of a stream.
+
+    Raises Corrupt unless all its sizes agree with the block's lengths.
     """
     frames = frame_count(plain_length)
     if len(table) != table_length(plain_length):
-        raise _damaged()
+        raise _build_table_error()
     view = memoryview(table)
     if _HEAD.unpack_from(view) != (_SKIPPABLE, frames * _ENTRY.size + _FOOT.size):
-        raise _damaged()
+        raise _build_table_error()
     if _FOOT.unpack_from(view, len(view) - _FOOT.size) != (frames, 0, _SEEKABLE):
-        raise _damaged()
+        raise _build_table_error()
     starts = [0]
     for number, (compressed, plain) in enumerate(_ENTRY.iter_unpack(view[_HEAD.size : len(view) - _FOOT.size])):
         if not compressed or plain != min(FRAME_BYTES, plain_length - number * FRAME_BYTES):
-            raise _damaged()
+            raise _build_table_error()
         starts.append(starts[-1] + compressed)
     if starts[-1] + len(view) != stream_length:
-        raise _damaged()
+        raise _build_table_error()
     return Frames(starts=tuple(starts), plain_length=plain_length)
 
 
-def _damaged() -> Corrupt:
+def _build_table_error() -> Corrupt:
     return Corrupt("objects.frame_table_damaged", "the frame table of a compressed block does not match the block")

@@ -23,7 +23,7 @@ COMPOSITE_ONLY = frozenset(ChecksumKind) - {ChecksumKind.CRC32, ChecksumKind.CRC
 
 
 class Hasher(Protocol):
-    """Anything that takes bytes and yields a digest; hashlib's objects are some."""
+    """An incremental hash with the interface of hashlib."""
 
     def update(self, data: Buffer, /) -> None: ...
 

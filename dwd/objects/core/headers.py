@@ -1,8 +1,8 @@
-"""Object headers as the bytes that metadata keeps (`dwd.base.header_format`).
+"""Encodes and decodes object headers for storage in metadata (`dwd.base.header_format`).
 
-`more` has what is not at its default: tags, class, access, restored, lock as [mode, until, hold], kms as [context,
-bucket key], and origin as [version, stamp, etag]. For an upload it also names the initiator, where that is not the
-owner; the object that it becomes keeps the name, which means nothing there.
+`more` holds the extended fields that are set: tags, class, access, restored, lock, kms and origin. The last three are
+[mode, until, hold], [context, bucket key] and [version, stamp, etag]. An upload also stores its initiator if that is
+not the owner. The completed object keeps that field but does not use it.
 """
 
 from __future__ import annotations
@@ -15,12 +15,12 @@ from dwd.objects.values import ObjectHeaders
 
 HEADERS_BYTES_MAX = 8 * 1024
 USER_METADATA_BYTES_MAX = 2 * 1024
-"""S3's limit: names and values together."""
+"""S3's limit on the total size of user metadata names and values."""
 DEFAULT = ObjectHeaders()
 
 
 def encode_headers(headers: ObjectHeaders, *, initiator: str = "") -> bytes:
-    """Raises InvalidArgument objects.metadata_too_large."""
+    """Encodes the headers, as empty bytes for the defaults. Raises InvalidArgument objects.metadata_too_large."""
     if headers == DEFAULT and not initiator:
         return b""
     used = sum(len(name.encode()) + len(value.encode()) for name, value in headers.user.items())
@@ -31,7 +31,7 @@ def encode_headers(headers: ObjectHeaders, *, initiator: str = "") -> bytes:
             hint="shorten the metadata; both names and values count",
             limit=USER_METADATA_BYTES_MAX,
         )
-    more = _more(headers, initiator)
+    more = _collect_extended_fields(headers, initiator)
     encoded = join_headers(HeaderParts(headers.content_type, dict(headers.system), dict(headers.user), more))
     if len(encoded) > HEADERS_BYTES_MAX:
         raise InvalidArgument("objects.metadata_too_large", f"object headers are larger than {HEADERS_BYTES_MAX} bytes")
@@ -39,7 +39,7 @@ def encode_headers(headers: ObjectHeaders, *, initiator: str = "") -> bytes:
 
 
 def decode_headers(encoded: bytes) -> ObjectHeaders:
-    """Raises VersionRefused (a later format), Corrupt."""
+    """Decodes stored headers. Raises Corrupt, or VersionRefused for a newer format."""
     if not encoded:
         return DEFAULT
     content_type, system, user, more = split_headers(encoded)
@@ -66,12 +66,12 @@ def decode_headers(encoded: bytes) -> ObjectHeaders:
 
 
 def initiator_of(encoded: bytes) -> str:
-    """Who began the upload that has these headers; empty where that is its owner. Raises as `decode_headers` does."""
+    """Returns an upload's initiator, or an empty string if it is the owner. Raises as `decode_headers` does."""
     return str(split_headers(encoded).more.get("initiator", "")) if encoded[:1] == FORMAT_WITH_MORE else ""
 
 
 def decode_more(encoded: bytes) -> ObjectHeaders:
-    """For those who want tags, class, access or lock alone: most objects have none of them, and cost nothing then."""
+    """Decodes the headers only if they have extended fields such as tags. Most objects have none, and get DEFAULT."""
     return decode_headers(encoded) if encoded[:1] == FORMAT_WITH_MORE else DEFAULT
 
 
@@ -82,11 +82,11 @@ def origin_of(encoded: bytes, stamp: int) -> Origin | None:
 
 
 def needs_version(headers: ObjectHeaders, initiator: str = "") -> bool:
-    """Whether only daemons that know format 2 can read them."""
-    return bool(initiator or (headers is not DEFAULT and _more(headers, initiator)))
+    """Returns whether the headers need format 2, which older daemons cannot read."""
+    return bool(initiator or (headers is not DEFAULT and _collect_extended_fields(headers, initiator)))
 
 
-def _more(headers: ObjectHeaders, initiator: str) -> dict[str, object]:
+def _collect_extended_fields(headers: ObjectHeaders, initiator: str) -> dict[str, object]:
     lock = headers.lock
     more: dict[str, object] = {
         "tags": dict(headers.tags),

@@ -88,16 +88,16 @@ def due_action(
 ) -> Due | None:
     """Returns the action that is due for the version now, if any."""
     due = [
-        one
-        for one in all_actions(rules, version, keeps_versions=keeps_versions, calendar=calendar)
-        if one.at_ms <= now_ms
+        action
+        for action in all_actions(rules, version, keeps_versions=keeps_versions, calendar=calendar)
+        if action.at_ms <= now_ms
     ]
     return first(due)
 
 
 def first(due: Iterable[Due]) -> Due | None:
     """Returns the action that wins if all are due."""
-    return min(due, key=lambda one: (one.kind, -_thrift(one.storage_class), one.at_ms), default=None)
+    return min(due, key=lambda action: (action.kind, -_rank_class(action.storage_class), action.at_ms), default=None)
 
 
 def all_actions(
@@ -108,61 +108,61 @@ def all_actions(
         if not rule.enabled:
             continue
         if version.marker:
-            yield from _of_marker(rule, version, calendar)
+            yield from _expire_marker(rule, version, calendar)
         elif rule.filter.takes(version.key, version.size, version.tags):
-            small = _stays_for_size(rules.small_objects, rule, version)
+            small = _list_classes_excluded_by_size(rules.small_objects, rule, version)
             if version.noncurrent_ms is None:
-                yield from _of_latest(rule, version, calendar, keeps_versions=keeps_versions)
+                yield from _expire_latest(rule, version, calendar, keeps_versions=keeps_versions)
                 moves, since, newer = rule.moves, version.written_ms, 0
             else:
-                yield from _of_noncurrent(rule, version, version.noncurrent_ms, calendar)
+                yield from _expire_noncurrent(rule, version, version.noncurrent_ms, calendar)
                 moves, since, newer = rule.noncurrent_moves, version.noncurrent_ms, version.newer
             for move in moves:
-                if newer >= move.kept and move.storage_class not in small and _leads_down(version, move):
+                if newer >= move.kept and move.storage_class not in small and _is_to_cheaper_class(version, move):
                     at_ms = calendar.when_ms(move.when, since)
                     yield Due(kind=Kind.MOVE, at_ms=at_ms, rule=rule.id, storage_class=move.storage_class)
 
 
 def expiry(rules: Rules, version: VersionFacts) -> Due | None:
     """Returns when and by which rule the latest version expires, as reported to clients."""
-    found = [one for one in all_actions(rules, version, keeps_versions=False) if one.kind is Kind.DELETE]
-    return min(found, key=lambda one: one.at_ms, default=None)
+    expirations = [action for action in all_actions(rules, version, keeps_versions=False) if action.kind is Kind.DELETE]
+    return min(expirations, key=lambda action: action.at_ms, default=None)
 
 
 def aborts(rules: Rules, key: str, begun_ms: int, calendar: Calendar = REAL_DAYS) -> Due | None:
     """Returns when an incomplete upload is aborted."""
-    found = [
+    actions = [
         Due(kind=Kind.DELETE, at_ms=calendar.due_ms(begun_ms, rule.abort_days), rule=rule.id)
         for rule in rules.rules
         if rule.enabled and rule.abort_days is not None and rule.filter.takes_key(key)
     ]
-    return min(found, key=lambda one: one.at_ms, default=None)
+    return min(actions, key=lambda action: action.at_ms, default=None)
 
 
-def _of_latest(rule: Rule, version: VersionFacts, calendar: Calendar, *, keeps_versions: bool) -> Iterator[Due]:
+def _expire_latest(rule: Rule, version: VersionFacts, calendar: Calendar, *, keeps_versions: bool) -> Iterator[Due]:
     if rule.expires is not None:
         kind = Kind.HIDE if keeps_versions else Kind.DELETE
         yield Due(kind=kind, at_ms=calendar.when_ms(rule.expires, version.written_ms), rule=rule.id)
 
 
-def _of_noncurrent(rule: Rule, version: VersionFacts, since_ms: int, calendar: Calendar) -> Iterator[Due]:
+def _expire_noncurrent(rule: Rule, version: VersionFacts, since_ms: int, calendar: Calendar) -> Iterator[Due]:
     if rule.noncurrent_days is not None and version.newer >= rule.noncurrent_kept:
         yield Due(kind=Kind.DELETE, at_ms=calendar.due_ms(since_ms, rule.noncurrent_days), rule=rule.id)
 
 
-def _of_marker(rule: Rule, marker: VersionFacts, calendar: Calendar) -> Iterator[Due]:
-    """A delete marker has neither tags nor a size, so rules that filter on them never match it."""
+def _expire_marker(rule: Rule, marker: VersionFacts, calendar: Calendar) -> Iterator[Due]:
+    """Yields the rule's actions for a delete marker. Tag and size filters never match a marker."""
     if not rule.filter.takes_key(marker.key) or rule.filter.looks_at_content:
         return
     if marker.noncurrent_ms is not None:
-        yield from _of_noncurrent(rule, marker, marker.noncurrent_ms, calendar)
+        yield from _expire_noncurrent(rule, marker, marker.noncurrent_ms, calendar)
     elif marker.alone and rule.sweeps_markers:
         yield Due(kind=Kind.DELETE, at_ms=marker.written_ms, rule=rule.id)
     elif marker.alone and rule.expires is not None:
         yield Due(kind=Kind.DELETE, at_ms=calendar.when_ms(rule.expires, marker.written_ms), rule=rule.id)
 
 
-def _stays_for_size(small: SmallObjects, rule: Rule, version: VersionFacts) -> tuple[str, ...]:
+def _list_classes_excluded_by_size(small: SmallObjects, rule: Rule, version: VersionFacts) -> tuple[str, ...]:
     """Returns the classes for which the version is too small."""
     sized = rule.filter.larger_than is not None or rule.filter.smaller_than is not None
     if small is SmallObjects.MOVE or sized or version.size >= SMALL_OBJECT_BYTES:
@@ -172,16 +172,16 @@ def _stays_for_size(small: SmallObjects, rule: Rule, version: VersionFacts) -> t
     return tuple(name for name in CHEAPER if name not in ARCHIVES)
 
 
-def _leads_down(version: VersionFacts, move: Move) -> bool:
-    return _step(move.storage_class) > _step(version.storage_class)
+def _is_to_cheaper_class(version: VersionFacts, move: Move) -> bool:
+    return _get_class_index(move.storage_class) > _get_class_index(version.storage_class)
 
 
-def _step(storage_class: str) -> int:
+def _get_class_index(storage_class: str) -> int:
     return CHEAPER.index(storage_class) if storage_class in CHEAPER else -1
 
 
-def _thrift(storage_class: str) -> int:
+def _rank_class(storage_class: str) -> int:
     """Ranks a class. Intelligent tiering takes precedence over all but the archive classes."""
     if storage_class == INTELLIGENT:
-        return _step(ARCHIVES[0]) * 2 - 1
-    return 2 * _step(storage_class)
+        return _get_class_index(ARCHIVES[0]) * 2 - 1
+    return 2 * _get_class_index(storage_class)

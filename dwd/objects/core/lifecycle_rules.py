@@ -1,6 +1,6 @@
 """Lifecycle rules of a bucket: which objects expire, or change their storage class, and when.
 
-A bucket keeps them as a document in the control group: JSON, in which what is at its default is left out.
+They are stored in the control group as a JSON bucket document that omits default values.
 
     {"rules": [{"id": "logs", "filter": {"prefix": "logs/"}, "expires": {"days": 30}}], "small_objects": "..."}
 
@@ -31,7 +31,7 @@ class Tag:
 
 @frozen
 class Filter:
-    """Which objects a rule is for: those to whom all of this applies. `prefix` None: the rule names none."""
+    """Selects the objects that meet all of these criteria. `prefix` is None if the rule specifies none."""
 
     prefix: str | None = None
     tags: tuple[Tag, ...] = ()
@@ -40,7 +40,7 @@ class Filter:
 
     @property
     def looks_at_content(self) -> bool:
-        """Whether more than the key counts: uploads and delete markers have neither tags nor a size."""
+        """Whether the filter tests tags or size, which uploads and delete markers do not have."""
         return bool(self.tags) or self.larger_than is not None or self.smaller_than is not None
 
     def takes_key(self, key: str) -> bool:
@@ -57,7 +57,7 @@ class Filter:
 
 @frozen
 class When:
-    """So many days after something, or at a time. Exactly one of them is given."""
+    """When an action is due: either after a number of days, or at a fixed time."""
 
     days: int | None = None
     unix_ms: int | None = None
@@ -65,7 +65,7 @@ class When:
 
 @frozen
 class Move:
-    """A transition to another storage class. Of versions that are not current the `kept` newest stay as they are."""
+    """A transition to another storage class. The newest `kept` noncurrent versions are exempt."""
 
     when: When
     storage_class: str
@@ -74,29 +74,29 @@ class Move:
 
 @frozen
 class Rule:
-    """What is None or empty the rule does not ask for."""
+    """One lifecycle rule. Actions that are None or empty are not configured."""
 
     id: str
     enabled: bool = True
     filter: Filter = Filter()
     old_form: bool = False
-    """It named its prefix outside of a filter, and is shown so."""
+    """Whether the rule uses the legacy Prefix element outside a Filter. Clients get it back in that form."""
     expires: When | None = None
-    """Of the current version: it goes, or a delete marker hides it where versions are kept."""
+    """When the current version expires. It is deleted, or gets a delete marker in a versioned bucket."""
     sweeps_markers: bool | None = None
-    """True: a delete marker goes once no version is left behind it."""
+    """Whether to remove a delete marker once the key has no other versions."""
     moves: tuple[Move, ...] = ()
     noncurrent_days: int | None = None
-    """Versions are deleted so long after another one took their place."""
+    """Versions are deleted this many days after they become noncurrent."""
     noncurrent_kept: int = 0
-    """So many of them stay all the same, the newest."""
+    """The number of newest noncurrent versions that are exempt from expiration."""
     noncurrent_moves: tuple[Move, ...] = ()
     abort_days: int | None = None
-    """Uploads that were begun so long ago, and not completed, are given up."""
+    """Incomplete uploads are aborted this many days after they start."""
 
 
 class SmallObjects(Enum):
-    """Which transitions leave objects below 128 KiB where they are, unless a rule's filter speaks of sizes."""
+    """Which transitions skip objects under 128 KiB. A size filter in the rule overrides this."""
 
     MOVE = ""
     STAY = "all_storage_classes_128K"
@@ -113,51 +113,55 @@ NO_RULES = Rules(rules=())
 
 
 def encode_rules(rules: Rules) -> bytes:
-    return json.dumps(_plain(rules), separators=(",", ":"), ensure_ascii=False).encode()
+    return json.dumps(_to_json(rules), separators=(",", ":"), ensure_ascii=False).encode()
 
 
 @lru_cache(maxsize=256)
 def decode_rules(document: bytes) -> Rules:
-    """Read the rules of a document; NO_RULES from an empty one. Raises Corrupt."""
+    """Decodes a lifecycle document, or returns NO_RULES for an empty one. Raises Corrupt."""
     if not document:
         return NO_RULES
     try:
-        found = json.loads(document)
-        rules = tuple(_rule(one) for one in found["rules"])
-        return Rules(rules=rules, small_objects=SmallObjects(found.get("small_objects", "")))
+        parsed = json.loads(document)
+        rules = tuple(_decode_rule(entry) for entry in parsed["rules"])
+        return Rules(rules=rules, small_objects=SmallObjects(parsed.get("small_objects", "")))
     except (ValueError, TypeError, KeyError, AttributeError) as error:
         raise Corrupt("objects.lifecycle_damaged", "the bucket's lifecycle configuration is corrupt") from error
 
 
-def _plain(value: Any) -> Any:
-    """Write a value as JSON has it, without what is at its default."""
+def _to_json(value: Any) -> Any:
+    """Converts a value to JSON types, omitting fields with default values."""
     if isinstance(value, tuple):
-        return [_plain(one) for one in value]
+        return [_to_json(element) for element in value]
     if isinstance(value, Enum):
         return value.value
     if not is_dataclass(value):
         return value
-    held = {one.name: (getattr(value, one.name), one.default) for one in fields(value)}
-    return {name: _plain(found) for name, (found, default) in held.items() if default is MISSING or found != default}
+    attributes = {field.name: (getattr(value, field.name), field.default) for field in fields(value)}
+    return {
+        name: _to_json(actual)
+        for name, (actual, default) in attributes.items()
+        if default is MISSING or actual != default
+    }
 
 
-def _rule(found: Mapping[str, Any]) -> Rule:
-    made = {name: _READERS[name](value) if name in _READERS else value for name, value in found.items()}
-    return Rule(**made)
+def _decode_rule(entry: Mapping[str, Any]) -> Rule:
+    arguments = {name: _READERS[name](value) if name in _READERS else value for name, value in entry.items()}
+    return Rule(**arguments)
 
 
-def _filter(found: Mapping[str, Any]) -> Filter:
-    tags = tuple(Tag(**tag) for tag in found.get("tags", ()))
-    return Filter(**{**found, "tags": tags})
+def _decode_filter(entry: Mapping[str, Any]) -> Filter:
+    tags = tuple(Tag(**tag) for tag in entry.get("tags", ()))
+    return Filter(**{**entry, "tags": tags})
 
 
-def _moves(found: list[Mapping[str, Any]]) -> tuple[Move, ...]:
-    return tuple(Move(**{**move, "when": When(**move["when"])}) for move in found)
+def _decode_moves(entries: list[Mapping[str, Any]]) -> tuple[Move, ...]:
+    return tuple(Move(**{**move, "when": When(**move["when"])}) for move in entries)
 
 
 _READERS: Mapping[str, Callable[[Any], Any]] = {
-    "filter": _filter,
-    "expires": lambda found: When(**found),
-    "moves": _moves,
-    "noncurrent_moves": _moves,
+    "filter": _decode_filter,
+    "expires": lambda entry: When(**entry),
+    "moves": _decode_moves,
+    "noncurrent_moves": _decode_moves,
 }

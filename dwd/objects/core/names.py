@@ -1,4 +1,4 @@
-"""What a bucket and a key may be called.
+"""Validates bucket names and object keys, and converts version IDs.
 
 Source: AWS "Bucket naming rules", "Naming Amazon S3 objects".
 """
@@ -51,7 +51,7 @@ NEW_BUCKET_NAME = declare(
         refusal=_BUCKET_REFUSAL,
     )
 )
-"""Buckets that were made under other names by an earlier version can still be used."""
+"""The stricter rules for new buckets. Buckets from earlier releases that break them remain usable."""
 _RULES = (UTF8, utf8_bytes(KEY_BYTES_MAX), NO_NUL)
 _REFUSAL = Refusal(code="objects.invalid_key")
 _REFUSALS = {
@@ -76,20 +76,20 @@ NEW_KEY = declare(
         refusals=_REFUSALS,
     )
 )
-"""What was stored under other names by an earlier version can still be read and deleted."""
+"""The stricter rules for new keys. Objects from earlier releases that break them can still be read and deleted."""
 NULL = "null"
 _STAMP = re.compile(r"[0-9a-f]{16}")
 
 
 def version_name(version: int) -> str:
-    """Clients name a version "null", or by the 16 hex digits of its stamp. Empty where the bucket keeps no versions."""
+    """Returns the S3 version ID: "null", the timestamp as 16 hex digits, or "" in an unversioned bucket."""
     if version == CURRENT:
         return ""
     return NULL if version == NULL_VERSION else f"{version:016x}"
 
 
 def parse_version(name: str) -> int:
-    """Raises InvalidArgument objects.invalid_version."""
+    """Parses an S3 version ID. Raises InvalidArgument objects.invalid_version."""
     if name == NULL:
         return NULL_VERSION
     if _STAMP.fullmatch(name) is None or not LATEST < int(name, 16) < DISPLACED:

@@ -1,10 +1,10 @@
-"""From an object's bytes to a block's and back: compressed where it pays, then sealed where the bucket asks for it.
+"""Packs object data into blocks and unpacks it. Data is compressed if that saves space, then encrypted if required.
 
-`packing`, in the block's row: bits 1 = zstd frames with a table (frames.py), 2 = sealed records (records.py); 0 is the
-bytes as they are. Order: compress, seal, erasure-encode. Reading goes back from the byte range: frames by the table,
-records by the frames, pages of fragments by the records.
+`packing` in a block's row is a bit mask: 1 for zstd frames (frames.py), and 2 for encrypted records (records.py). Zero
+means unchanged data. Writes compress, encrypt, and then erasure-code. Reads map a byte range to frames, the frames to
+records, and the records to fragment pages.
 
-Invariants: whatever the row says, bytes come out that were put in, or Corrupt is raised.
+Invariant: whatever the row contains, a read returns the bytes that were written or raises Corrupt.
 """
 
 from __future__ import annotations
@@ -23,12 +23,12 @@ ZSTD = 1
 SEALED = 2
 _KNOWN = ZSTD | SEALED
 SAVING_MIN = 0.05
-"""A compressed block is kept when it saves this share."""
+"""The minimum fraction that compression must save to be used."""
 COMPRESS_BYTES_MIN = 512
-"""Below, the table eats what is saved."""
+"""Smaller blocks are not compressed, because the seek table would cancel the savings."""
 SAMPLE_BYTES = 8 * KIB
 SAMPLES = 4
-"""A block is tried on this many samples of it first: bytes that are packed already cost a hundredth of a try."""
+"""The number of samples compressed first. They detect incompressible data at a hundredth of the cost."""
 
 if sealed_length(BLOCK_BYTES) > PACKED_BLOCK_BYTES_MAX:
     raise InvariantViolation("an encrypted block must fit its limit")
@@ -53,16 +53,16 @@ _PACKED_TYPES = (
     "application/vnd.android.package-archive",
     "application/x-brotli",
 )
-_LOOSE_TYPES = ("image/svg", "image/bmp", "image/x-ms-bmp", "audio/wav", "audio/x-wav", "image/tiff")
-"""Of those, what is not packed."""
+_UNCOMPRESSED_TYPES = ("image/svg", "image/bmp", "image/x-ms-bmp", "audio/wav", "audio/x-wav", "image/tiff")
+"""The exceptions to _PACKED_TYPES, which are not compressed formats."""
 
 
 def is_packed_type(content_type: str, content_encoding: str) -> bool:
-    """Whether a client says that these bytes were compressed before."""
+    """Returns whether the content type or encoding shows that the data is already compressed."""
     if content_encoding and content_encoding.lower() != "identity":
         return True
     kind = content_type.lower()
-    return kind.startswith(_PACKED_TYPES) and not kind.startswith(_LOOSE_TYPES)
+    return kind.startswith(_PACKED_TYPES) and not kind.startswith(_UNCOMPRESSED_TYPES)
 
 
 @frozen
@@ -73,21 +73,22 @@ class Packed:
 
 @frozen
 class Packer:
-    """What is done to all blocks of one upload. `level` 0: not compressed; `cipher` None: not sealed."""
+    """Packs the blocks of one upload. A `level` of 0 disables compression, and no `cipher` disables encryption."""
 
     level: int
     cipher: AESGCM | None
 
     def pack(self, data: Buffer, position: int) -> Packed:
-        """Pack the block that begins at `position`: once only, by the invariant of records.py. Long work: for a
-        thread.
+        """Compresses and encrypts the block at `position`. This is slow, so run it on a thread.
+
+        Pack each position only once, or nonces are reused (see records.py).
         """
         pieces: list[Buffer] = [data]
         packing, length = 0, len(data)
-        if self.level and length >= COMPRESS_BYTES_MIN and _saves(data):
-            found = frames.compress(data, self.level, length_max=int(length * (1 - SAVING_MIN)))
-            if found is not None:
-                pieces, packing, length = list(found), ZSTD, sum(map(len, found))
+        if self.level and length >= COMPRESS_BYTES_MIN and _is_compressible(data):
+            compressed = frames.compress(data, self.level, length_max=int(length * (1 - SAVING_MIN)))
+            if compressed is not None:
+                pieces, packing, length = list(compressed), ZSTD, sum(map(len, compressed))
         if self.cipher is not None:
             packing |= SEALED
             seal = RecordSeal(
@@ -97,8 +98,8 @@ class Packer:
         return Packed(data=pieces[0] if len(pieces) == 1 else b"".join(pieces), packing=packing)
 
 
-def _saves(data: Buffer) -> bool:
-    """Whether samples of the block say that compressing it pays."""
+def _is_compressible(data: Buffer) -> bool:
+    """Estimates from samples whether the block is worth compressing."""
     view = memoryview(data)
     if len(view) <= SAMPLES * SAMPLE_BYTES:
         return True
@@ -108,10 +109,10 @@ def _saves(data: Buffer) -> bool:
 
 
 class PackedBlock:
-    """A stored block to be read: which of its bytes are needed for a range, and the range from those bytes."""
+    """Maps a range of object data to the stored bytes of a block, and decodes those bytes."""
 
     def __init__(self, *, packing: int, length: int, plain_length: int, position: int, cipher: AESGCM | None) -> None:
-        """Raises VersionRefused for a packing that is not known, Corrupt where the lengths cannot be."""
+        """Raises VersionRefused for an unknown packing, or Corrupt for inconsistent lengths."""
         if packing & ~_KNOWN:
             raise VersionRefused("objects.packing_unknown", f"a block has an unknown packing format ({packing})")
         if bool(packing & SEALED) != (cipher is not None):
@@ -134,30 +135,28 @@ class PackedBlock:
             )
 
     def table_span(self) -> tuple[int, int] | None:
-        """Return the bytes that `read_table` wants before a part of the block can be read; None when it needs
-        no table.
-        """
+        """Returns the stored range that `read_table` needs for partial reads, or None for an uncompressed block."""
         if not self._is_compressed:
             return None
-        return self._sealed_span(*self._table())
+        return self._to_stored_range(*self._table())
 
     def read_table(self, data: Buffer) -> frames.Frames:
-        """Read the table from the bytes of `table_span`. Raises Corrupt."""
+        """Parses the seek table from the bytes of `table_span`. Raises Corrupt."""
         start, end = self._table()
         return frames.read_table(
             self._open(data, start, end), plain_length=self._plain_length, stream_length=self._stream_length
         )
 
     def span(self, start: int, end: int, table: frames.Frames | None) -> tuple[int, int]:
-        """Return the bytes of the block that hold the plain bytes [start, end); without a table, of a whole block."""
+        """Returns the stored range that holds [start, end). A compressed block without `table` is read whole."""
         if self._is_compressed:
             if table is None:
                 return 0, self._length
             start, end = table.span(start, end)
-        return self._sealed_span(start, end)
+        return self._to_stored_range(start, end)
 
     def unpack(self, data: Buffer, start: int, end: int, table: frames.Frames | None) -> Buffer:
-        """Return the plain bytes [start, end) from those of `span`. Raises Corrupt. Long work: for a thread."""
+        """Decodes [start, end) from the bytes that `span` selected. Raises Corrupt. Run it on a thread."""
         if not self._is_compressed:
             return self._open(data, start, end)
         if table is None:
@@ -173,7 +172,7 @@ class PackedBlock:
     def _table(self) -> tuple[int, int]:
         return self._stream_length - frames.table_length(self._plain_length), self._stream_length
 
-    def _sealed_span(self, start: int, end: int) -> tuple[int, int]:
+    def _to_stored_range(self, start: int, end: int) -> tuple[int, int]:
         return (start, end) if self._seal is None else self._seal.span(start, end)
 
     def _open(self, data: Buffer, start: int, end: int) -> Buffer:

@@ -1,4 +1,7 @@
-"""Byte ranges as HTTP asks for them, against the size an object really has. Source: RFC 9110 section 14.1.2."""
+"""Resolves HTTP byte ranges against an object's size.
+
+Source: RFC 9110 section 14.1.2.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +19,7 @@ class ByteRange:
 
 @frozen
 class RangeRequest:
-    """As HTTP asks: first-last, first-, or the last `suffix` bytes."""
+    """An HTTP range: first-last, first-, or the last `suffix` bytes."""
 
     first: int | None = None
     last: int | None = None
@@ -24,8 +27,9 @@ class RangeRequest:
 
 
 def resolve(wanted: RangeRequest | None, size: int) -> ByteRange:
-    """Return the range as [start, end) within [0, size). Raises InvalidArgument objects.range_not_satisfiable (field
-    size).
+    """Returns the range as [start, end) within [0, size).
+
+    Raises InvalidArgument objects.range_not_satisfiable, with the field `size`.
     """
     if wanted is None:
         return ByteRange(start=0, end=size)

@@ -1,4 +1,4 @@
-"""Sealed blocks: AES-256-GCM in records of 64 KiB, so that a range opens only its records.
+"""Encrypts (seals) blocks with AES-256-GCM in 64 KiB records, so that a range read decrypts only its own records.
 
     stream: record*              of so many bytes each but the last: 64 KiB of ciphertext, 16 of tag
     nonce:  [8 position][4 record]                                                               big-endian
@@ -32,11 +32,11 @@ TAG_BYTES = 16
 SEALED_BYTES = RECORD_BYTES + TAG_BYTES
 
 _NONCE = struct.Struct(">QI")
-_BOUND = struct.Struct(">BBQII")
+_AAD = struct.Struct(">BBQII")
 
 
 def sealed_length(length: int) -> int:
-    """Return how long so many bytes are once they are sealed."""
+    """Returns the encrypted size of `length` bytes."""
     return length + record_count(length) * TAG_BYTES
 
 
@@ -45,7 +45,7 @@ def record_count(length: int) -> int:
 
 
 def unsealed_length(length: int) -> int:
-    """Invert `sealed_length`. Raises Corrupt for a length that no sealed block has."""
+    """Inverts `sealed_length`. Raises Corrupt for a length that no sealed block has."""
     plain = length - -(-length // SEALED_BYTES) * TAG_BYTES
     if plain <= 0 or sealed_length(plain) != length:
         raise Corrupt("objects.record_damaged", f"an encrypted block of {length} bytes is truncated")
@@ -54,7 +54,7 @@ def unsealed_length(length: int) -> int:
 
 @frozen
 class RecordSeal:
-    """The key of what was written as one, and the facts of one block of it. `length` is of the bytes before sealing."""
+    """Encrypts and decrypts one block with the key of its object or part. `length` is its size before encryption."""
 
     cipher: AESGCM
     packing: int
@@ -63,38 +63,41 @@ class RecordSeal:
     length: int
 
     def seal(self, pieces: list[Buffer]) -> bytearray:
-        """Seal all records of the block, whose bytes are `pieces` one after another."""
+        """Encrypts the concatenated `pieces` as the block's records."""
         data = memoryview(pieces[0] if len(pieces) == 1 else b"".join(pieces))
         sealed = bytearray(sealed_length(len(data)))
-        out, bound = memoryview(sealed), self._bound()
+        out, aad = memoryview(sealed), self._build_aad()
         for record, start in enumerate(range(0, len(data), RECORD_BYTES)):
             plain = data[start : start + RECORD_BYTES]
-            at = record * SEALED_BYTES
-            self.cipher.encrypt_into(self._nonce(record), plain, bound, out[at : at + len(plain) + TAG_BYTES])
+            offset = record * SEALED_BYTES
+            self.cipher.encrypt_into(
+                self._build_nonce(record), plain, aad, out[offset : offset + len(plain) + TAG_BYTES]
+            )
         return sealed
 
     def span(self, start: int, end: int) -> tuple[int, int]:
-        """Return the bytes [first, last) of the sealed block that hold the records of [start, end), which is
-        not empty.
-        """
+        """Returns the encrypted range whose records contain the non-empty range [start, end)."""
         first, last = start // RECORD_BYTES * SEALED_BYTES, record_count(end) * SEALED_BYTES
         return first, min(last, sealed_length(self.length))
 
     def open(self, sealed: Buffer, start: int, end: int) -> memoryview:
-        """Open the records that `span` names, and return the bytes [start, end). Raises Corrupt."""
+        """Decrypts the records that `span` selected, and returns the bytes [start, end). Raises Corrupt."""
         first = start // RECORD_BYTES
         base = first * RECORD_BYTES
-        whole = min(record_count(end) * RECORD_BYTES, self.length)
-        view, plain = memoryview(sealed), bytearray(whole - base)
-        if len(view) != sealed_length(whole) - sealed_length(base):
+        plain_end = min(record_count(end) * RECORD_BYTES, self.length)
+        view, plain = memoryview(sealed), bytearray(plain_end - base)
+        if len(view) != sealed_length(plain_end) - sealed_length(base):
             raise Corrupt("objects.record_damaged", "the records of a block have the wrong length")
-        out, bound = memoryview(plain), self._bound()
-        for number, at in enumerate(range(0, len(view), SEALED_BYTES)):
-            record = view[at : at + SEALED_BYTES]
-            into = number * RECORD_BYTES
+        out, aad = memoryview(plain), self._build_aad()
+        for number, offset in enumerate(range(0, len(view), SEALED_BYTES)):
+            record = view[offset : offset + SEALED_BYTES]
+            plain_offset = number * RECORD_BYTES
             try:
                 self.cipher.decrypt_into(
-                    self._nonce(first + number), record, bound, out[into : into + len(record) - TAG_BYTES]
+                    self._build_nonce(first + number),
+                    record,
+                    aad,
+                    out[plain_offset : plain_offset + len(record) - TAG_BYTES],
                 )
             except InvalidTag as error:
                 raise Corrupt(
@@ -102,8 +105,8 @@ class RecordSeal:
                 ) from error
         return out[start - base : end - base]
 
-    def _nonce(self, record: int) -> bytes:
+    def _build_nonce(self, record: int) -> bytes:
         return _NONCE.pack(self.position, record)
 
-    def _bound(self) -> bytes:
-        return _BOUND.pack(FORMAT, self.packing, self.position, self.plain_length, self.length)
+    def _build_aad(self) -> bytes:
+        return _AAD.pack(FORMAT, self.packing, self.position, self.plain_length, self.length)
