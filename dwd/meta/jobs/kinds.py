@@ -1,7 +1,7 @@
 """Defines the interfaces of job kinds and running jobs. Packages define kinds, and `dwd.node.jobs` registers them.
 
-Plan, run, verify: `plan` looks and changes nothing; the row keeps what it said; `run` does one step at a time, and
-`verify` says at the end whether what was promised is so.
+`plan` changes nothing, and its result is stored in the job's row. `run` performs one step at a time.
+`verify` checks at the end that the job reached its goal.
 
 Invariants that every kind must keep:
 * a step may be run again from its last reported cursor, at any time, by another node: it is idempotent;

@@ -2,7 +2,7 @@
 
 Invariants:
 * nothing is proposed for the job after the lease is known to be lost, nor after it may have lapsed by this node's own
-  clock; what is on its way then is refused by its epoch;
+  clock; proposals still in flight are fenced by their epoch;
 * reports are written one after another, in the order they were made.
 """
 

@@ -4,7 +4,7 @@ Snapshot installs, splits and rewrites take the database back, and the next batc
 
 Invariants:
 * the database has one writer: this process opens it only after the other has closed it or has exited;
-* a commit outlives the process that made it, so the log is applied on from the position in the database;
+* a commit outlives the process that made it, so applying resumes from the position in the database;
 * outcomes that were lost with a process are returned empty, and their proposers get them from their sessions;
 * a database whose write or sync has failed is not opened again, by any process.
 """

@@ -1,9 +1,9 @@
 """Implements `dwd.raft.ports.StateMachine` for one group on a SQLite database.
 
 Invariants:
-* position, sessions, rows of a batch change in one transaction: after a crash the database stands at the end of some
+* a batch changes position, sessions and rows in one transaction: after a crash the database is at the end of some
   batch, and the log is applied again from there;
-* what was kept in memory is dropped with a transaction that failed, so a batch can be tried again;
+* in-memory state is rolled back with a failed transaction, so a batch can be tried again;
 * a database once found damaged is not used again: every later call raises Corrupt until a snapshot is installed.
 """
 

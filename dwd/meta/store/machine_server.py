@@ -4,7 +4,7 @@ Requests and replies are lists of byte strings:
 
     request   [operation u8, machine u64] [argument]...
     entries   [index u64, term u64, stamp u64, kind u8]... as one argument, then each payload
-    reply     [empty] [result]..., or [an error, as dwd.base.wire has it]
+    reply     [empty] [result]..., or [an error, encoded by dwd.base.wire]
 
 Invariant: this process writes only to the live database. It never creates, replaces or removes a generation.
 """

@@ -10,10 +10,10 @@
             anything composed here could. That it still does is verified at import, against a golden row.
     table   the sum of its rows' hashes, as little-endian numbers, modulo 2^256
 
-A sum does not care for order, and a row is taken out as it was put in, by one addition. What it guards against are
-accidents: bits that flip, rows that are lost, doubled or written by a replica that went astray. Each changes the sum by
-a number that SHA-256 makes as good as random, so it goes unnoticed with a chance of 2^-256. Against somebody who looks
-for rows of equal sum it is weaker (Wagner's generalised birthday), but who may write rows needs no collision.
+The sum is independent of row order, and one addition or subtraction adds or removes a row. It protects against
+accidents: bit flips, and rows that are lost, duplicated or written by a diverged replica. Each changes the sum by an
+effectively random number, so it goes unnoticed with a probability of 2^-256. It is weaker against a deliberate search
+for collisions (Wagner's generalized birthday attack), but anyone who can write rows needs no collision.
 
 Source: Bellare and Micciancio 1997, "A new paradigm for collision-free hashing: incrementality at reduced cost"
 (AdHash).

@@ -1,12 +1,13 @@
 """Allows or denies a request, based on policies, ownership, ACLs and the public access block.
 
-In this order: what the caller's own policies deny is denied, and so is what the policy of its key or session does not
-allow; the owner may always handle the bucket's policy, so that no policy locks everybody out; what the policy
-denies is denied, to the owner too; a bucket that keeps out the public lets nobody else in while its policy is public;
-what the caller's own policies allow is allowed even then; owners may do everything;
-then what the policy or a list allows. Nothing else is allowed.
+1. Deny if an identity policy denies the request, or if the policy of the key or session does not allow it.
+2. Allow the owner to manage the bucket policy, so that no policy can lock everyone out.
+3. Deny if the bucket policy denies it, even for the owner.
+4. Allow if an identity policy allows it.
+5. Deny everyone but the owner and services if the policy is public and RestrictPublicBuckets is set.
+6. Allow owners, and whatever the bucket policy or an ACL allows. Deny everything else.
 
-A policy allows nothing on objects that belong to somebody else than the bucket's owner, and that owner may delete such
+A bucket policy grants nothing on objects that the bucket's owner does not own. That owner may delete such
 objects but not read them.
 
 A conflicting version from another region may get a key of its own. Nothing is allowed on that key which is not allowed

@@ -1,6 +1,6 @@
 """Parses a JSON policy document into statements, and reports mistakes with the same errors as AWS.
 
-What could not take effect is refused: an action that none of the resources has, a condition that no request can meet.
+Ineffective statements are refused: an action that fits none of the resources, or a condition that no request can meet.
 An identity policy may also allow actions of other services, which grants nothing.
 
 Source: AWS IAM "Grammar of the IAM JSON policy language"; S3 "Policies and permissions in Amazon S3" (20 KB).

@@ -1,7 +1,7 @@
 """Compiles a policy's resource and condition values, which may contain wildcards and per-request variables.
 
 Source: AWS IAM "Policy variables and tags": ${aws:username}, ${aws:username, 'default'}, and ${*}, ${?}, ${$} for the
-characters themselves. What a request puts in for a variable is taken as it is: a star in it is a star.
+characters themselves. A variable's value is literal, so a star in it is not a wildcard.
 """
 
 from __future__ import annotations

@@ -1,9 +1,9 @@
 """Scans a bucket's keys and deletes their versions, until a full pass finds nothing more to delete.
 
 Invariants:
-* Nothing goes that was written after the job began. The shard checks that itself, so a late command is harmless.
-* A key's versions go oldest first, so that readers never see an earlier version come back meanwhile.
-* The owner of a key is looked up for each command. A shard that has lost the key refuses, and the page comes again.
+* Nothing written after the job began is deleted. The shard checks that itself, so a late command is harmless.
+* A key's versions are deleted oldest first, so that readers never see an earlier version come back meanwhile.
+* The owner of a key is looked up for each command. A shard that has lost the key refuses, and the page is retried.
 """
 
 from __future__ import annotations

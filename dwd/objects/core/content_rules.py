@@ -2,7 +2,7 @@
 
     {"form": 1, "max-size": 1048576, "types": ["image/*"], "key": "cats/.*", "plain-keys": true, "schema": "{...}"}
 
-Rules go by these names everywhere: in commands, refusals and metrics. A rule that is not there allows everything.
+Commands, errors and metrics use the same rule names. An absent rule allows everything.
 """
 
 from __future__ import annotations

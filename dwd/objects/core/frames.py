@@ -5,10 +5,10 @@
     table:  [4 magic 0x184D2A5E][4 bytes that follow] frames x [4 compressed][4 plain]
             [4 frames][1 descriptor = 0][4 magic 0x8F92EAB1]                                    little-endian
 
-Any zstd tool unpacks a stream: to it the table is a frame to skip. A range is read by the table and the frames it
-touches.
+Any zstd tool can decompress a stream, because the table is a skippable frame. A range read needs only the table and
+the frames that it overlaps.
 
-Hazard: a frame's header names the size it unpacks to, and memory is taken by it: it is compared with the table first,
+Hazard: a frame's header declares its size, which decides the memory allocated. It is first checked against the table,
 whose sizes follow from the block's length.
 Source: RFC 8878; "Zstandard Seekable Format" 0.1.0 (zstd contrib/seekable_format).
 """

@@ -1,17 +1,17 @@
 """Encrypts (seals) blocks with AES-256-GCM in 64 KiB records, so that a range read decrypts only its own records.
 
-    stream: record*              of so many bytes each but the last: 64 KiB of ciphertext, 16 of tag
+    stream: record*              each has 64 KiB of ciphertext (less in the last) and a 16-byte tag
     nonce:  [8 position][4 record]                                                               big-endian
-    bound:  [1 format = 1][1 packing][8 position][4 block's plain bytes][4 block's bytes before sealing]
+    AAD:    [1 format = 1][1 packing][8 position][4 block's plain bytes][4 block's bytes before sealing]
 
-`position` is where the block begins in what was written as one (an object, or a part), which has a key of its own:
-no two records of a key have the same nonce, and a record opens only in its block, at its place, in a block of that
-length. So records that were swapped, moved, left out or cut off are refused.
+`position` is the block's offset within its object or part, each of which has its own key. No two records under one
+key share a nonce. A record decrypts only at its original place, in a block of the original length. Swapped, moved,
+missing and truncated records are therefore refused.
 
-Invariant: a block is sealed once. What is written again (a retry, a repair) is what was sealed; an upload that begins
-again draws a new key.
-Source: NIST SP 800-38D, 8.2.1 (deterministic nonces); STREAM (Hoang, Reyhanitabar, Rogaway, Vizar 2015) for what is
-bound; 5 TiB under one key stay 2^-51 below the birthday bound of its counter blocks.
+Invariant: a block is sealed once. Retries and repairs write the same ciphertext, and a restarted upload gets a
+new key.
+Source: NIST SP 800-38D, 8.2.1 (deterministic nonces); STREAM (Hoang, Reyhanitabar, Rogaway, Vizar 2015) for the
+AAD; 5 TiB under one key stay 2^-51 below the birthday bound of its counter blocks.
 """
 
 from __future__ import annotations

@@ -5,14 +5,14 @@
     displaced  writes that lost against those of another region, in rows like those of `versions`; from version 12 on
     drafts     writes into strong buckets that wait for their outcome, in such rows too
 
-A bucket that never kept versions has rows in `objects` alone. The first change of a key after its bucket began to keep
-them takes over what is there as the version called "null" (`keep_current`).
+A bucket that was never versioned has rows only in `objects`. The first change of a key after versioning is enabled
+preserves the existing object as the "null" version (`keep_current`).
 
 Invariants:
 * a key that has rows in `versions` has one in `objects` exactly when the newest of them is no marker, and both say the
-  same; bytes belong to the row in `versions`, and are given up with it;
-* whoever saw a bucket before it kept versions writes to it no more once it has rows in `versions`: such a write would
-  give up the bytes of a version. The shard may not have been told of the change yet, so the first row tells it.
+  same; bytes belong to the row in `versions`, and are released with it;
+* a writer that still sees the bucket as unversioned is refused once it has rows in `versions`: such a write would
+  release a version's data. The shard may not know of the change yet, so writing the first row sets this fence.
 
 Source: AWS, "How S3 Versioning works".
 """
