@@ -1,7 +1,7 @@
-"""A node whose log disk is slow gives away what it leads, and is the last to take leadership, until it is fast again.
+"""Moves leadership off a node with a slow log disk, and makes it campaign last until the disk recovers.
 
-Nodes tell each other once a second what their writes take (`Pace`). A commit waits for the leader's disk or for two
-others, so a slow follower costs nothing and a slow leader everything. The same holds of a node with poor links.
+Nodes exchange their write latencies once a second (`Pace`). A slow leader delays every request, while a quorum can
+commit without a slow follower. A node with poor network links is treated the same way.
 """
 
 from __future__ import annotations
@@ -22,14 +22,14 @@ from dwd.raft.transport import NODES, Pace, Transport
 
 TRANSFER_SECONDS = 2.0
 AGAIN_SECONDS = 10.0
-"""Before a group that could not be handed over is tried again."""
+"""The delay before retrying a failed leadership transfer."""
 POOR_LINKS_SECONDS = 20.0
 
 _log = structlog.get_logger("dwd.raft")
 
 
 class SlowDisk:
-    """`look` is called about once a second. `transfer(group, deadline)` has another voter lead."""
+    """Reacts to a slow log disk. `transfer(group, deadline)` must move leadership to another voter."""
 
     def __init__(
         self,
@@ -57,37 +57,38 @@ class SlowDisk:
     def note_poor_links(self) -> None:
         """Treats the node like one with a slow disk, for a while."""
         self._poor_links_until = self._clock.monotonic() + POOR_LINKS_SECONDS
-        self._give_away(self._clock.monotonic())
+        self._transfer_leaderships(self._clock.monotonic())
 
     def has_poor_links(self) -> bool:
         return self._clock.monotonic() < self._poor_links_until
 
     def look(self, now: float) -> None:
+        """Shares the local latency with peers, and transfers leaderships if it is too high. Call it once a second."""
         seconds = self._pace.sync_seconds(now)
         if seconds is not None:
             for node in self._peers():
                 self._transport.send(node, NODES, [Pace(sync_us=int(seconds * 1_000_000))])
         if self._pace.judge(now):
-            say = _log.warning if self._pace.slow else _log.info
-            told = None if seconds is None else round(seconds, 3)
-            say("log disk is slow" if self._pace.slow else "log disk is no longer slow", sync_p99_seconds=told)
+            log = _log.warning if self._pace.slow else _log.info
+            rounded = None if seconds is None else round(seconds, 3)
+            log("log disk is slow" if self._pace.slow else "log disk is no longer slow", sync_p99_seconds=rounded)
             self._not_before.clear()
         if self._pace.slow or self.has_poor_links():
-            self._give_away(now)
+            self._transfer_leaderships(now)
 
     def close(self) -> None:
         for unwatch in self._gauges:
             unwatch()
 
     def _peers(self) -> set[NodeId]:
-        found: set[NodeId] = set()
+        nodes: set[NodeId] = set()
         for replica in self._engine.replicas.values():
             if not replica.dormant:
-                found.update(reference_nodes(replica))
-        return found - {self._node}
+                nodes.update(reference_nodes(replica))
+        return nodes - {self._node}
 
-    def _give_away(self, now: float) -> None:
-        """Groups that rest write nothing: they are given away once they do."""
+    def _transfer_leaderships(self, now: float) -> None:
+        """Starts transfers for the groups led here. Hibernating groups write nothing, so they wait until they wake."""
         for group, replica in self._engine.replicas.items():
             if replica.dormant or replica.soft.role is not Role.LEADER or self._not_before.get(group, now) > now:
                 continue

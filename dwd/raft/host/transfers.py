@@ -1,11 +1,12 @@
-"""The receiver's side: fetches what a leader offered, range by range, resuming after breaks.
+"""Downloads offered snapshots range by range, and resumes after interruptions.
 
-Of every range the receiver first tells the hashes of the pages it has, from its own state or from a transfer that was
-broken off, and gets only the others: to begin, to resume and to repair what came out wrong are the same operation.
-A newer offer of the same sender does not restart a transfer that is under way: what it brings is still newer than what
-is here, and the rest comes by the log. One of another sender does, and one for a replica that took the place of the
-one the transfer was begun for.
-Invariant: the replica is told of a file only when every chunk's checksum and the whole file's digest held.
+For each range, the receiver sends the hashes of its pages and gets only those that differ. Its pages come from its own
+state or an interrupted transfer. Starting, resuming and repairing are thus the same operation.
+
+A newer offer from the same sender does not restart a transfer, because the log supplies the rest. An offer from another
+sender does, and so does an offer for a replacement replica.
+
+Invariant: the replica gets a file only after every chunk's checksum and the whole file's digest are verified.
 """
 
 from __future__ import annotations
@@ -40,10 +41,10 @@ T = TypeVar("T")
 _log = structlog.get_logger("dwd.raft")
 
 BREAKS_MAX = 8
-"""Breaks without a byte of progress between them, after which the offer is given up; the leader offers again."""
+"""An offer is abandoned after this many interruptions without progress. The leader then offers again."""
 BACKOFF_SECONDS = (0.05, 0.1, 0.2, 0.4, 0.8, 1.6, 3.0, 5.0)
 REMAINS_SECONDS = 600.0
-"""How long the file of a transfer that was broken off is kept for the next one."""
+"""How long a partial download is kept for resuming."""
 INCOMING = "incoming-"
 
 
@@ -57,14 +58,14 @@ class _Transfer:
     task: asyncio.Task[None] | None = None
     header: SnapshotHeader | None = None
     offset: int = 0
-    """Everything below is here."""
+    """All bytes before this offset are present."""
     bytes_reused: int = 0
-    """Of that, what was not sent."""
+    """The bytes before `offset` that did not need to be sent."""
     refuted: bool = False
-    """Once the whole file was not what it should be."""
+    """The completed file has already failed its digest check once."""
 
     def restart(self) -> None:
-        """From the first page, which may be here by now; of another copy."""
+        """Starts over with another copy from the sender. Matching local pages are reused."""
         self.header = None
         self.offset = self.bytes_reused = 0
 
@@ -74,7 +75,7 @@ class _Transfer:
 
 
 class Transfers:
-    """All transfers into this node; at most one a group."""
+    """This node's incoming snapshot transfers, at most one per group."""
 
     def __init__(
         self,
@@ -96,14 +97,14 @@ class Transfers:
         self._fail = fail
         self._running: dict[GroupId, _Transfer] = {}
         self._disk: dict[GroupId, Lane] = {}
-        self._remains: dict[Path, float] = {}
-        """Files nobody receives into, and since when."""
+        self._partial_files: dict[Path, float] = {}
+        """Abandoned partial downloads, and when each was abandoned."""
         self._fetched = 0
 
     def keep_remains(self) -> None:
-        """What transfers of an earlier run left is good to go on from."""
+        """Registers partial downloads from before the restart, so they can be resumed."""
         now = self._clock.monotonic()
-        self._remains = dict.fromkeys(self._directory.glob(f"{INCOMING}*"), now)
+        self._partial_files = dict.fromkeys(self._directory.glob(f"{INCOMING}*"), now)
 
     def start(self, replica: Replica, offer: SnapshotOffer) -> None:
         running = self._running.get(replica.group)
@@ -113,7 +114,7 @@ class Transfers:
                 return
             self._stop(running)
         path = self._directory / f"{INCOMING}{hex_id(replica.group)}-{hex_id(replica.id)}"
-        self._remains.pop(path, None)
+        self._partial_files.pop(path, None)
         transfer = _Transfer(
             replica=replica,
             offer=offer,
@@ -125,17 +126,17 @@ class Transfers:
         transfer.task = self._tasks.spawn(self._run(replica, transfer), name=f"snapshot-{replica.group}")
 
     def cancel(self, group: GroupId) -> None:
-        """The replica goes away."""
+        """Stops the group's transfer and deletes its file, because the replica is being removed."""
         transfer = self._running.pop(group, None)
         if transfer is not None:
             self._stop(transfer)
-            _ = self._lane(group).submit(transfer.file.discard)
+            _ = self._get_lane(group).submit(transfer.file.discard)
 
     def sweep(self) -> None:
-        """Delete what broken transfers left and nobody went on from. Cheap when there is nothing."""
+        """Deletes expired partial downloads. It is cheap when there are none."""
         now = self._clock.monotonic()
-        for path in [p for p, since in self._remains.items() if now - since > REMAINS_SECONDS]:
-            del self._remains[path]
+        for path in [p for p, since in self._partial_files.items() if now - since > REMAINS_SECONDS]:
+            del self._partial_files[path]
             path.unlink(missing_ok=True)
 
     def progress(self, group: GroupId) -> SnapshotProgress | None:
@@ -157,7 +158,7 @@ class Transfers:
             if self._running.get(replica.group) is transfer:
                 del self._running[replica.group]
             if fetched is None:
-                self._leave(transfer)
+                self._keep_partial_file(transfer)
                 if not replica.closed:
                     replica.snapshot_abandoned()
             elif replica.closed:
@@ -165,7 +166,7 @@ class Transfers:
             else:
                 replica.snapshot_fetched(*fetched)
         except Exception as error:  # noqa: BLE001 - whatever it is, it stops this replica and no other
-            self._leave(transfer)
+            self._keep_partial_file(transfer)
             if not replica.closed or isinstance(error, StorageFailed):
                 self._fail(replica.group, error)
         finally:
@@ -173,41 +174,41 @@ class Transfers:
                 del self._running[replica.group]
 
     async def _fetch_whole(self, replica: Replica, transfer: _Transfer) -> tuple[SnapshotMeta, Path] | None:
-        """The file that is now whole and where it stands, None if it was given up."""
-        breaks = 0
-        while breaks < BREAKS_MAX and not replica.closed:
-            before = transfer.offset
+        """Downloads the snapshot with retries. Returns its position and path, or None after giving up."""
+        failures = 0
+        while failures < BREAKS_MAX and not replica.closed:
+            start_offset = transfer.offset
             try:
-                return await self._fetch_on(replica, transfer)
+                return await self._attempt_fetch(replica, transfer)
             except NotFound:
                 transfer.restart()
             except NoSpace as error:
                 _log.error("not enough free space for a snapshot", **replica.names(), error=str(error))
-                await self._on_disk(replica.group, transfer.file.discard)
+                await self._run_io(replica.group, transfer.file.discard)
                 break
             except (Unavailable, Busy, Corrupt) as error:
                 _log.warning(
                     "snapshot transfer interrupted", **replica.names(), offset=transfer.offset, error=str(error)
                 )
-            breaks = 1 if transfer.offset > before else breaks + 1
-            await asyncio.sleep(BACKOFF_SECONDS[breaks - 1])
+            failures = 1 if transfer.offset > start_offset else failures + 1
+            await asyncio.sleep(BACKOFF_SECONDS[failures - 1])
         return None
 
-    async def _fetch_on(self, replica: Replica, transfer: _Transfer) -> tuple[SnapshotMeta, Path]:
-        """One attempt, from where the last one stopped."""
+    async def _attempt_fetch(self, replica: Replica, transfer: _Transfer) -> tuple[SnapshotMeta, Path]:
+        """Makes one download attempt, resuming where the last one stopped."""
         header = transfer.header or await self._open(replica, transfer)
         while transfer.offset < header.bytes_total:
             if replica.closed:
                 raise Unavailable("raft.replica_stopped", "the replica that requested the snapshot has stopped")
             await self._fetch_range(replica, transfer, header)
         try:
-            await self._on_disk(replica.group, partial(transfer.file.finish, header.bytes_total, header.digest))
+            await self._run_io(replica.group, partial(transfer.file.finish, header.bytes_total, header.digest))
         except Corrupt:
-            self._refute(transfer, header)
+            self._handle_digest_mismatch(transfer, header)
             raise
         self._fetched += 1
         path = self._directory / f"fetched-{hex_id(replica.group)}-{self._fetched}"
-        await self._on_disk(replica.group, partial(transfer.file.move, path))
+        await self._run_io(replica.group, partial(transfer.file.move, path))
         SNAPSHOT_BYTES.add(transfer.bytes_reused, direction="reused")
         _log.info(
             "snapshot received",
@@ -219,16 +220,16 @@ class Transfers:
         return header.meta, path
 
     async def _open(self, replica: Replica, transfer: _Transfer) -> SnapshotHeader:
-        """Which copy it will be; space for it, and in it what is here of it."""
-        request = replace(self._request(replica, transfer), ranged=True)
+        """Gets the snapshot's header, reserves space, and seeds the file with local data."""
+        request = replace(self._build_request(replica, transfer), ranged=True)
         async with aclosing(self._transport.fetch_snapshot(transfer.node, request)) as items:
-            header = await self._header(items, self._options.snapshot_copy_seconds)
+            header = await self._read_header(items, self._options.snapshot_copy_seconds)
         if header.term > replica.soft.term:
-            # The leader that this replica still follows may lack what the copy holds, and would be told that it has it.
+            # This replica would acknowledge the snapshot's entries to its old leader, which may not have them.
             raise Unavailable("raft.snapshot_ahead", "the sender is in a later term than this replica")
         machine, reserve = replica.applier.machine, self._options.snapshot_reserve_bytes
         begin = partial(transfer.file.begin, header.bytes_total, reserve, machine.copy_snapshot)
-        await self._on_disk(replica.group, begin)
+        await self._run_io(replica.group, begin)
         transfer.header = header
         _log.info(
             "receiving a snapshot", **replica.names(), source_node=hex_id(transfer.node), bytes_total=header.bytes_total
@@ -236,26 +237,26 @@ class Transfers:
         return header
 
     async def _fetch_range(self, replica: Replica, transfer: _Transfer, header: SnapshotHeader) -> None:
-        """All to the end of the file from a sender that knows no ranges."""
-        request = self._request(replica, transfer)
+        """Fetches the next range, or the rest of the file if the sender does not support ranges."""
+        request = self._build_request(replica, transfer)
         end = header.bytes_total
         if header.digest:
-            hashes = await self._on_disk(replica.group, partial(transfer.file.hashes, transfer.offset))
+            hashes = await self._run_io(replica.group, partial(transfer.file.hashes, transfer.offset))
             request = replace(request, ranged=True, length=RANGE_BYTES, page_hashes=hashes)
             end = min(end, transfer.offset + RANGE_BYTES)
         async with aclosing(self._transport.fetch_snapshot(transfer.node, request)) as items:
-            if (await self._header(items, self._options.snapshot_copy_seconds)).token != header.token:
+            if (await self._read_header(items, self._options.snapshot_copy_seconds)).token != header.token:
                 raise Corrupt("raft.snapshot_malformed", "the sender switched to a different snapshot")
-            while (item := await self._next(items, self._options.snapshot_chunk_seconds)) is not None:
-                extents = _verified(item, Extent(offset=transfer.offset, length=end - transfer.offset))
-                await self._on_disk(replica.group, partial(transfer.file.write, extents, item.data))
+            while (item := await self._read_chunk(items, self._options.snapshot_chunk_seconds)) is not None:
+                extents = _verify_chunk(item, Extent(offset=transfer.offset, length=end - transfer.offset))
+                await self._run_io(replica.group, partial(transfer.file.write, extents, item.data))
                 transfer.advance(extents[-1].end, len(item.data))
         if header.digest:
             transfer.advance(end, 0)
         elif transfer.offset < end:
             raise Unavailable("raft.snapshot_broken", "the sender ended the transfer early")
 
-    def _request(self, replica: Replica, transfer: _Transfer) -> SnapshotRequest:
+    def _build_request(self, replica: Replica, transfer: _Transfer) -> SnapshotRequest:
         return SnapshotRequest(
             group=replica.group,
             source=transfer.offer.source,
@@ -265,20 +266,20 @@ class Transfers:
             offset=transfer.offset,
         )
 
-    async def _header(self, items: AsyncIterator[SnapshotItem], seconds: float) -> SnapshotHeader:
-        header = await self._next_item(items, seconds)
+    async def _read_header(self, items: AsyncIterator[SnapshotItem], seconds: float) -> SnapshotHeader:
+        header = await self._read_item(items, seconds)
         if not isinstance(header, SnapshotHeader):
             raise Corrupt("raft.snapshot_malformed", "the snapshot transfer has no header")
         return header
 
-    async def _next(self, items: AsyncIterator[SnapshotItem], seconds: float) -> SnapshotChunk | None:
-        item = await self._next_item(items, seconds)
+    async def _read_chunk(self, items: AsyncIterator[SnapshotItem], seconds: float) -> SnapshotChunk | None:
+        item = await self._read_item(items, seconds)
         if isinstance(item, SnapshotHeader):
             raise Corrupt("raft.snapshot_malformed", "duplicate header in the snapshot transfer")
         return item
 
-    async def _next_item(self, items: AsyncIterator[SnapshotItem], seconds: float) -> SnapshotItem | None:
-        """None at the end."""
+    async def _read_item(self, items: AsyncIterator[SnapshotItem], seconds: float) -> SnapshotItem | None:
+        """Returns the stream's next item, or None at its end."""
         try:
             async with asyncio.timeout(seconds):
                 return await anext(items)
@@ -289,11 +290,11 @@ class Transfers:
         except (Unavailable, Busy, NotFound, Corrupt):
             raise
         except DwError as error:
-            # Its trouble (a failed disk, say) is not this node's.
+            # A fault on the sender, such as a failed disk, must not stop this node.
             raise Unavailable("raft.snapshot_refused", f"the sender cannot serve the snapshot: {error}") from error
 
-    def _refute(self, transfer: _Transfer, header: SnapshotHeader) -> None:
-        """The file is not the sender's: once more through its pages; if that does not help, the copy is bad."""
+    def _handle_digest_mismatch(self, transfer: _Transfer, header: SnapshotHeader) -> None:
+        """Compares all pages again after the first mismatch, and requests a newer copy after the second."""
         if transfer.refuted:
             transfer.index_min = LogIndex(header.meta.index + 1)
             transfer.restart()
@@ -304,28 +305,28 @@ class Transfers:
         if transfer.task is not None:
             transfer.task.cancel()
 
-    def _leave(self, transfer: _Transfer) -> None:
-        self._remains[transfer.file.path] = self._clock.monotonic()
+    def _keep_partial_file(self, transfer: _Transfer) -> None:
+        self._partial_files[transfer.file.path] = self._clock.monotonic()
 
-    async def _on_disk(self, group: GroupId, work: Callable[[], T]) -> T:
-        """In order for a group, so what a transfer that was stopped still does cannot meet the next one's work."""
-        return await self._lane(group).submit(work)
+    async def _run_io(self, group: GroupId, work: Callable[[], T]) -> T:
+        """Runs file I/O in order per group, so a canceled transfer's work cannot overlap with the next one's."""
+        return await self._get_lane(group).submit(work)
 
-    def _lane(self, group: GroupId) -> Lane:
+    def _get_lane(self, group: GroupId) -> Lane:
         lane = self._disk.get(group)
         if lane is None:
             lane = self._disk[group] = self._lanes.lane(f"incoming-{group}")
         return lane
 
 
-def _verified(chunk: SnapshotChunk, wanted: Extent) -> tuple[Extent, ...]:
-    """Where the chunk's data belongs, inside of `wanted`. Raises Corrupt."""
+def _verify_chunk(chunk: SnapshotChunk, requested: Extent) -> tuple[Extent, ...]:
+    """Verifies a chunk, and returns its extents within `requested`. Raises Corrupt."""
     extents = chunk.extents or (Extent(offset=chunk.offset, length=len(chunk.data)),)
-    at = wanted.offset
+    offset = requested.offset
     for extent in extents:
-        if extent.length <= 0 or extent.offset < at or extent.offset % PAGE_BYTES or extent.end > wanted.end:
+        if extent.length <= 0 or extent.offset < offset or extent.offset % PAGE_BYTES or extent.end > requested.end:
             raise Corrupt("raft.snapshot_malformed", "a snapshot chunk is at the wrong offset")
-        at = extent.end
+        offset = extent.end
     if sum(extent.length for extent in extents) != len(chunk.data):
         raise Corrupt("raft.snapshot_malformed", "a snapshot chunk has the wrong length")
     if google_crc32c.value(chunk.data) != chunk.crc32c:
@@ -335,7 +336,7 @@ def _verified(chunk: SnapshotChunk, wanted: Extent) -> tuple[Extent, ...]:
 
 
 def empty(directory: Path) -> None:
-    """Copies of an earlier run mean nothing to this one; what was received goes on being received."""
+    """Deletes the snapshot files from before a restart, except partial downloads."""
     directory.mkdir(parents=True, exist_ok=True)
     for path in directory.iterdir():
         if not path.name.startswith(INCOMING):

@@ -1,7 +1,7 @@
-"""What stands in the place of a state machine on a witness: a position, and nothing on disk.
+"""A witness's stub state machine, which keeps only a position in memory.
 
-After a restart it stands where the log begins, and what the log still holds is passed over once more. It is always
-"checkpointed": how far a witness's log may be cut is another question (`dwd.raft.core.witness`), which compaction asks.
+After a restart, it replays the log from its start. It always counts as checkpointed. A separate rule limits how far a
+witness's log is compacted (`dwd.raft.core.witness`).
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ class WitnessMachine:
         raise NotFound("raft.witness", "a witness stores no data to copy")
 
     def install_snapshot(self, source: Path, expected: SnapshotMeta) -> None:
-        """Nothing to be read: the position is the whole snapshot."""
+        """Adopts the position, which is all that a witness's snapshot contains."""
         del source
         self._position = replace(expected)
 

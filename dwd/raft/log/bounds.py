@@ -1,6 +1,6 @@
-"""Every group's durable bounds, kept by the journal's worker so that each new segment can open with them.
+"""Tracks every group's durable log bounds on the journal's worker, to write them at the start of each segment.
 
-Invariant: they speak of exactly what is in the segments up to now, never of a write that is still queued.
+Invariant: the bounds describe exactly the written segments, and never include a queued write.
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ class LogNote:
 
 @dataclass(slots=True, kw_only=True)
 class GroupBounds:
-    """Mutable: what is known of one group at one place of the log."""
+    """One group's hard state and log bounds at a given point in the journal."""
 
     group: GroupId
     replica: ReplicaId
@@ -139,7 +139,7 @@ def segment_name(segment: int) -> str:
 
 
 def parse_segment_name(name: str) -> int | None:
-    """The number in a segment's file name, None for any other file."""
+    """Returns the number in a segment's file name, or None for any other file."""
     stem, dot, suffix = name.partition(".")
     if not dot or suffix != "log" or len(stem) != 16 or not all(c in "0123456789abcdef" for c in stem):
         return None

@@ -1,4 +1,4 @@
-"""Where each group's durable entries lie, in arrays: 12 bytes an entry."""
+"""Indexes the disk location of each durable entry, using 12 bytes per entry."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from dwd.raft.core.types import SnapshotMeta
 
 @frozen
 class Run:
-    """Entries that lie one after another in one segment, read at once."""
+    """Adjacent entries in one segment, which can be fetched with one read."""
 
     segment: int
     offset: int
@@ -24,7 +24,7 @@ class Run:
 class GroupIndex:
     """Durable entries [first, first + count) of one group, right after its compacted position.
 
-    Invariant: segments never fall from one entry to the next, so the first entry's is the oldest the group needs.
+    Invariant: segment numbers never decrease, so the first entry is in the oldest segment that the group needs.
     """
 
     __slots__ = ("_lengths", "_offsets", "_segments", "bytes", "compacted", "first", "replica", "submitted_last")
@@ -35,7 +35,7 @@ class GroupIndex:
         self.first = compacted.index + 1
         self.bytes = 0
         self.submitted_last: int = compacted.index
-        """The last index on its way to disk; `last` follows."""
+        """The last index submitted for writing. `last` reaches it once it is durable."""
         self._segments = array("I")
         self._offsets = array("I")
         self._lengths = array("I")
@@ -54,7 +54,7 @@ class GroupIndex:
         return self.first + bisect_right(self._segments, segment) - 1
 
     def append(self, index: int, segment: int, offset: int, lengths: Sequence[int]) -> None:
-        """Entries from `index` on lie from `offset` on, one after another; those at and after `index` go first."""
+        """Records adjacent entries starting at `index` and `offset`, replacing any entries from `index` onward."""
         if index > self.last + 1:
             if self._offsets:
                 raise InvariantViolation(f"log entry {index} does not follow {self.last}")
@@ -72,36 +72,39 @@ class GroupIndex:
         if position.index <= self.compacted.index:
             return
         self.compacted = position
-        gone = min(position.index + 1 - self.first, len(self._offsets))
-        if gone > 0:
-            self.bytes -= sum(self._lengths[:gone])
+        dropped = min(position.index + 1 - self.first, len(self._offsets))
+        if dropped > 0:
+            self.bytes -= sum(self._lengths[:dropped])
             for column in (self._segments, self._offsets, self._lengths):
-                del column[:gone]
+                del column[:dropped]
         self.first = max(self.first, position.index + 1)
 
     def reset(self, position: SnapshotMeta) -> None:
-        """Hold nothing; entries go on after `position`."""
+        """Clears the index. The next entry follows `position`."""
         self._truncate(0)
         self.compacted = position
         self.first = position.index + 1
 
     def runs(self, first: int, last: int, bytes_max: int) -> list[Run]:
-        """Where to read entries [first, last] as far as `bytes_max` goes, at least one. All must be held."""
+        """Returns the disk ranges of entries [first, last], which must all be present.
+
+        It stops at `bytes_max`, but always includes one entry.
+        """
         runs: list[Run] = []
-        taken = 0
-        for at in range(first - self.first, last + 1 - self.first):
-            segment, offset, length = self._segments[at], self._offsets[at], self._lengths[at]
-            if runs and taken + length > bytes_max:
+        total_bytes = 0
+        for slot in range(first - self.first, last + 1 - self.first):
+            segment, offset, length = self._segments[slot], self._offsets[slot], self._lengths[slot]
+            if runs and total_bytes + length > bytes_max:
                 break
-            taken += length
+            total_bytes += length
             if runs and runs[-1].segment == segment and runs[-1].offset + runs[-1].length == offset:
                 runs[-1] = Run(segment=segment, offset=runs[-1].offset, length=runs[-1].length + length)
             else:
                 runs.append(Run(segment=segment, offset=offset, length=length))
         return runs
 
-    def _truncate(self, kept: int) -> None:
-        if kept < len(self._offsets):
-            self.bytes -= sum(self._lengths[kept:])
+    def _truncate(self, count: int) -> None:
+        if count < len(self._offsets):
+            self.bytes -= sum(self._lengths[count:])
             for column in (self._segments, self._offsets, self._lengths):
-                del column[kept:]
+                del column[count:]

@@ -1,4 +1,4 @@
-"""The newest entries of every group in memory: all that are not durable yet, and others as far as a budget goes."""
+"""Caches each group's newest entries: all that are not durable yet, and others within a byte budget."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from dwd.raft.log.records import ENTRY_HEADER_BYTES
 
 
 class RecentEntries:
-    """For each group the end of its log, as submitted. Evicts in order of arrival, never what is not durable."""
+    """The tail of each group's log, as submitted. Only durable entries are evicted, oldest first."""
 
     def __init__(self, bytes_max: int) -> None:
         self._bytes_max = bytes_max
@@ -20,40 +20,40 @@ class RecentEntries:
         self._arrivals: deque[tuple[GroupId, Entry, int]] = deque()
 
     def append(self, group: GroupId, entries: Sequence[Entry], ticket: int) -> None:
-        """`ticket` numbers the submission that makes `entries` durable."""
-        held = self._groups.setdefault(group, deque())
+        """Caches entries. `ticket` identifies the submission that makes them durable."""
+        cached = self._groups.setdefault(group, deque())
         first = entries[0].index
-        if held and first > held[-1].index + 1:
-            held.clear()
-        while held and held[-1].index >= first:
-            held.pop()
-        held.extend(entries)
+        if cached and first > cached[-1].index + 1:
+            cached.clear()
+        while cached and cached[-1].index >= first:
+            cached.pop()
+        cached.extend(entries)
         for entry in entries:
             self._arrivals.append((group, entry, ticket))
             self._bytes += ENTRY_HEADER_BYTES + len(entry.payload)
 
     def durable(self, ticket: int) -> None:
-        """Everything up to `ticket` is durable: evict down to the budget."""
+        """Marks submissions up to `ticket` as durable, and evicts down to the budget."""
         while self._bytes > self._bytes_max and self._arrivals and self._arrivals[0][2] <= ticket:
             group, entry, _ = self._arrivals.popleft()
             self._bytes -= ENTRY_HEADER_BYTES + len(entry.payload)
-            held = self._groups.get(group)
-            if held and held[0] is entry:
-                held.popleft()
+            cached = self._groups.get(group)
+            if cached and cached[0] is entry:
+                cached.popleft()
 
     def forget(self, group: GroupId) -> None:
-        """The group's log was reset or dropped; what is left in the order of arrival ages out."""
+        """Drops a group's cache after a reset or removal. Its items in the eviction queue age out normally."""
         self._groups.pop(group, None)
 
     def first(self, group: GroupId) -> int | None:
-        """The first index held, None if nothing is."""
-        held = self._groups.get(group)
-        return held[0].index if held else None
+        """Returns the first cached index, or None."""
+        cached = self._groups.get(group)
+        return cached[0].index if cached else None
 
     def slice(self, group: GroupId, first: int, last: int) -> list[Entry]:
-        """Entries [first, last] as far as they are held, from `first` on."""
-        held = self._groups.get(group)
-        if not held or first < held[0].index:
+        """Returns the cached entries in [first, last], or none if `first` is not cached."""
+        cached = self._groups.get(group)
+        if not cached or first < cached[0].index:
             return []
-        start = first - held[0].index
-        return [held[at] for at in range(start, min(len(held), last + 1 - held[0].index))]
+        start = first - cached[0].index
+        return [cached[offset] for offset in range(start, min(len(cached), last + 1 - cached[0].index))]

@@ -1,4 +1,4 @@
-"""What the frames of the Raft log hold, version 1. All numbers are big-endian; group and replica stand in the frame.
+"""The Raft log's record format, version 1. All numbers are big-endian. The frame header holds the group and replica.
 
     WRITE      one LogWrite, or a part of a long one
                0 flags u8 (1 hard state, 2 reset, 4 tail confirmed, 8 witness) | 1 zeros (3) | 4 entries u32
@@ -70,7 +70,7 @@ class RecordKind(IntEnum):
 
 @frozen
 class GroupOpening:
-    """One group at the beginning of a segment: what all earlier segments together say of it."""
+    """A group's state at the start of a segment, which summarizes all earlier segments."""
 
     group: GroupId
     replica: ReplicaId
@@ -84,7 +84,7 @@ class GroupOpening:
 
 @frozen
 class EntryPlace:
-    """Where an entry lies inside its frame's payload; `length` with its header."""
+    """An entry's location in its frame's payload. `length` includes the entry's header."""
 
     offset: int
     length: int
@@ -94,18 +94,18 @@ _DOUBTS = (Doubt.NONE, Doubt.TAIL, Doubt.CORRUPT)
 
 
 def split_write(write: LogWrite) -> Iterator[LogWrite]:
-    """`write` in parts that fit a frame each; nearly always itself alone. The first carries all but the entries."""
+    """Splits `write` into parts that each fit a frame, usually just one. Later parts carry only entries."""
     start, filled = 0, 0
-    for at, entry in enumerate(write.entries):
+    for offset, entry in enumerate(write.entries):
         filled += ENTRY_HEADER_BYTES + len(entry.payload)
-        if filled >= FRAME_ENTRIES_BYTES and at + 1 < len(write.entries):
-            yield _part(write, start, at + 1)
-            start, filled = at + 1, 0
-    yield write if start == 0 else _part(write, start, len(write.entries))
+        if filled >= FRAME_ENTRIES_BYTES and offset + 1 < len(write.entries):
+            yield _slice_write(write, start, offset + 1)
+            start, filled = offset + 1, 0
+    yield write if start == 0 else _slice_write(write, start, len(write.entries))
 
 
 def encode_write(write: LogWrite) -> tuple[Frame, tuple[int, ...]]:
-    """The frame of a write that fits one, and the sizes of its entries (headers included). Raises InvalidArgument."""
+    """Returns the frame for a write, and its entries' sizes including headers. Raises InvalidArgument."""
     flags = (_TAIL_CONFIRMED if write.tail_confirmed else 0) | (_WITNESS if write.witness else 0)
     prefix = b""
     if write.hard_state is not None:
@@ -116,33 +116,33 @@ def encode_write(write: LogWrite) -> tuple[Frame, tuple[int, ...]]:
         prefix += encode_position(write.reset)
     pieces = [_WRITE.pack(flags, len(write.entries)), prefix]
     for entry in write.entries:
-        pieces += (_entry_header(entry), entry.payload)
+        pieces += (_encode_entry_header(entry), entry.payload)
     frame = Frame(kind=RecordKind.WRITE, group=write.group, replica=write.replica, pieces=(b"".join(pieces),))
     return frame, tuple(ENTRY_HEADER_BYTES + len(entry.payload) for entry in write.entries)
 
 
 def decode_write(group: GroupId, replica: ReplicaId, payload: memoryview) -> tuple[LogWrite, tuple[EntryPlace, ...]]:
-    """The inverse of `encode_write` for one frame. Raises Corrupt."""
+    """Decodes one frame from `encode_write`, and locates its entries. Raises Corrupt."""
     try:
         flags, count = _WRITE.unpack_from(payload)
-        at = _WRITE.size
+        offset = _WRITE.size
         hard_state, reset = None, None
         if flags & _HAS_HARD_STATE:
-            hard_state = decode_hard_state(payload[at:])
-            at += _HARD_STATE.size
+            hard_state = decode_hard_state(payload[offset:])
+            offset += _HARD_STATE.size
         if flags & _HAS_RESET:
-            reset, size = decode_position(payload[at:])
-            at += size
+            reset, size = decode_position(payload[offset:])
+            offset += size
         entries: list[Entry] = []
         places: list[EntryPlace] = []
         for _ in range(count):
-            entry, size = decode_entry(payload[at:])
+            entry, size = decode_entry(payload[offset:])
             entries.append(entry)
-            places.append(EntryPlace(offset=at, length=size))
-            at += size
+            places.append(EntryPlace(offset=offset, length=size))
+            offset += size
     except struct.error as error:
         raise Corrupt("raft.log_record", "a log record is truncated", group=group) from error
-    if at != len(payload):
+    if offset != len(payload):
         raise Corrupt("raft.log_record", "a log record has trailing bytes", group=group)
     write = LogWrite(
         group=group,
@@ -157,12 +157,12 @@ def decode_write(group: GroupId, replica: ReplicaId, payload: memoryview) -> tup
 
 
 def decode_entry(content: memoryview) -> tuple[Entry, int]:
-    """The verified entry at the start of `content`, and its bytes there. Raises Corrupt, struct.error if cut short."""
+    """Returns the first entry in `content` and its size. Raises Corrupt, or struct.error for a short header."""
     index, term, stamp, kind, length = _ENTRY.unpack_from(content)
-    (stated,) = _CRC.unpack_from(content, _ENTRY.size)
+    (stored_crc,) = _CRC.unpack_from(content, _ENTRY.size)
     end = ENTRY_HEADER_BYTES + length
     payload = bytes(content[ENTRY_HEADER_BYTES:end])
-    if len(payload) != length or stated != crc32c(payload, crc32c(bytes(content[: _ENTRY.size]))):
+    if len(payload) != length or stored_crc != crc32c(payload, crc32c(bytes(content[: _ENTRY.size]))):
         raise Corrupt("raft.log_entry", f"checksum mismatch in log entry {index}", index=index)
     entry = Entry(index=LogIndex(index), term=Term(term), kind=EntryKind(kind), stamp=Stamp(stamp), payload=payload)
     return entry, end
@@ -183,7 +183,7 @@ def encode_position(meta: SnapshotMeta) -> bytes:
 
 
 def decode_position(content: memoryview) -> tuple[SnapshotMeta, int]:
-    """The position and its bytes. Raises Corrupt."""
+    """Returns the position and its encoded size. Raises Corrupt."""
     if len(content) < _POSITION.size:
         raise Corrupt("raft.log_record", "a log position is truncated")
     index, term, stamp, length = _POSITION.unpack_from(content)
@@ -206,7 +206,7 @@ def dropped_frame(group: GroupId, replica: ReplicaId) -> Frame:
 
 
 def opening_frames(groups: list[GroupOpening]) -> list[Frame]:
-    """OPENED and a GROUP for each of `groups`."""
+    """Returns an OPENED frame, followed by one GROUP frame per group."""
     frames = [Frame(kind=RecordKind.OPENED, group=0, replica=0, pieces=(_OPENED.pack(len(groups)),))]
     for opening in groups:
         payload = _GROUP.pack(
@@ -243,14 +243,14 @@ def decode_group_opening(group: GroupId, replica: ReplicaId, payload: memoryview
     )
 
 
-def _part(write: LogWrite, start: int, end: int) -> LogWrite:
+def _slice_write(write: LogWrite, start: int, end: int) -> LogWrite:
     entries = write.entries[start:end]
     if start == 0:
         return replace(write, entries=entries)
     return LogWrite(group=write.group, replica=write.replica, entries=entries)
 
 
-def _entry_header(entry: Entry) -> bytes:
+def _encode_entry_header(entry: Entry) -> bytes:
     if len(entry.payload) > ENTRY_PAYLOAD_BYTES_MAX:
         raise InvalidArgument("raft.entry_size", f"log entry {entry.index} is too large ({len(entry.payload)} bytes)")
     fixed = _ENTRY.pack(entry.index, entry.term, entry.stamp, entry.kind, len(entry.payload))

@@ -1,13 +1,17 @@
 """Rebuilds each group's log from a journal's batches, and finds the logs that cannot be verified.
 
-A damage makes doubtful every group that may have had a frame in it. The opening of a later segment then says what each
-group had when that segment began: a group that still has all of it lost nothing and is cleared (by log matching the
-same last index and term mean the same entries); one that has not shows a hole. Entries written after a damage are
-never joined to entries from before it: what was lost between may have replaced some of those. A torn batch at the
-very end has no later witness, so its groups stay doubtful until the leader has confirmed them (Doubt.TAIL, durable).
+A damaged batch makes every group suspect that may have had a frame in it. A later segment's opening records show what
+each group had at that point. A group that still has all of it is cleared, since the same last index and term imply the
+same entries. Any other group has a gap.
+
+Entries after the damage are never joined to earlier ones, because the lost writes may have replaced some of those. A
+torn final batch has no later segment to check against. Its groups stay unverified until the leader confirms them
+(Doubt.TAIL, which is durable).
+
 Source: docs/adr/0005-damaged-raft-log-batches.md says why this is safe.
-Hazard: a group whose every record was lost is not known here at all. Whoever has its database but no log must treat
-the replica as one that lost its vote.
+
+Hazard: a group that lost all of its records is unknown here. A caller with its database but no log must treat the
+replica as having lost its vote.
 """
 
 from __future__ import annotations
@@ -36,7 +40,7 @@ from dwd.runtime.journal.scan import ScannedBatch
 
 
 @dataclass(slots=True, kw_only=True)
-class _Held:
+class _ReplayedEntry:
     entry: Entry
     segment: int
     place: EntryPlace
@@ -44,10 +48,10 @@ class _Held:
 
 @dataclass(slots=True, kw_only=True)
 class _Group:
-    """A group's log so far. `held` ends at `bounds.last_index`; what is missing before it shows at the end."""
+    """A group's log during replay. `held` ends at `bounds.last_index`. Earlier gaps are detected at the end."""
 
     bounds: GroupBounds
-    held: deque[_Held] = field(default_factory=deque)
+    held: deque[_ReplayedEntry] = field(default_factory=deque)
     suspect: Doubt = Doubt.NONE
     severed: bool = False
     """Something may be missing between `held` and what comes next."""
@@ -76,8 +80,8 @@ class _Group:
             while self.held and self.held[-1].entry.index >= first:
                 self.held.pop()
             for entry, place in zip(write.entries, places, strict=True):
-                at = EntryPlace(offset=base + place.offset, length=place.length)
-                self.held.append(_Held(entry=entry, segment=segment, place=at))
+                location = EntryPlace(offset=base + place.offset, length=place.length)
+                self.held.append(_ReplayedEntry(entry=entry, segment=segment, place=location))
         if write.tail_confirmed and self.suspect is Doubt.TAIL:
             self.suspect = Doubt.NONE
         self.bounds.write(
@@ -92,7 +96,7 @@ class _Group:
         )
 
     def open(self, opening: GroupOpening) -> None:
-        """A later segment's word on this group: cleared if nothing of it is missing, else only its end is known."""
+        """Applies a segment's opening record. Replayed entries are kept only if they end where the record says."""
         same_end = (self.bounds.last_index, self.bounds.last_term) == (opening.last_index, opening.last_term)
         if not same_end:
             self.held.clear()
@@ -113,26 +117,26 @@ class _Group:
 
 
 class Replay:
-    """Feed it a Recovery; then `logs`, `bounds` and `indexes` are what the store starts with."""
+    """Replays a journal. After `run`, `logs`, `bounds` and `indexes` return the store's initial state."""
 
     def __init__(self) -> None:
         self.damages: list[Damage] = []
         self.segments: list[int] = []
         self._groups: dict[GroupId, _Group] = {}
-        self._blind = False
+        self._may_have_lost_groups = False
         """Since the last opening, frames of groups not known here may have been lost."""
 
     def run(self, recovery: Recovery) -> None:
-        """Raises Corrupt, VersionRefused, StorageFailed."""
+        """Replays every batch. Raises Corrupt, VersionRefused or StorageFailed."""
         for event in recovery:
             match event:
                 case SegmentBegun():
                     _check_version(event)
                     self.segments.append(event.segment)
                 case ScannedBatch():
-                    self._batch(tuple(zip(event.head.frames, event.payloads, strict=True)))
+                    self._replay_batch(tuple(zip(event.head.frames, event.payloads, strict=True)))
                 case Damage():
-                    self._damage(event)
+                    self._handle_damage(event)
         for group in self._groups.values():
             group.trim()
             group.bounds.doubt = group.doubt()
@@ -171,16 +175,16 @@ class Replay:
             index.submitted_last = index.last
         return indexes
 
-    def _batch(self, frames: tuple[tuple[FrameHeader, memoryview], ...]) -> None:
+    def _replay_batch(self, frames: tuple[tuple[FrameHeader, memoryview], ...]) -> None:
         if frames and frames[0][0].kind == RecordKind.OPENED:
             listed = {GroupId(header.group) for header, _ in frames if header.kind == RecordKind.GROUP}
             for gone in self._groups.keys() - listed:
                 del self._groups[gone]
-            self._blind = False
+            self._may_have_lost_groups = False
         for header, payload in frames:
-            self._frame(header, payload)
+            self._replay_frame(header, payload)
 
-    def _frame(self, header: FrameHeader, payload: memoryview) -> None:
+    def _replay_frame(self, header: FrameHeader, payload: memoryview) -> None:
         name, replica = GroupId(header.group), ReplicaId(header.replica)
         match header.kind:
             case RecordKind.WRITE:
@@ -188,7 +192,7 @@ class Replay:
                 group = self._groups.get(name)
                 if group is None or group.bounds.replica != replica:
                     group = self._groups[name] = _Group(bounds=GroupBounds(group=name, replica=replica))
-                    if self._blind:
+                    if self._may_have_lost_groups:
                         group.suspected(Doubt.CORRUPT)
                 group.write(write, header.position.segment, header.position.offset, places)
             case RecordKind.COMPACTED:
@@ -212,30 +216,30 @@ class Replay:
         else:
             group.open(opening)
 
-    def _damage(self, damage: Damage) -> None:
+    def _handle_damage(self, damage: Damage) -> None:
         self.damages.append(damage)
         doubt = Doubt.TAIL if damage.verdict is DamageKind.TORN else Doubt.CORRUPT
         if damage.frames is None:
-            self._blind = True
+            self._may_have_lost_groups = True
             for group in self._groups.values():
                 group.suspected(doubt)
             return
-        doubted: set[int] = set()
+        affected: set[int] = set()
         for header in damage.frames:
             if header.kind == RecordKind.OPENED:
                 continue
-            doubted.add(header.group)
+            affected.add(header.group)
             name, replica = GroupId(header.group), ReplicaId(header.replica)
-            known = self._groups.get(name)
-            if known is None or (known.bounds.replica != replica and doubt is Doubt.CORRUPT):
+            damaged = self._groups.get(name)
+            if damaged is None or (damaged.bounds.replica != replica and doubt is Doubt.CORRUPT):
                 # It was here, or began in a batch that may have been acknowledged: keep it, as unverified.
-                known = self._groups[name] = _Group(bounds=GroupBounds(group=name, replica=replica))
-            known.suspected(doubt)
+                damaged = self._groups[name] = _Group(bounds=GroupBounds(group=name, replica=replica))
+            damaged.suspected(doubt)
         for header, payload in damage.sound:
-            # Not as an opening, even if it was one: a group whose record there was lost has not left. And nothing of a
-            # group that lost a frame: whether that came before or after, what follows must not be joined to it.
-            if header.group not in doubted:
-                self._frame(header, payload)
+            # Never treat these frames as an opening: a group whose record was lost has not been removed. Skip any
+            # group that lost a frame, because its entries must not be joined across the gap.
+            if header.group not in affected:
+                self._replay_frame(header, payload)
 
 
 def bounds_of(opening: GroupOpening) -> GroupBounds:

@@ -40,7 +40,7 @@ class LogSpace:
                 self.note_entry(segment, entries[last - index.first])
 
     def note_entry(self, segment: int, entry: Entry) -> None:
-        """Takes note that the segment is no older than this entry."""
+        """Records that the segment is no older than this entry."""
         self._written_ms[segment] = max(stamp_ms(entry.stamp), self._written_ms.get(segment, 0))
 
     def fit(self, free_bytes: int) -> None:
@@ -50,7 +50,7 @@ class LogSpace:
             self._appender.seal(newest)
 
     def note_written(self, last: Position) -> None:
-        """Takes note of the last frame of a durable write."""
+        """Records the last frame of a durable write."""
         end, size = last.offset + last.length, self._policy.allocate_bytes
         self._sizes[last.segment] = max(end, self._sizes.get(last.segment, size))
         if end >= size:

@@ -32,7 +32,7 @@ IDENTITY_NAME = "journal-id"
 
 @frozen
 class Opened:
-    """A log ready to be written. `segments` are those that opened durably, oldest first."""
+    """A log that is ready for writes. `segments` lists those with a durable opening, oldest first."""
 
     policy: LogSegments
     appender: Appender
