@@ -1,4 +1,4 @@
-"""What an operator may tune of the host, with the defaults of the design."""
+"""The Raft host's tunable options and their defaults."""
 
 from __future__ import annotations
 
@@ -11,39 +11,39 @@ from dwd.raft.core.options import NodeOptions
 
 @frozen
 class HostOptions:
-    """Times in their named units, sizes in bytes. Ticks drive elections and heartbeats of every group."""
+    """A host's settings. Names give the units. Ticks drive every group's elections and heartbeats."""
 
     tick_ms: int = 100
     election_ticks: int = 10
-    """A follower stands after this many silent ticks, up to twice as many (randomised)."""
+    """A follower campaigns after a random timeout between this many ticks and twice as many."""
     heartbeat_ticks: int = 2
     lease_reads: bool = False
-    """See `dwd.raft.core.lease` for what it trusts."""
+    """Enables leader leases, which depend on clocks (`dwd.raft.core.lease`)."""
     thrifty: bool = True
-    """Leaders speak at once to the quickest majority only: see `dwd.raft.core.thrift`."""
+    """Leaders send immediately only to the fastest majority (`dwd.raft.core.thrift`)."""
     relay_above: int = 50
     relay_fan_out: int = 16
-    """In a group of more members than `relay_above`, learners feed each other: see `dwd.raft.core.relay`."""
+    """In groups larger than `relay_above`, each relay serves this many learners (`dwd.raft.core.relay`)."""
     relay_version: int = 0
-    """From this version of its state machine on, all members of a group know relays."""
+    """The first state machine version at which all members support relays."""
     hibernate_seconds: float = 15.0
-    """A group that nobody used for so long rests; 0: none ever does."""
+    """A group hibernates after being idle this long. 0 disables hibernation."""
     always_awake: frozenset[GroupId] = frozenset({CONTROL_GROUP})
-    """Groups that never rest."""
+    """Groups that never hibernate."""
     proposals_max: int = 4_096
-    """Waiting proposals a group, past which callers get Busy."""
+    """The limit on pending proposals per group. Further callers get Busy."""
     reads_max: int = 16_384
     inbox_max: int = 16_384
     """Raft messages waiting for the loop; more are dropped, which the protocol tolerates."""
     propose_batch_max: int = 1_024
     writes_in_flight: int = 2
-    """Log writes handed to the store and not yet durable; what comes meanwhile joins the next one."""
+    """The limit on concurrent log writes. Further work is batched into the next write."""
     hand_over_seconds: float = 2.0
-    """How long a node that stops may take to hand its leaderships over; 0: it does not."""
+    """How long a stopping node may take to transfer its leaderships. 0 disables this."""
     slow_sync_seconds: float = 0.5
-    """A leader whose log writes take longer (99th percentile) hands over to a faster one; 0: never for its disk."""
+    """A leader whose p99 log write latency exceeds this transfers to a faster node. 0 disables this."""
     machines_open_max: int = 64
-    """State machines with open files; the least recently used one is closed for another."""
+    """The limit on open state machines. The least recently used one is closed first."""
     apply_entries_max: int = 1_024
     apply_bytes_max: int = 4 * MIB
     compaction_entries: int = 10_000
@@ -51,9 +51,9 @@ class HostOptions:
     trailing_entries: int = 5_000
     trailing_bytes: int = 16 * MIB
     snapshot_copies_max: int = 2
-    """Copies of databases kept for transfers at a time, on this node."""
+    """The limit on database copies that this node keeps for outgoing snapshots."""
     snapshot_bytes_per_second: int = 64 * MIB
-    """What a node sends to all who lack a snapshot, together: full speed would be felt by those who write."""
+    """The total rate limit for a node's outgoing snapshots, which protects write latency."""
     snapshot_chunk_seconds: float = 10.0
     """A transfer whose next chunk takes longer is broken off and resumed."""
     snapshot_copy_seconds: float = 300.0
@@ -68,7 +68,7 @@ class HostOptions:
             raise InvariantViolation("host options must be positive")
 
     def node_options(self, group: GroupId) -> NodeOptions:
-        """Returns the options of a group's core. The control group spares no replica, as every node reads its own."""
+        """Returns the options of a group's core. The control group delays no appends, as every node reads it."""
         return NodeOptions(
             tick_ms=self.tick_ms,
             election_ticks_min=self.election_ticks,

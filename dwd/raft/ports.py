@@ -14,7 +14,7 @@ from dwd.raft.core.types import Entry, HardState, SnapshotMeta
 
 @frozen
 class StateHash:
-    """What a machine's state came to right before the entry at `index`, by the definition of that number."""
+    """The state machine's hash just before the entry at `index`. `definition` is the hash scheme's version."""
 
     index: LogIndex
     definition: int
@@ -23,80 +23,83 @@ class StateHash:
 
 @frozen
 class Scan:
-    """How far a machine came in recomputing its hash from what is stored."""
+    """The progress of recomputing a state machine's hash from its rows."""
 
     finished: bool
     rows: int
-    """Read in this step."""
+    """The number of rows read in this step."""
     found: str | None = None
-    """After the last step: what differs from what was recorded, None when all is well."""
+    """After the last step, a description of any mismatch with the recorded hash."""
 
 
 class StateMachine(Protocol):
     """One group's replicated state: a SQLite database that knows its own position.
 
-    All methods block; the host calls them from one worker thread a group, never two at once, except `position` and
+    All methods block; the host calls them from one worker thread per group, never two at once, except `position` and
     `copy_snapshot` (any thread). `apply` must be deterministic: entry, database and active version decide everything.
 
-    Hazard: programs of users implement this, so it never gains a method or a parameter (docs/compatibility.md).
+    Hazard: user programs implement this, so it never gains a method or a parameter (docs/compatibility.md).
     """
 
     def position(self) -> SnapshotMeta:
-        """Index, term, stamp and configuration of the last entry applied (after `apply` returned)."""
+        """Returns the index, term, stamp and configuration as of the last completed `apply`."""
         ...
 
     def apply(self, entries: Sequence[Entry]) -> Sequence[object]:
-        """Apply all in one transaction, NOOP and CONFIGURATION entries included (they move the position).
+        """Applies the entries in one transaction. NOOP and CONFIGURATION entries also advance the position.
 
-        Returns one result an entry, handed to whoever proposed it here. An error a command earned is a result.
-        Raises InvariantViolation or Corrupt: the group stops serving on this node.
+        Returns one result per entry, for its local proposer. A command's own error is returned as its result. Raises
+        InvariantViolation or Corrupt, which stops the group on this node.
         """
         ...
 
     def checkpoint(self) -> LogIndex | None:
-        """Make everything applied so far durable in the main database file. Returns the durable index, or None if a
-        long reader kept the WAL from being moved whole: then nothing of the log may be cut.
+        """Makes all applied entries durable in the main database file, and returns the durable index.
+
+        Returns None if a long read prevented a full WAL checkpoint. The log must not be compacted then.
         """
         ...
 
     def copy_snapshot(self, target: Path) -> SnapshotMeta:
-        """Write a complete, consistent copy of the database to `target` at full speed; its position. Beside whatever
-        else is done with the machine, which goes on. It need not be durable. Raises NoSpace, StorageFailed, Corrupt.
+        """Writes a complete, consistent copy of the database to `target`, and returns its position.
+
+        It runs unthrottled and concurrently with other calls. The copy need not be durable. Raises NoSpace,
+        StorageFailed or Corrupt.
         """
         ...
 
     def install_snapshot(self, source: Path, expected: SnapshotMeta) -> None:
-        """Verify `source` (integrity, identity, position), make it the live generation durably, reopen.
-        The file is consumed. Raises Corrupt, leaving the present generation live. Ends a quarantine.
+        """Verifies the integrity, identity and position of `source`, then durably makes it the live database.
+
+        This consumes the file and ends any quarantine. Raises Corrupt, in which case the current database stays live.
         """
         ...
 
     def state_hash(self, index: LogIndex | None = None) -> StateHash | None:
-        """What was recorded at the checkpoint of that index, or at the newest; None if nothing is known of it. Any
-        thread.
-        """
+        """Returns the hash recorded at `index`, by default the newest, or None if unknown. It is thread-safe."""
         ...
 
     def scan(self, rows_max: int) -> Scan:
-        """One step of recomputing the hash from the rows, to be compared with the one kept; after the last step the
-        next call starts over. Raises Corrupt.
+        """Runs one step of recomputing the hash from the rows, for comparison with the recorded hash.
+
+        After the last step, the next call starts over. Raises Corrupt.
         """
         ...
 
     def quarantine(self, reason: str) -> None:
-        """Remember durably that this state is not to be trusted, until a snapshot replaces it."""
+        """Durably marks this state as untrusted, until a snapshot replaces it."""
         ...
 
     def version(self) -> int:
-        """The active version of the group's commands, 0 without a state. Any thread."""
+        """Returns the active version of the group's commands, or 0 without a state. It is thread-safe."""
         ...
 
     def quarantined(self) -> str | None:
-        """Why, if it is. Any thread."""
+        """Returns the reason for the quarantine, or None. It is thread-safe."""
         ...
 
     def rest(self) -> None:
-        """Give back files and memory; the next call has them again."""
+        """Releases files and memory. The next call reopens them."""
         ...
 
     def close(self) -> None: ...
@@ -113,15 +116,16 @@ class CostlyEntries(Protocol):
     """An optional addition to `StateMachine`. The host gathers entries into batches for a machine without it."""
 
     def expects_costly_entries(self) -> bool:
-        """Whether the next entries may take long to apply, so that none should wait for a batch. Any thread."""
+        """Returns whether the next entries may be slow to apply, and should not be delayed. It is thread-safe."""
         ...
 
 
 @frozen
 class LogWrite:
-    """One group's part of a durable write. `reset` empties the log to a snapshot's position first. `tail_confirmed`
-    ends Doubt.TAIL, which the store keeps across restarts until then, a reset notwithstanding. `witness` on the first
-    write of a replica: it is one, for good.
+    """One group's part of a durable write.
+
+    `reset` first empties the log at a snapshot's position. `tail_confirmed` clears Doubt.TAIL, which otherwise survives
+    restarts and resets. `witness` on a replica's first write marks it permanently as a witness.
     """
 
     group: GroupId
@@ -138,14 +142,14 @@ class Doubt(Enum):
 
     NONE = "none"
     TAIL = "tail"
-    """A bad final batch was cut: no vote and no acknowledgement until the leader has confirmed the match index."""
+    """A damaged final batch was truncated. See `dwd.raft.core.unverified_tail` for the limits until it is verified."""
     CORRUPT = "corrupt"
     """A bad batch with valid ones after it: the replica is re-seeded under a new id."""
 
 
 @frozen
 class RecoveredLog:
-    """What survived of one group on this node."""
+    """One group's log as recovered from disk."""
 
     group: GroupId
     replica: ReplicaId
@@ -160,36 +164,38 @@ class LogStore(Protocol):
     """The node's one log, shared by all groups."""
 
     def recovered(self) -> Mapping[GroupId, RecoveredLog]:
-        """What `open` found, by group, until `release_recovered`. Entries start right after `compacted.index`."""
+        """Returns the recovered logs, until `release_recovered`. Entries start after `compacted.index`."""
         ...
 
     def release_recovered(self) -> None:
-        """All of it is running, or known to be broken: the entries need not be held in memory any longer."""
+        """Frees the recovered entries, once every group is running or known to be broken."""
         ...
 
     def write(self, writes: Sequence[LogWrite]) -> Coroutine[Any, Any, None]:
-        """Ends once all of it is durable (one fdatasync with whatever else was queued). Order is kept. The work may
-        begin before anybody awaits it.
-        Raises StorageFailed; after a failed fdatasync the store refuses everything: the node must stop.
+        """Writes in order, and completes once all is durable. Queued writes share one fdatasync.
+
+        The work may start before it is awaited. Raises StorageFailed. After a failed fdatasync the store refuses
+        everything, and the node must stop.
         """
         ...
 
     async def read(self, group: GroupId, first: LogIndex, last: LogIndex, bytes_max: int) -> tuple[Entry, ...]:
-        """Entries [first, last] as far as `bytes_max` goes (at least one). Raises NotFound when compacted."""
+        """Returns entries [first, last] up to `bytes_max`, but at least one. Raises NotFound if compacted."""
         ...
 
     async def compact(self, group: GroupId, position: SnapshotMeta) -> None:
-        """Everything up to `position.index` is durable elsewhere; segments nobody needs are deleted. Returns once that
-        is noted durably, or put off because the log takes nothing now: the next compaction says the same and more.
+        """Discards entries up to `position.index`, which must be durable elsewhere, and deletes unused segments.
+
+        Returns once that is durably recorded. If the log accepts no writes now, it is left to the next compaction.
         """
         ...
 
     def bytes_held(self, group: GroupId) -> int:
-        """Bytes of entries after the compacted position."""
+        """Returns the size of the entries after the compacted position."""
         ...
 
     def pinning(self) -> tuple[GroupId, ...]:
-        """Groups whose entries keep segments alive that are too old, or exceed the log's byte budget."""
+        """Returns the groups with entries in segments that are too old or exceed the log's byte budget."""
         ...
 
     def last_pinned(self, group: GroupId) -> LogIndex:
@@ -197,7 +203,7 @@ class LogStore(Protocol):
         ...
 
     async def drop(self, group: GroupId) -> None:
-        """Forget a group whose replica was removed."""
+        """Deletes the log of a removed replica."""
         ...
 
     async def close(self) -> None: ...

@@ -1,10 +1,10 @@
 """The Raft log of one node: LogStore over a journal.
 
-The event loop's thread keeps where every durable entry lies and the newest entries themselves; the journal's worker
+The event loop indexes the durable entries and caches the newest ones. The journal's worker
 keeps the durable bounds that new segments open with. Both learn of a write in the order of submission.
 
 Invariants: a read never returns an entry that a later submitted write replaced; a segment is removed only when a
-newer one has opened durably, no group holds an entry in it, and the compactions that let go of it are durable.
+newer one has opened durably, no group holds an entry in it, and the compactions that released it are durable.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ _log = structlog.get_logger("dwd.raft.log")
 
 @frozen
 class RaftLogOptions:
-    """`budget_bytes` is what all segments together may take before groups are asked to compact."""
+    """The log's sizes. Groups are asked to compact once all segments together exceed `budget_bytes`."""
 
     segment_bytes: int = SEGMENT_BYTES
     budget_bytes: int = 512 * MIB
@@ -56,7 +56,7 @@ DEFAULT_OPTIONS = RaftLogOptions()
 
 
 class RaftLog:
-    """Made by `RaftLog.open`. All methods are called on the event loop's thread."""
+    """Implements `LogStore`. Create it with `open`, and call it only on the event loop's thread."""
 
     def __init__(
         self,
@@ -103,9 +103,9 @@ class RaftLog:
         distrusted: bool = False,
         start_worker: StartWorker = start_thread,
     ) -> RaftLog:
-        """Recover what `directory` holds, or begin an empty log there. `on_fatal`: a sync failed, stop the node.
-        `distrusted`: it may be an older copy, so all groups have unverified tails from now on, durably.
-        Raises Corrupt (nothing can be made out), VersionRefused, StorageFailed.
+        """Recovers the log in `directory`, or creates an empty one. `on_fatal` must stop the node after a failed sync.
+        `distrusted` durably marks all tails as unverified, for a log that may be an older copy. Raises Corrupt if the
+        log is unreadable, VersionRefused or StorageFailed.
         """
         opened = await asyncio.to_thread(
             open_log,
@@ -132,21 +132,21 @@ class RaftLog:
         return cls(files=files, opened=opened, options=options, on_fatal=on_fatal, start_worker=start_worker)
 
     def recovered(self) -> Mapping[GroupId, RecoveredLog]:
-        """Of each group until its first compaction, reset or drop."""
+        """Returns the recovered logs. A group's is dropped at its first compaction, reset or removal."""
         return self._recovered
 
     def release_recovered(self) -> None:
         self._recovered.clear()
 
     def write(self, writes: Sequence[LogWrite]) -> Coroutine[Any, Any, None]:
-        """The journal's worker begins at once: under a busy loop a task would be a turn late."""
-        return _all_of([self._submit(part) for part in _parts(writes, self._options.batch_bytes)])
+        """Submits the writes immediately. A task would start one iteration late on a busy event loop."""
+        return _await_all([self._submit(part) for part in _split_submissions(writes, self._options.batch_bytes)])
 
     async def read(self, group: GroupId, first: LogIndex, last: LogIndex, bytes_max: int) -> tuple[Entry, ...]:
         index = self._groups.get(group)
         recent_first = self._recent.first(group)
         if recent_first is not None and first >= recent_first:
-            return _limited(self._recent.slice(group, first, last), bytes_max, first)
+            return _limit_bytes(self._recent.slice(group, first, last), bytes_max, first)
         if index is None or first < index.first or first > index.last:
             raise NotFound("raft.log_compacted", f"group {group} has no log entry {first}", group=group, index=first)
         stored_last = min(last, index.last if recent_first is None else recent_first - 1)
@@ -155,15 +155,15 @@ class RaftLog:
         try:
             entries = await asyncio.to_thread(self._read_runs, runs, first)
         except (StorageFailed, Corrupt):
-            now = self._groups.get(group)
-            if now is not index or first < now.first:
+            current = self._groups.get(group)
+            if current is not index or first < current.first:
                 raise NotFound(
                     "raft.log_compacted", f"log entry {first} of group {group} was compacted", group=group
                 ) from None
             raise
         if len(entries) == stored_last + 1 - first:
             entries += newer
-        return _limited(entries, bytes_max, first)
+        return _limit_bytes(entries, bytes_max, first)
 
     async def compact(self, group: GroupId, position: SnapshotMeta) -> None:
         index = self._groups.get(group)
@@ -224,7 +224,7 @@ class RaftLog:
         self._reader.close()
 
     def _submit(self, part: _Part) -> asyncio.Future[Sequence[Position]]:
-        indexes = self._indexes_for(part.writes)
+        indexes = self._resolve_indexes(part.writes)
         self._ticket += 1
         ticket = self._ticket
 
@@ -237,7 +237,7 @@ class RaftLog:
                 if write.entries:
                     self._space.note_entry(position.segment, write.entries[-1])
             self._space.note_written(positions[-1])
-            self._saw_segment(positions[-1].segment)
+            self._track_segment(positions[-1].segment)
             self._recent.durable(ticket)
 
         future = self._writer.submit(part.frames, note=LogNote(changes=part.writes), done=done)
@@ -245,8 +245,8 @@ class RaftLog:
             self._note_submitted(write, index, ticket)
         return future
 
-    def _indexes_for(self, writes: Sequence[LogWrite]) -> list[GroupIndex]:
-        """Each write's index, a new one for a new replica. Raises InvariantViolation if entries leave a hole."""
+    def _resolve_indexes(self, writes: Sequence[LogWrite]) -> list[GroupIndex]:
+        """Returns each write's group index, creating any new ones. Raises InvariantViolation on a gap."""
         staged: dict[GroupId, tuple[GroupIndex | None, int | None]] = {}
         indexes: list[GroupIndex] = []
         for write in writes:
@@ -281,12 +281,12 @@ class RaftLog:
         self._recovered.pop(group, None)
 
     def _take_back(self, part: _Part, indexes: Sequence[GroupIndex]) -> None:
-        """A failed write: all that was queued behind it fails too, so what is durable is what there is."""
+        """Reverts to the durable state after a failed write. All writes queued behind it fail too."""
         for write, index in zip(part.writes, indexes, strict=True):
             self._recent.forget(write.group)
             index.submitted_last = index.last
 
-    def _saw_segment(self, segment: int) -> None:
+    def _track_segment(self, segment: int) -> None:
         if not self._segments or segment > self._segments[-1]:
             self._segments.append(segment)
             self._remove_unneeded()
@@ -294,8 +294,8 @@ class RaftLog:
     def _remove_unneeded(self) -> None:
         if self._removing is not None or not self._segments:
             return
-        held = (index.oldest_segment for index in self._groups.values())
-        needed = min((s for s in held if s is not None), default=self._segments[-1])
+        oldest = (index.oldest_segment for index in self._groups.values())
+        needed = min((s for s in oldest if s is not None), default=self._segments[-1])
         unneeded = [s for s in self._segments if s < min(needed, self._segments[-1])]
         if unneeded:
             loop = asyncio.get_running_loop()
@@ -303,7 +303,7 @@ class RaftLog:
             self._removing.add_done_callback(self._removed)
 
     def _remove(self, segments: Sequence[int]) -> list[int]:
-        """Worker thread: remove what can be removed, the oldest first; what was."""
+        """Deletes segments, oldest first, and returns those deleted. It runs on a worker thread."""
         removed: list[int] = []
         try:
             for segment in segments:
@@ -318,13 +318,13 @@ class RaftLog:
         self._removing = None
         if future.cancelled() or future.exception() is not None:
             return
-        gone = set(future.result())
-        self._segments = [s for s in self._segments if s not in gone]
-        if gone:
+        removed = set(future.result())
+        self._segments = [s for s in self._segments if s not in removed]
+        if removed:
             self._remove_unneeded()
 
     def _read_runs(self, runs: Sequence[Run], first: int) -> list[Entry]:
-        """Worker thread: the entries of `runs`, verified, numbered from `first`."""
+        """Reads and verifies the entries in `runs`, which start at `first`. It runs on a worker thread."""
         entries: list[Entry] = []
         for run in runs:
             content = memoryview(self._reader.read_range(run.segment, run.offset, run.length))
@@ -340,7 +340,7 @@ class RaftLog:
         return entries
 
 
-async def _all_of(futures: Sequence[asyncio.Future[Sequence[Position]]]) -> None:
+async def _await_all(futures: Sequence[asyncio.Future[Sequence[Position]]]) -> None:
     for future in futures:
         _ = await future
 
@@ -357,8 +357,8 @@ class _Part:
         self.bytes = 0
 
 
-def _parts(writes: Sequence[LogWrite], bytes_max: int) -> list[_Part]:
-    """`writes` in as few submissions as the journal's batches allow. Raises InvalidArgument."""
+def _split_submissions(writes: Sequence[LogWrite], bytes_max: int) -> list[_Part]:
+    """Packs `writes` into as few journal submissions as possible. Raises InvalidArgument."""
     parts = [_Part()]
     for whole in writes:
         for write in split_write(whole):
@@ -375,7 +375,7 @@ def _parts(writes: Sequence[LogWrite], bytes_max: int) -> list[_Part]:
 
 
 def _place(index: GroupIndex, write: LogWrite, sizes: tuple[int, ...], position: Position) -> None:
-    """Entries are the end of their frame's payload."""
+    """Adds a durable write to the index. Its entries are at the end of the frame's payload."""
     if write.reset is not None:
         index.reset(write.reset)
     if write.entries:
@@ -383,14 +383,14 @@ def _place(index: GroupIndex, write: LogWrite, sizes: tuple[int, ...], position:
         index.append(write.entries[0].index, position.segment, offset, sizes)
 
 
-def _limited(entries: Sequence[Entry], bytes_max: int, first: int) -> tuple[Entry, ...]:
-    """As many of `entries` as `bytes_max` allows, at least one. Raises NotFound if there is none."""
+def _limit_bytes(entries: Sequence[Entry], bytes_max: int, first: int) -> tuple[Entry, ...]:
+    """Returns the entries that fit in `bytes_max`, but at least one. Raises NotFound if there are none."""
     if not entries:
         raise NotFound("raft.log_entry_absent", f"the log has no entry {first}", index=first)
-    taken, total = 0, 0
+    count, total = 0, 0
     for entry in entries:
         total += len(entry.payload)
-        if taken and total > bytes_max:
+        if count and total > bytes_max:
             break
-        taken += 1
-    return tuple(entries[:taken])
+        count += 1
+    return tuple(entries[:count])

@@ -1,4 +1,4 @@
-"""The recovery epoch of this node: how often, and which time, a lost quorum was given up in the cluster it belongs to.
+"""Tracks this node's recovery epoch, which counts and identifies the cluster's recoveries from quorum loss.
 
 Every frame between nodes carries it. An older one is refused; a later one means that the cluster went on without this
 node, unless the node holds nothing yet (then it is new, or was wiped, and takes the epoch over), or was told beforehand
@@ -32,7 +32,7 @@ from dwd.runtime.observability.metrics import Audience, counter
 
 FORMAT = 1
 TELL_SECONDS = 60.0
-"""Between log lines about the same peer."""
+"""The minimum interval between log lines about the same peer."""
 PEERS_MAX = 10_000
 REFUSED = counter(
     "dwd.raft.epoch_refused",
@@ -49,25 +49,25 @@ class EpochAction(Enum):
 
     ACCEPT = "accept"
     REFUSE_OLD = "refuse_old"
-    """Its sender has to be told."""
+    """The sender's epoch is outdated, and it must be told so."""
     REFUSE = "refuse"
 
 
 @frozen
 class Record:
-    """What the file says."""
+    """The contents of recovery.json."""
 
     epoch: int = 0
     fenced_by: int = 0
-    """The epoch of the cluster that went on without this node; 0: it did not."""
+    """The epoch of the recovery that excluded this node, or 0 if it is not fenced."""
     order: RecoveryOrder | None = None
-    """Written down, not carried out yet."""
+    """The order that is stored but not yet executed."""
     done: RecoveryOrder | None = None
-    """The last one carried out here."""
+    """The last order that this node executed."""
 
 
 class Epochs:
-    """One a node."""
+    """Stores a node's recovery epoch, and checks peers against it."""
 
     def __init__(self, files: Files, path: Path, clock: Clock) -> None:
         """Raises Corrupt, VersionRefused."""
@@ -76,10 +76,10 @@ class Epochs:
         self._clock = clock
         self._record = _load(files, path)
         self._lock = asyncio.Lock()
-        self._told: dict[NodeId, float] = {}
-        self._holds: Callable[[], bool] = lambda: True
-        self._obey: Callable[[], Awaitable[None]] = _nobody_obeys
-        self._on_fenced: Callable[[BaseException], None] = _nobody_ends
+        self._logged_at: dict[NodeId, float] = {}
+        self._has_replicas: Callable[[], bool] = lambda: True
+        self._execute_order: Callable[[], Awaitable[None]] = _skip_order
+        self._on_fenced: Callable[[BaseException], None] = _ignore_fence
 
     def serve(
         self,
@@ -88,10 +88,12 @@ class Epochs:
         obey: Callable[[], Awaitable[None]],
         on_fenced: Callable[[BaseException], None],
     ) -> None:
-        """Before the host starts. `holds` says whether replicas live here, `obey` carries out the order this node has,
-        `on_fenced` is called once when the node must end.
+        """Sets the callbacks. Call it before the host starts.
+
+        `holds` returns whether this node has replicas, and `obey` executes the stored order. `on_fenced` is called once
+        if the node must stop.
         """
-        self._holds, self._obey, self._on_fenced = holds, obey, on_fenced
+        self._has_replicas, self._execute_order, self._on_fenced = holds, obey, on_fenced
 
     @property
     def current(self) -> int:
@@ -106,36 +108,36 @@ class Epochs:
         return self._record.done
 
     def require_unfenced(self) -> None:
-        """Raises SafetyRefused."""
+        """Raises SafetyRefused if this node is fenced."""
         if self._record.fenced_by:
             raise fenced(self._record.epoch, self._record.fenced_by, self._path)
 
     async def judge(self, peer: NodeId, epoch: int) -> EpochAction:
-        """Something came from `peer` under `epoch`."""
+        """Decides what to do with a message from `peer` that carries `epoch`. A later epoch may fence this node."""
         if epoch == self._record.epoch:
             return EpochAction.ACCEPT
-        return await self._judge(peer, epoch)
+        return await self._handle_mismatch(peer, epoch)
 
-    async def _judge(self, peer: NodeId, epoch: int) -> EpochAction:
+    async def _handle_mismatch(self, peer: NodeId, epoch: int) -> EpochAction:
         async with self._lock:
             record = self._record
             if epoch == record.epoch:
                 return EpochAction.ACCEPT
             if epoch < record.epoch:
-                self._tell(peer, epoch, "rejected a node from an older recovery epoch: that node must be wiped")
+                self._log_refusal(peer, epoch, "rejected a node from an older recovery epoch: that node must be wiped")
                 return EpochAction.REFUSE_OLD
             if record.order is None or record.order.epoch != epoch:
-                if self._holds():
+                if self._has_replicas():
                     await self._fence(peer, epoch)
                     return EpochAction.REFUSE
                 await self._save(Record(epoch=epoch))
                 _log.info("recovery epoch adopted", epoch=epoch_name(epoch), peer=hex_id(peer))
                 return EpochAction.ACCEPT
-        await self._obey()
+        await self._execute_order()
         return EpochAction.ACCEPT if epoch == self._record.epoch else EpochAction.REFUSE
 
     async def prepare(self, order: RecoveryOrder) -> None:
-        """Write an order down. Raises Conflict when it begins at another epoch than this node's."""
+        """Stores an order durably. Raises Conflict if its plan starts from a different epoch."""
         async with self._lock:
             record = self._record
             if record.epoch == order.epoch:
@@ -152,13 +154,13 @@ class Epochs:
             await self._save(Record(epoch=record.epoch, order=order, done=record.done))
 
     async def commit(self, order: RecoveryOrder) -> None:
-        """The order was carried out here: speak under its epoch from now on."""
+        """Records that the order was executed, and adopts its epoch."""
         async with self._lock:
             if self._record.epoch < order.epoch:
                 await self._save(Record(epoch=order.epoch, done=order))
 
     async def _fence(self, peer: NodeId, epoch: int) -> None:
-        self._tell(peer, epoch, "the cluster was recovered without this node")
+        self._log_refusal(peer, epoch, "the cluster was recovered without this node")
         if not self._record.fenced_by:
             record = self._record
             await self._save(Record(epoch=record.epoch, fenced_by=epoch, order=record.order, done=record.done))
@@ -167,24 +169,24 @@ class Epochs:
             self._on_fenced(error)
 
     async def _save(self, record: Record) -> None:
-        content = json.dumps(_document(record), indent=1).encode() + b"\n"
+        content = json.dumps(_encode_record(record), indent=1).encode() + b"\n"
         await asyncio.to_thread(self._files.write_durably, self._path, content)
         self._record = record
 
-    def _tell(self, peer: NodeId, epoch: int, what: str) -> None:
-        """Counted always, logged once a minute a peer."""
+    def _log_refusal(self, peer: NodeId, epoch: int, message: str) -> None:
+        """Counts a refusal, and logs it at most once a minute per peer."""
         REFUSED.add(1, peer=hex_id(peer))
         now = self._clock.monotonic()
-        if now - self._told.get(peer, float("-inf")) >= TELL_SECONDS:
-            if len(self._told) >= PEERS_MAX:
-                self._told.clear()
-            self._told[peer] = now
+        if now - self._logged_at.get(peer, float("-inf")) >= TELL_SECONDS:
+            if len(self._logged_at) >= PEERS_MAX:
+                self._logged_at.clear()
+            self._logged_at[peer] = now
             own = epoch_name(self._record.epoch)
-            _log.warning(what, peer=hex_id(peer), its_epoch=epoch_name(epoch), epoch=own)
+            _log.warning(message, peer=hex_id(peer), its_epoch=epoch_name(epoch), epoch=own)
 
 
 def epoch_name(epoch: int) -> str:
-    """The count, and the chance part in hex."""
+    """Formats an epoch as its recovery count and its random part in hex."""
     return f"{epoch >> EPOCH_CHANCE_BITS}.{epoch & ((1 << EPOCH_CHANCE_BITS) - 1):08x}" if epoch else "0"
 
 
@@ -203,25 +205,25 @@ def fenced(own: int, by: int, path: Path) -> SafetyRefused:
     )
 
 
-async def _nobody_obeys() -> None:
-    """Until the host runs there is nobody who could."""
+async def _skip_order() -> None:
+    """Does nothing, because no order can be executed before the host runs."""
 
 
-def _nobody_ends(error: BaseException) -> None:
-    """As `_nobody_obeys`; the record keeps the node from starting again."""
+def _ignore_fence(error: BaseException) -> None:
+    """Does nothing before the host runs. The stored record still prevents a restart."""
     del error
 
 
-def _document(record: Record) -> dict[str, Any]:
-    def told(order: RecoveryOrder | None) -> Any:
+def _encode_record(record: Record) -> dict[str, Any]:
+    def to_json(order: RecoveryOrder | None) -> Any:
         return None if order is None else json.loads(encode_order(order))
 
     return {
         "format": FORMAT,
         "epoch": record.epoch,
         "fenced_by": record.fenced_by,
-        "order": told(record.order),
-        "done": told(record.done),
+        "order": to_json(record.order),
+        "done": to_json(record.done),
     }
 
 

@@ -20,7 +20,7 @@ from dwd.raft.quorum_loss.sole_voter import only_voter
 from dwd.raft.status import GroupStatus
 
 HEARD_SECONDS = 3.0
-"""A node whose messages came within is not gone."""
+"""A node heard from within this time counts as alive."""
 _log = structlog.get_logger("dwd.raft")
 
 
@@ -47,7 +47,7 @@ class Reseating(_GroupHost, Protocol):
 
 
 class Execution:
-    """One a node."""
+    """Executes recovery orders on one node."""
 
     def __init__(self, node: NodeId, host: RecoveryHost | Reseating, epochs: Epochs) -> None:
         self._node = node
@@ -60,36 +60,36 @@ class Execution:
         return self._epochs.current
 
     def orders(self) -> tuple[RecoveryOrder, ...]:
-        """The one carried out last, and the one that is to be."""
+        """Returns the last executed order and the pending one, where they exist."""
         return tuple(order for order in (self._epochs.done, self._epochs.order) if order is not None)
 
     def report(self) -> NodeReport:
-        replicas = tuple(_report(self._host.status(group)) for group in self._host.groups())
+        replicas = tuple(_build_report(self._host.status(group)) for group in self._host.groups())
         heard = self._host.heard_within(HEARD_SECONDS)
         return NodeReport(node=self._node, epoch=self._epochs.current, replicas=replicas, heard=heard)
 
     async def prepare(self, order: RecoveryOrder) -> None:
-        """Write it down. Raises Conflict when what is here is not what the plan was made from."""
+        """Stores the order. Raises Conflict if the local replicas changed since the plan was made."""
         async with self._lock:
             if self._epochs.current != order.epoch:
                 self._check(order)
             await self._epochs.prepare(order)
 
     async def obey(self) -> None:
-        """Carry out what is written down; nothing if nothing is. Raises DwError; then it may be done again."""
+        """Executes the stored order, if any. Raises DwError, after which it can be retried."""
         async with self._lock:
             order = self._epochs.order
             if order is None:
                 return
-            own = {one.group: one for one in order.on(self._node)}
+            installations = {item.group: item for item in order.on(self._node)}
             for plan in order.plan.groups:
-                mine = own.get(plan.group)
-                if mine is not None:
-                    voter = only_voter(self._node, mine.replica)
+                installation = installations.get(plan.group)
+                if installation is not None:
+                    voter = only_voter(self._node, installation.replica)
                     force = (
                         self._host.force_sole_voter if hasattr(self._host, "force_sole_voter") else self._host.reseat
                     )
-                    await force(plan.group, last=plan.kept, voter=voter, term=mine.term)
+                    await force(plan.group, last=plan.kept, voter=voter, term=installation.term)
                     _log.warning("group restarted with this node as its only voter", group=plan.group, kept=plan.kept)
                 elif plan.chosen:
                     self._host.give_up(plan.group)
@@ -102,17 +102,17 @@ class Execution:
             )
 
     def _check(self, order: RecoveryOrder) -> None:
-        here = {replica.group: replica for replica in self.report().replicas}
-        new = {one.group: one.replica for one in order.on(self._node)}
+        local = {replica.group: replica for replica in self.report().replicas}
+        new_ids = {item.group: item.replica for item in order.on(self._node)}
         for plan in order.plan.groups:
-            known = next((s for s in plan.survivors if s.node == self._node), None)
-            found = here.get(plan.group)
-            if found is not None and found.replica == new.get(plan.group):
+            survivor = next((s for s in plan.survivors if s.node == self._node), None)
+            current = local.get(plan.group)
+            if current is not None and current.replica == new_ids.get(plan.group):
                 continue
-            told = None if known is None else (known.replica, known.last_term, known.last_index)
-            seen = None if found is None else (found.replica, found.last_term, found.last_index)
-            half_done = known is not None and found is not None and _is_half_done(found, order)
-            if told != seen and not half_done:
+            planned = None if survivor is None else (survivor.replica, survivor.last_term, survivor.last_index)
+            actual = None if current is None else (current.replica, current.last_term, current.last_index)
+            half_done = survivor is not None and current is not None and _is_half_done(current, order)
+            if planned != actual and not half_done:
                 raise Conflict(
                     "recover.stale",
                     f"group {plan.group} has changed on this node since the plan was created",
@@ -120,15 +120,17 @@ class Execution:
                 )
 
 
-def _is_half_done(found: ReplicaReport, order: RecoveryOrder) -> bool:
-    """The group goes on by this order already. Here it was interrupted between the state machine and the log; or it was
-    carried on elsewhere, and has replaced the replica that was given up here.
+def _is_half_done(report: ReplicaReport, order: RecoveryOrder) -> bool:
+    """Returns whether the replica's configuration already reflects this order.
+
+    Either execution was interrupted here between the state machine and the log, or another node recovered the group and
+    replaced this replica.
     """
-    new = {one.replica for one in order.installations}
-    return any(seat.replica in new for seat in found.members)
+    new_ids = {installation.replica for installation in order.installations}
+    return any(member.replica in new_ids for member in report.members)
 
 
-def _report(status: GroupStatus) -> ReplicaReport:
+def _build_report(status: GroupStatus) -> ReplicaReport:
     configuration = status.configuration
     return ReplicaReport(
         group=status.group,
@@ -139,7 +141,7 @@ def _report(status: GroupStatus) -> ReplicaReport:
         commit=status.commit,
         leads=status.role is Role.LEADER and not status.hibernating and status.failed is None,
         doubtful=status.tail_doubt,
-        unfit=_unfit(status),
+        unfit=_explain_unfit(status),
         members=tuple(
             GroupMember(
                 node=member.node,
@@ -152,7 +154,7 @@ def _report(status: GroupStatus) -> ReplicaReport:
     )
 
 
-def _unfit(status: GroupStatus) -> str:
+def _explain_unfit(status: GroupStatus) -> str:
     if status.failed is not None:
         return f"{BROKEN}: {status.failed.message}"
     if status.quarantined is not None:

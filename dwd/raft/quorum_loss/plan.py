@@ -1,17 +1,17 @@
-"""What can be saved when quorums are gone for good, decided from what the surviving nodes say. Pure.
+"""Plans recovery from permanent quorum loss, using the surviving nodes' reports. The functions are pure.
 
-A group is *alive* if a leader leads it, or if its voters that answer could elect one: a majority of them with
-verified log tails, or all of them (`dwd.raft.core.unverified_tail`). One that is not is *lost*: the replica with the
-most up-to-date log, by (last term, last index), carries it on alone under a new replica id, and new members are added
-to it as to any other group. What that log holds is kept, whether it was ever committed or not; what it lacks is lost.
+A group is *alive* if it has a leader or its reachable voters could elect one. That takes a majority with verified log
+tails, or all voters (`dwd.raft.core.unverified_tail`). Otherwise it is *lost*. Its most up-to-date replica, by (last
+term, last index), becomes the only voter under a new ID. New members are then added as usual. That replica's whole log
+is kept, committed or not, and everything else is lost.
 
-What may be lost cannot be known in full: the voters that are gone may have committed entries among themselves that no
-survivor has. If those that are gone were no majority (while joint: of neither half), nothing that was acknowledged can
-be missing.
+The loss cannot be fully known, because the missing voters may have committed entries that no survivor has. If they were
+not a majority of any voter set, no acknowledged entry can be missing.
 
 Source: Ongaro & Ousterhout 2014, 5.4.1 (which of two logs is more up-to-date).
-Hazard: nodes that are taken for gone and are not, and hear from no survivor, may go on as the old cluster. The first
-word between the two fences them.
+
+Hazard: nodes that are presumed dead but only partitioned may continue as the old cluster. Their first contact with a
+survivor fences them.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from dwd.base.frozen import frozen
 from dwd.base.ids import GroupId, LogIndex, NodeId, ReplicaId, Term
 
 EPOCH_CHANCE_BITS = 32
-"""The low part of an epoch: two recoveries made apart from each other never pass for one."""
+"""The random low bits of an epoch, which distinguish independent recoveries."""
 
 
 @frozen
@@ -42,7 +42,7 @@ class GroupMember:
 
 @frozen
 class ReplicaReport:
-    """One replica as its node finds it. `members` and `outgoing` are the configuration in force there."""
+    """A node's report on one replica. `members` and `outgoing` are that replica's current configuration."""
 
     group: GroupId
     replica: ReplicaId
@@ -54,7 +54,7 @@ class ReplicaReport:
     doubtful: bool
     """Its log lost its tail: it may lack what it acknowledged."""
     unfit: str
-    """Why it cannot carry the group on (broken, quarantined, without data); empty when it can."""
+    """Why the group cannot be recovered from it (broken, quarantined, no data), or empty if it can."""
     members: tuple[GroupMember, ...]
     outgoing: tuple[ReplicaId, ...]
 
@@ -65,12 +65,12 @@ class NodeReport:
     epoch: int
     replicas: tuple[ReplicaReport, ...]
     heard: tuple[NodeId, ...] = ()
-    """Nodes whose messages came here a moment ago."""
+    """The nodes that this one heard from recently."""
 
 
 @frozen
 class Survivor:
-    """A replica of a lost group that is still there."""
+    """A surviving replica of a lost group."""
 
     node: NodeId
     replica: ReplicaId
@@ -84,11 +84,11 @@ class Survivor:
 
 @frozen
 class GroupPlan:
-    """What becomes of one lost group. `chosen` 0: nobody can carry it on."""
+    """The plan for one lost group. `chosen` is the node to recover from, or 0 if there is none."""
 
     group: GroupId
     voters: tuple[GroupMember, ...]
-    """Of the newest configuration that any survivor knows, the outgoing ones too."""
+    """The voters, including outgoing ones, of the newest configuration that any survivor knows."""
     survivors: tuple[Survivor, ...]
     chosen: NodeId
     committed: LogIndex
@@ -101,51 +101,52 @@ class GroupPlan:
 
 @frozen
 class RecoveryPlan:
-    """For one cluster, at one moment. `hash` names it: equal plans have equal hashes."""
+    """The plan for a whole cluster. Equal plans have the same `hash`."""
 
     epoch: int
-    """Of the survivors now."""
+    """The survivors' current epoch."""
     nodes: tuple[NodeId, ...]
-    """Who answered, and goes on."""
+    """The nodes that responded and remain in the cluster."""
     gone: tuple[NodeId, ...]
-    """Who did not, or is of an older epoch: fenced from then on, until wiped."""
+    """The nodes that did not respond or have an older epoch. They are fenced until wiped."""
     alive: tuple[GroupId, ...]
-    """Groups that need nothing."""
+    """The groups that need no recovery."""
     groups: tuple[GroupPlan, ...]
-    """Lost ones."""
+    """The plans for the lost groups."""
 
     @property
     def hash(self) -> str:
-        """32 hex digits. Groups that are alive go on working, so of them only who they are counts."""
+        """A 32-digit hex digest. Live groups keep changing, so only their IDs affect it."""
         return hashlib.sha256(json.dumps(asdict(self), sort_keys=True).encode()).hexdigest()[:32]
 
 
 def make_plan(reports: Iterable[NodeReport], known: Iterable[NodeId], groups: Iterable[GroupId]) -> RecoveryPlan:
-    """`known` are all nodes of the cluster, `groups` all its groups, as far as the survivors know."""
-    heard = {report.node: report for report in reports}
-    epoch = max((report.epoch for report in heard.values()), default=0)
-    current = {node: report for node, report in heard.items() if report.epoch == epoch}
-    found: dict[GroupId, list[tuple[NodeId, ReplicaReport]]] = {group: [] for group in groups}
+    """Builds a plan. `known` and `groups` are all the nodes and groups that the survivors know of."""
+    by_node = {report.node: report for report in reports}
+    epoch = max((report.epoch for report in by_node.values()), default=0)
+    current = {node: report for node, report in by_node.items() if report.epoch == epoch}
+    by_group: dict[GroupId, list[tuple[NodeId, ReplicaReport]]] = {group: [] for group in groups}
     for node, report in sorted(current.items()):
         for replica in report.replicas:
-            found.setdefault(replica.group, []).append((node, replica))
-    alive = tuple(group for group in sorted(found) if _is_alive(found[group]))
+            by_group.setdefault(replica.group, []).append((node, replica))
+    alive = tuple(group for group in sorted(by_group) if _is_alive(by_group[group]))
     return RecoveryPlan(
         epoch=epoch,
         nodes=tuple(sorted(current)),
-        gone=tuple(sorted({*known, *heard} - current.keys())),
+        gone=tuple(sorted({*known, *by_node} - current.keys())),
         alive=alive,
-        groups=tuple(_plan_group(group, found[group]) for group in sorted(found) if group not in alive),
+        groups=tuple(_plan_group(group, by_group[group]) for group in sorted(by_group) if group not in alive),
     )
 
 
 def heard_of(gone: Iterable[NodeId], reports: Iterable[NodeReport]) -> tuple[NodeId, ...]:
-    """Returns those of `gone` that somebody hears of all the same: they run, and only the way to them is broken. One
-    that answered for itself is of an older epoch, and gone although it runs.
+    """Returns the nodes in `gone` that a survivor still hears from, so they are running but unreachable.
+
+    Nodes that sent their own report are omitted. They have an older epoch, and stay excluded although they run.
     """
-    told = list(reports)
-    heard = {node for report in told for node in report.heard}
-    return tuple(sorted(heard.intersection(gone) - {report.node for report in told}))
+    all_reports = list(reports)
+    heard = {node for report in all_reports for node in report.heard}
+    return tuple(sorted(heard.intersection(gone) - {report.node for report in all_reports}))
 
 
 def _is_alive(replicas: Sequence[tuple[NodeId, ReplicaReport]]) -> bool:
@@ -153,22 +154,22 @@ def _is_alive(replicas: Sequence[tuple[NodeId, ReplicaReport]]) -> bool:
         return False
     if any(report.leads for _, report in replicas):
         return True
-    halves = _halves(_newest(replicas))  # a replica that failed to open, or is empty, knows no voters
+    halves = _get_voter_sets(_find_newest(replicas))  # a replica that failed to open, or is empty, knows no voters
     working = {report.replica: report for _, report in replicas if not _is_broken(report)}
     return bool(halves) and all(_could_elect(half, working) for half in halves)
 
 
-def _halves(report: ReplicaReport) -> list[set[ReplicaId]]:
-    """The voters, and while the configuration is joint those of the outgoing one."""
-    voters = {seat.replica for seat in report.members if seat.votes}
+def _get_voter_sets(report: ReplicaReport) -> list[set[ReplicaId]]:
+    """Returns the voter set, plus the outgoing one in a joint configuration."""
+    voters = {member.replica for member in report.members if member.votes}
     return [half for half in (voters, set(report.outgoing)) if half]
 
 
 def _could_elect(voters: set[ReplicaId], working: Mapping[ReplicaId, ReplicaReport]) -> bool:
-    """Whether these voters could make one of them leader. A witness or a quarantined replica votes as well as any."""
+    """Returns whether these voters could elect a leader. Witnesses and quarantined replicas can vote."""
     answering = [working[replica] for replica in voters if replica in working]
-    sure = [report for report in answering if not report.doubtful]
-    return len(sure) > len(voters) // 2 or len(answering) == len(voters)
+    verified = [report for report in answering if not report.doubtful]
+    return len(verified) > len(voters) // 2 or len(answering) == len(voters)
 
 
 def _is_broken(report: ReplicaReport) -> bool:
@@ -176,10 +177,10 @@ def _is_broken(report: ReplicaReport) -> bool:
 
 
 BROKEN = "broken"
-"""How the reason of a replica begins that does not even vote."""
+"""The prefix of `unfit` for a replica that cannot even vote."""
 
 
-def _newest(replicas: Sequence[tuple[NodeId, ReplicaReport]]) -> ReplicaReport:
+def _find_newest(replicas: Sequence[tuple[NodeId, ReplicaReport]]) -> ReplicaReport:
     return max((report for _, report in replicas), key=lambda r: (r.last_term, r.last_index, r.commit))
 
 
@@ -200,12 +201,12 @@ def _plan_group(group: GroupId, replicas: Sequence[tuple[NodeId, ReplicaReport]]
     voters: tuple[GroupMember, ...] = ()
     halves: list[set[ReplicaId]] = []
     if replicas:
-        newest = _newest(replicas)
-        halves = _halves(newest)
-        voters = tuple(seat for seat in newest.members if seat.votes or seat.replica in newest.outgoing)
-    fit = [s for s in survivors if not s.unfit and s.last_index > 0]
-    best = max(fit, key=lambda s: (s.last_term, s.last_index, not s.doubtful, s.commit, -s.node), default=None)
-    sure = {s.replica for s in survivors if not s.doubtful and not s.unfit.startswith(BROKEN)}
+        newest = _find_newest(replicas)
+        halves = _get_voter_sets(newest)
+        voters = tuple(member for member in newest.members if member.votes or member.replica in newest.outgoing)
+    eligible = [s for s in survivors if not s.unfit and s.last_index > 0]
+    best = max(eligible, key=lambda s: (s.last_term, s.last_index, not s.doubtful, s.commit, -s.node), default=None)
+    verified = {s.replica for s in survivors if not s.doubtful and not s.unfit.startswith(BROKEN)}
     return GroupPlan(
         group=group,
         voters=voters,
@@ -213,7 +214,7 @@ def _plan_group(group: GroupId, replicas: Sequence[tuple[NodeId, ReplicaReport]]
         chosen=NodeId(0) if best is None else best.node,
         committed=max((s.commit for s in survivors), default=LogIndex(0)),
         kept=LogIndex(0) if best is None else best.last_index,
-        losses_possible=not halves or any(len(half - sure) > len(half) // 2 for half in halves),
+        losses_possible=not halves or any(len(half - verified) > len(half) // 2 for half in halves),
     )
 
 
@@ -222,7 +223,7 @@ def _plan_group(group: GroupId, replicas: Sequence[tuple[NodeId, ReplicaReport]]
 
 @frozen
 class Installation:
-    """`node` carries `group` on as the one voter `replica`, in `term`."""
+    """Instructs `node` to restart `group` in `term`, with `replica` as its only voter."""
 
     group: GroupId
     node: NodeId
@@ -245,7 +246,7 @@ class RecoveryOrder:
 
 
 def next_epoch(present: int, chance: int) -> int:
-    """Later than `present`; `chance` makes it unlike any that somebody else mints now."""
+    """Returns the epoch after `present`. The random `chance` distinguishes it from concurrent recoveries."""
     return ((present >> EPOCH_CHANCE_BITS) + 1) << EPOCH_CHANCE_BITS | (chance & ((1 << EPOCH_CHANCE_BITS) - 1))
 
 
@@ -261,7 +262,7 @@ def decode_report(encoded: bytes) -> NodeReport:
             ReplicaReport(
                 **{
                     **replica,
-                    "members": tuple(GroupMember(**seat) for seat in replica["members"]),
+                    "members": tuple(GroupMember(**member) for member in replica["members"]),
                     "outgoing": tuple(replica["outgoing"]),
                 }
             )
@@ -271,7 +272,7 @@ def decode_report(encoded: bytes) -> NodeReport:
             node=NodeId(document["node"]),
             epoch=int(document["epoch"]),
             replicas=tuple(replicas),
-            heard=tuple(map(NodeId, document.get("heard", ()))),  # daemons before this one do not say
+            heard=tuple(map(NodeId, document.get("heard", ()))),  # older releases omit this field
         )
     except (ValueError, KeyError, TypeError) as error:
         raise Corrupt("raft.recovery_report", "a node's report cannot be read") from error
@@ -293,9 +294,9 @@ def decode_order(encoded: bytes) -> RecoveryOrder:
                 nodes=tuple(plan["nodes"]),
                 gone=tuple(plan["gone"]),
                 alive=tuple(plan["alive"]),
-                groups=tuple(_group_of(group) for group in plan["groups"]),
+                groups=tuple(_decode_group_plan(group) for group in plan["groups"]),
             ),
-            installations=tuple(Installation(**one) for one in document["installations"]),
+            installations=tuple(Installation(**fields) for fields in document["installations"]),
             ordered_by=str(document["ordered_by"]),
             ordered_unix_ms=int(document["ordered_unix_ms"]),
         )
@@ -303,11 +304,11 @@ def decode_order(encoded: bytes) -> RecoveryOrder:
         raise Corrupt("raft.recovery_order", "the recovery request cannot be read") from error
 
 
-def _group_of(document: Any) -> GroupPlan:
+def _decode_group_plan(document: Any) -> GroupPlan:
     return GroupPlan(
         **{
             **document,
-            "voters": tuple(GroupMember(**seat) for seat in document["voters"]),
+            "voters": tuple(GroupMember(**member) for member in document["voters"]),
             "survivors": tuple(Survivor(**survivor) for survivor in document["survivors"]),
         }
     )

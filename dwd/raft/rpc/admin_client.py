@@ -1,4 +1,4 @@
-"""What a leader's reconciler asks of other nodes."""
+"""The calls with which a leader's reconciler creates and drops replicas on other nodes."""
 
 from __future__ import annotations
 
@@ -25,12 +25,13 @@ async def create_replica(
     witness: bool = False,
     seconds: float = ADMIN_SECONDS,
 ) -> None:
-    """`Host.create_replica` on `node`, which learns the addresses. Idempotent, so an unknown outcome may be tried
-    again. Raises DwError.
+    """Calls `Host.create_replica` on `node`, and sends it the peer addresses.
+
+    It is idempotent, so it can be retried after an unknown outcome. Raises DwError.
     """
     stub = wire.RaftAdminStub(channels.to(node))
     request = pb.CreateReplicaRequest(group=group, replica=replica, witness=witness, epoch=epochs.current)
-    request.addresses.update({int(known): address for known, address in addresses().items()})
+    request.addresses.update({int(peer): address for peer, address in addresses().items()})
     await call(stub.CreateReplica, request, seconds=seconds, mutation=True)
 
 
@@ -43,7 +44,7 @@ async def drop_replica(
     *,
     seconds: float = ADMIN_SECONDS,
 ) -> None:
-    """`Host.drop_replica` on `node` for a replica that is no longer a member. Idempotent. Raises DwError."""
+    """Calls `Host.drop_replica` on `node` for a removed member. It is idempotent. Raises DwError."""
     stub = wire.RaftAdminStub(channels.to(node))
     request = pb.DropReplicaRequest(group=group, replica=replica, epoch=epochs.current)
     await call(stub.DropReplica, request, seconds=seconds, mutation=True)

@@ -1,4 +1,4 @@
-"""What time it is on another node: one small call, answered from memory."""
+"""Reads another node's clock over gRPC."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""From the wire's messages to the core's. Bytes that make no sense raise Corrupt: the stream they came on is ended."""
+"""Decodes protobuf messages into the core's types. Malformed input raises Corrupt, which ends its stream."""
 
 from __future__ import annotations
 
@@ -32,19 +32,19 @@ _KINDS = {int(kind): kind for kind in EntryKind}
 
 
 def frame(encoded: bytes) -> tuple[NodeId, NodeId, int, dict[GroupId, list[Parcel]], int]:
-    """Source node, target node, recovery epoch, parcels by group in order, the gap in ms. Raises Corrupt."""
+    """Returns (source node, target node, recovery epoch, messages by group, gap in ms). Raises Corrupt."""
     try:
         decoded = pb.Frame.FromString(encoded)
         parcels: dict[GroupId, list[Parcel]] = {}
         for parcel in decoded.parcels:
-            parcels.setdefault(GroupId(parcel.group), []).append(_parcel(parcel))
+            parcels.setdefault(GroupId(parcel.group), []).append(_decode_parcel(parcel))
     except (DecodeError, KeyError, ValueError) as error:
         raise Corrupt("raft.frame_malformed", f"a frame cannot be read: {error!r}") from error
     return NodeId(decoded.source_node), NodeId(decoded.target_node), decoded.epoch, parcels, decoded.gap_ms
 
 
 def snapshot_meta(meta: pb.SnapshotMeta) -> SnapshotMeta:
-    """Raises ValueError for a member role nobody knows."""
+    """Decodes a snapshot position. Raises ValueError for an unknown member role."""
     members = tuple(
         Member(
             node=NodeId(member.node),
@@ -81,7 +81,7 @@ def snapshot_request(request: pb.SnapshotRequest) -> SnapshotRequest:
 
 
 def snapshot_item(item: pb.SnapshotItem) -> SnapshotItem:
-    """Raises Corrupt. The chunk's checksum is for the receiver to check."""
+    """Decodes a header or chunk, without verifying the chunk's checksum. Raises Corrupt."""
     try:
         match item.WhichOneof("item"):
             case "header":
@@ -95,8 +95,8 @@ def snapshot_item(item: pb.SnapshotItem) -> SnapshotItem:
                 )
             case "chunk":
                 chunk = item.chunk
-                cut = zip(chunk.extent_offsets, chunk.extent_bytes, strict=True)
-                extents = tuple(Extent(offset=offset, length=length) for offset, length in cut)
+                pairs = zip(chunk.extent_offsets, chunk.extent_bytes, strict=True)
+                extents = tuple(Extent(offset=offset, length=length) for offset, length in pairs)
                 return SnapshotChunk(offset=chunk.offset, data=chunk.data, crc32c=chunk.crc32c, extents=extents)
             case _:
                 raise Corrupt("raft.snapshot_malformed", "a snapshot message is neither a header nor a chunk")
@@ -104,27 +104,27 @@ def snapshot_item(item: pb.SnapshotItem) -> SnapshotItem:
         raise Corrupt("raft.snapshot_malformed", f"a snapshot message cannot be read: {error}") from error
 
 
-def _parcel(parcel: pb.Parcel) -> Parcel:
+def _decode_parcel(parcel: pb.Parcel) -> Parcel:
     body = parcel.WhichOneof("body")
     if body is None:
         raise Corrupt("raft.frame_malformed", "a frame entry has no message")
-    return _READ[body](ReplicaId(parcel.source), ReplicaId(parcel.target), Term(parcel.term), getattr(parcel, body))
+    return _DECODERS[body](ReplicaId(parcel.source), ReplicaId(parcel.target), Term(parcel.term), getattr(parcel, body))
 
 
-def _append(source: ReplicaId, target: ReplicaId, term: Term, body: pb.Append) -> m.Append:
+def _decode_append(source: ReplicaId, target: ReplicaId, term: Term, body: pb.Append) -> m.Append:
     index = body.previous_index
     entries: tuple[Entry, ...] = ()
     if body.entries:
         kinds = _KINDS
         entries = tuple(
             Entry(
-                index=LogIndex(at),
+                index=LogIndex(entry_index),
                 term=Term(entry.term),
                 kind=kinds[entry.kind],
                 stamp=Stamp(entry.stamp),
                 payload=entry.payload,
             )
-            for at, entry in enumerate(pb.Entries.FromString(body.entries).entries, index + 1)
+            for entry_index, entry in enumerate(pb.Entries.FromString(body.entries).entries, index + 1)
         )
     return m.Append(
         source=source,
@@ -138,7 +138,7 @@ def _append(source: ReplicaId, target: ReplicaId, term: Term, body: pb.Append) -
     )
 
 
-def _append_reply(source: ReplicaId, target: ReplicaId, term: Term, body: pb.AppendReply) -> m.AppendReply:
+def _decode_append_reply(source: ReplicaId, target: ReplicaId, term: Term, body: pb.AppendReply) -> m.AppendReply:
     return m.AppendReply(
         source=source,
         target=target,
@@ -150,7 +150,7 @@ def _append_reply(source: ReplicaId, target: ReplicaId, term: Term, body: pb.App
     )
 
 
-def _heartbeat(source: ReplicaId, target: ReplicaId, term: Term, body: pb.Heartbeat) -> m.Heartbeat:
+def _decode_heartbeat(source: ReplicaId, target: ReplicaId, term: Term, body: pb.Heartbeat) -> m.Heartbeat:
     return m.Heartbeat(
         source=source,
         target=target,
@@ -164,7 +164,9 @@ def _heartbeat(source: ReplicaId, target: ReplicaId, term: Term, body: pb.Heartb
     )
 
 
-def _heartbeat_reply(source: ReplicaId, target: ReplicaId, term: Term, body: pb.HeartbeatReply) -> m.HeartbeatReply:
+def _decode_heartbeat_reply(
+    source: ReplicaId, target: ReplicaId, term: Term, body: pb.HeartbeatReply
+) -> m.HeartbeatReply:
     below: m.Report = ()
     if body.below:
         below = tuple(zip(map(ReplicaId, body.below), map(LogIndex, body.below_match), strict=True))
@@ -179,7 +181,7 @@ def _heartbeat_reply(source: ReplicaId, target: ReplicaId, term: Term, body: pb.
     )
 
 
-def _vote_request(source: ReplicaId, target: ReplicaId, term: Term, body: pb.VoteRequest) -> m.VoteRequest:
+def _decode_vote_request(source: ReplicaId, target: ReplicaId, term: Term, body: pb.VoteRequest) -> m.VoteRequest:
     return m.VoteRequest(
         source=source,
         target=target,
@@ -191,17 +193,17 @@ def _vote_request(source: ReplicaId, target: ReplicaId, term: Term, body: pb.Vot
     )
 
 
-def _vote_reply(source: ReplicaId, target: ReplicaId, term: Term, body: pb.VoteReply) -> m.VoteReply:
+def _decode_vote_reply(source: ReplicaId, target: ReplicaId, term: Term, body: pb.VoteReply) -> m.VoteReply:
     return m.VoteReply(
         source=source, target=target, term=term, pre=body.pre, granted=body.granted, doubtful=body.doubtful
     )
 
 
-def _read_request(source: ReplicaId, target: ReplicaId, term: Term, body: pb.ReadRequest) -> m.ReadRequest:
+def _decode_read_request(source: ReplicaId, target: ReplicaId, term: Term, body: pb.ReadRequest) -> m.ReadRequest:
     return m.ReadRequest(source=source, target=target, term=term, read=ReadId(body.read), doubtful=body.doubtful)
 
 
-def _read_reply(source: ReplicaId, target: ReplicaId, term: Term, body: pb.ReadReply) -> m.ReadReply:
+def _decode_read_reply(source: ReplicaId, target: ReplicaId, term: Term, body: pb.ReadReply) -> m.ReadReply:
     return m.ReadReply(
         source=source,
         target=target,
@@ -212,51 +214,51 @@ def _read_reply(source: ReplicaId, target: ReplicaId, term: Term, body: pb.ReadR
     )
 
 
-def _snapshot_offer(source: ReplicaId, target: ReplicaId, term: Term, body: pb.SnapshotOffer) -> m.SnapshotOffer:
+def _decode_offer(source: ReplicaId, target: ReplicaId, term: Term, body: pb.SnapshotOffer) -> m.SnapshotOffer:
     return m.SnapshotOffer(
         source=source, target=target, term=term, snapshot=snapshot_meta(body.snapshot), leader=ReplicaId(body.leader)
     )
 
 
-def _timeout_now(source: ReplicaId, target: ReplicaId, term: Term, _: pb.TimeoutNow) -> m.TimeoutNow:
+def _decode_timeout_now(source: ReplicaId, target: ReplicaId, term: Term, _: pb.TimeoutNow) -> m.TimeoutNow:
     return m.TimeoutNow(source=source, target=target, term=term)
 
 
-def _absent(source: ReplicaId, target: ReplicaId, _: Term, body: pb.Absent) -> Absent:
+def _decode_absent(source: ReplicaId, target: ReplicaId, _: Term, body: pb.Absent) -> Absent:
     return Absent(source=source, target=target, reason=Absence(body.reason))
 
 
-def _nap(source: ReplicaId, target: ReplicaId, term: Term, body: pb.Nap) -> Nap:
+def _decode_nap(source: ReplicaId, target: ReplicaId, term: Term, body: pb.Nap) -> Nap:
     return Nap(source=source, target=target, term=term, index=LogIndex(body.index))
 
 
-def _nap_reply(source: ReplicaId, target: ReplicaId, term: Term, body: pb.NapReply) -> NapReply:
+def _decode_nap_reply(source: ReplicaId, target: ReplicaId, term: Term, body: pb.NapReply) -> NapReply:
     return NapReply(source=source, target=target, term=term, index=LogIndex(body.index), agreed=body.agreed)
 
 
-def _beat(source: ReplicaId, target: ReplicaId, _: Term, body: pb.Beat) -> Beat:
+def _decode_beat(source: ReplicaId, target: ReplicaId, _: Term, body: pb.Beat) -> Beat:
     activity, late = Activity(body.activity), tuple(map(NodeId, body.late))
     return Beat(source=source, target=target, boot=body.boot, resting=body.resting, activity=activity, late=late)
 
 
-def _pace(source: ReplicaId, target: ReplicaId, _: Term, body: pb.Pace) -> Pace:
+def _decode_pace(source: ReplicaId, target: ReplicaId, _: Term, body: pb.Pace) -> Pace:
     return Pace(source=source, target=target, sync_us=body.sync_us)
 
 
-_READ: dict[str, Callable[[ReplicaId, ReplicaId, Term, Any], Parcel]] = {
-    "append": _append,
-    "append_reply": _append_reply,
-    "heartbeat": _heartbeat,
-    "heartbeat_reply": _heartbeat_reply,
-    "vote_request": _vote_request,
-    "vote_reply": _vote_reply,
-    "read_request": _read_request,
-    "read_reply": _read_reply,
-    "snapshot_offer": _snapshot_offer,
-    "timeout_now": _timeout_now,
-    "absent": _absent,
-    "nap": _nap,
-    "nap_reply": _nap_reply,
-    "beat": _beat,
-    "pace": _pace,
+_DECODERS: dict[str, Callable[[ReplicaId, ReplicaId, Term, Any], Parcel]] = {
+    "append": _decode_append,
+    "append_reply": _decode_append_reply,
+    "heartbeat": _decode_heartbeat,
+    "heartbeat_reply": _decode_heartbeat_reply,
+    "vote_request": _decode_vote_request,
+    "vote_reply": _decode_vote_reply,
+    "read_request": _decode_read_request,
+    "read_reply": _decode_read_reply,
+    "snapshot_offer": _decode_offer,
+    "timeout_now": _decode_timeout_now,
+    "absent": _decode_absent,
+    "nap": _decode_nap,
+    "nap_reply": _decode_nap_reply,
+    "beat": _decode_beat,
+    "pace": _decode_pace,
 }

@@ -1,4 +1,4 @@
-"""From the core's messages to the wire's.
+"""Encodes the core's messages as protobuf.
 
 Hot path: a leader sends the same entries to every follower, so `Encoder` serializes a run of entries once and keeps
 the last few. A run is named by its group, first index, last index and last term: while those are equal, so are the
@@ -35,7 +35,7 @@ RUNS_KEPT_MAX = 16
 
 
 class Encoder:
-    """Parcels to frames. One a transport. `epoch` and `gap_ms` are asked for each frame."""
+    """Encodes one transport's messages into frames. It calls `epoch` and `gap_ms` for each frame."""
 
     def __init__(self, node: NodeId, epoch: Callable[[], int], gap_ms: Callable[[], int] = int) -> None:
         self._node = node
@@ -67,12 +67,12 @@ class Encoder:
                 continue
             out.term = parcel.term
             if isinstance(parcel, m.Append):
-                self._append(out.append, group, parcel)
+                self._encode_append(out.append, group, parcel)
             else:
-                _FILL[type(parcel)](out, parcel)
+                _ENCODERS[type(parcel)](out, parcel)
         return frame.SerializeToString()
 
-    def _append(self, body: pb.Append, group: GroupId, message: m.Append) -> None:
+    def _encode_append(self, body: pb.Append, group: GroupId, message: m.Append) -> None:
         body.SetInParent()
         body.previous_index = message.previous_index
         body.previous_term = message.previous_term
@@ -84,9 +84,9 @@ class Encoder:
 
     def _run(self, group: GroupId, entries: tuple[Entry, ...]) -> bytes:
         key = (group, entries[0].index, entries[-1].index, entries[-1].term)
-        known = self._runs.get(key)
-        if known is not None:
-            return known
+        cached = self._runs.get(key)
+        if cached is not None:
+            return cached
         run = pb.Entries()
         add = run.entries.add
         for entry in entries:
@@ -148,7 +148,7 @@ def snapshot_item(item: SnapshotItem) -> pb.SnapshotItem:
             return pb.SnapshotItem(chunk=chunk)
 
 
-def _vote_request(out: pb.Parcel, message: m.VoteRequest) -> None:
+def _encode_vote_request(out: pb.Parcel, message: m.VoteRequest) -> None:
     body = out.vote_request
     body.SetInParent()
     body.pre = message.pre
@@ -157,7 +157,7 @@ def _vote_request(out: pb.Parcel, message: m.VoteRequest) -> None:
     body.transfer = message.transfer
 
 
-def _vote_reply(out: pb.Parcel, message: m.VoteReply) -> None:
+def _encode_vote_reply(out: pb.Parcel, message: m.VoteReply) -> None:
     body = out.vote_reply
     body.SetInParent()
     body.pre = message.pre
@@ -165,7 +165,7 @@ def _vote_reply(out: pb.Parcel, message: m.VoteReply) -> None:
     body.doubtful = message.doubtful
 
 
-def _append_reply(out: pb.Parcel, message: m.AppendReply) -> None:
+def _encode_append_reply(out: pb.Parcel, message: m.AppendReply) -> None:
     body = out.append_reply
     body.SetInParent()
     body.accepted = message.accepted
@@ -174,7 +174,7 @@ def _append_reply(out: pb.Parcel, message: m.AppendReply) -> None:
     body.hint_term = message.hint_term
 
 
-def _heartbeat(out: pb.Parcel, message: m.Heartbeat) -> None:
+def _encode_heartbeat(out: pb.Parcel, message: m.Heartbeat) -> None:
     body = out.heartbeat
     body.SetInParent()
     body.commit = message.commit
@@ -184,7 +184,7 @@ def _heartbeat(out: pb.Parcel, message: m.Heartbeat) -> None:
         body.leader, body.fan_out, body.roll_call = message.leader, message.fan_out, message.roll_call
 
 
-def _heartbeat_reply(out: pb.Parcel, message: m.HeartbeatReply) -> None:
+def _encode_heartbeat_reply(out: pb.Parcel, message: m.HeartbeatReply) -> None:
     body = out.heartbeat_reply
     body.SetInParent()
     body.round = message.round
@@ -195,13 +195,13 @@ def _heartbeat_reply(out: pb.Parcel, message: m.HeartbeatReply) -> None:
         body.below_match.extend(match for _, match in message.below)
 
 
-def _read_request(out: pb.Parcel, message: m.ReadRequest) -> None:
+def _encode_read_request(out: pb.Parcel, message: m.ReadRequest) -> None:
     out.read_request.SetInParent()
     out.read_request.read = message.read
     out.read_request.doubtful = message.doubtful
 
 
-def _read_reply(out: pb.Parcel, message: m.ReadReply) -> None:
+def _encode_read_reply(out: pb.Parcel, message: m.ReadReply) -> None:
     body = out.read_reply
     body.SetInParent()
     body.read = message.read
@@ -209,40 +209,40 @@ def _read_reply(out: pb.Parcel, message: m.ReadReply) -> None:
     body.refused = message.refused
 
 
-def _snapshot_offer(out: pb.Parcel, message: m.SnapshotOffer) -> None:
+def _encode_offer(out: pb.Parcel, message: m.SnapshotOffer) -> None:
     out.snapshot_offer.snapshot.CopyFrom(snapshot_meta(message.snapshot))
     out.snapshot_offer.leader = message.leader
 
 
-def _timeout_now(out: pb.Parcel, message: m.TimeoutNow) -> None:
+def _encode_timeout_now(out: pb.Parcel, message: m.TimeoutNow) -> None:
     del message
     out.timeout_now.SetInParent()
 
 
-def _nap(out: pb.Parcel, parcel: Nap) -> None:
+def _encode_nap(out: pb.Parcel, parcel: Nap) -> None:
     out.nap.SetInParent()
     out.nap.index = parcel.index
 
 
-def _nap_reply(out: pb.Parcel, parcel: NapReply) -> None:
+def _encode_nap_reply(out: pb.Parcel, parcel: NapReply) -> None:
     out.nap_reply.SetInParent()
     out.nap_reply.index = parcel.index
     out.nap_reply.agreed = parcel.agreed
 
 
-_FILL: dict[type, Callable[[pb.Parcel, Any], None]] = {
-    m.VoteRequest: _vote_request,
-    m.VoteReply: _vote_reply,
-    m.AppendReply: _append_reply,
-    m.Heartbeat: _heartbeat,
-    m.HeartbeatReply: _heartbeat_reply,
-    m.ReadRequest: _read_request,
-    m.ReadReply: _read_reply,
-    m.SnapshotOffer: _snapshot_offer,
-    m.TimeoutNow: _timeout_now,
-    Nap: _nap,
-    NapReply: _nap_reply,
+_ENCODERS: dict[type, Callable[[pb.Parcel, Any], None]] = {
+    m.VoteRequest: _encode_vote_request,
+    m.VoteReply: _encode_vote_reply,
+    m.AppendReply: _encode_append_reply,
+    m.Heartbeat: _encode_heartbeat,
+    m.HeartbeatReply: _encode_heartbeat_reply,
+    m.ReadRequest: _encode_read_request,
+    m.ReadReply: _encode_read_reply,
+    m.SnapshotOffer: _encode_offer,
+    m.TimeoutNow: _encode_timeout_now,
+    Nap: _encode_nap,
+    NapReply: _encode_nap_reply,
 }
 
-if {*_FILL, m.Append, Absent, Beat, Pace} != set(Parcel.__args__):
+if {*_ENCODERS, m.Append, Absent, Beat, Pace} != set(Parcel.__args__):
     raise InvariantViolation("a message type has no wire encoding")
