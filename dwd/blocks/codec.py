@@ -1,11 +1,11 @@
-"""A block to fragments and back.
+"""Encodes a block into fragments, and rebuilds missing fragments.
 
-Data fragments are plain slices of the block (the code is systematic): as long as they are all there nothing is ever
-decoded, and a range of a block is a range of one or few fragments. The last ones are padded with zeros to the common
-length; the padding is never sent to a reader.
+The code is systematic, so data fragments are plain slices of the block. While they are available nothing is decoded,
+and a block range maps to a few fragment ranges. The last ones are zero-padded to a common length, but readers never
+receive the padding.
 
-Nothing here trusts its input to be right: pages are verified where fragments are read, and the whole block against
-its checksum after decoding. 4 MiB as 4+2 take under 1 ms, about what a hop to a thread and its copies would cost.
+Callers verify pages when they read fragments, and the whole block after decoding. Encoding 4 MiB as 4+2 takes under 1
+ms, about the cost of handing it to a thread.
 """
 
 from __future__ import annotations
@@ -29,29 +29,29 @@ class Piece:
 
 
 def encode(profile: Profile, block: Buffer, math: FragmentMath | None = None) -> list[Buffer]:
-    """All fragments of the block, in order. Copies are the same buffer again and again: nothing is copied."""
+    """Returns the block's fragments in order. Replicas all share the input buffer, so nothing is copied."""
     if profile.kind is Kind.COPIES:
         return [block] * profile.fragments
-    fragments = _slices(profile, block)
+    fragments = _split_block(profile, block)
     return fragments + (math or fragment_math()).parity(profile.data, profile.parity, fragments)
 
 
 def rebuild(
     profile: Profile, have: Mapping[int, Buffer], want: Sequence[int], math: FragmentMath | None = None
 ) -> list[Buffer]:
-    """Fragments `want` from at least `profile.data` others (or parts of them, all cut at the same offsets)."""
+    """Rebuilds the fragments in `want` from at least `profile.data` others, or from equal ranges of them."""
     if len(have) < profile.data:
         raise InvariantViolation("too few fragments to rebuild from", have=len(have), needed=profile.data)
     if profile.kind is Kind.COPIES:
         return [next(iter(have.values()))] * len(want)
     missing = [index for index in want if index not in have]
-    made = (math or fragment_math()).rebuild(profile.data, profile.parity, have, missing) if missing else []
-    by_index = dict(zip(missing, made, strict=True))
+    rebuilt = (math or fragment_math()).rebuild(profile.data, profile.parity, have, missing) if missing else []
+    by_index = dict(zip(missing, rebuilt, strict=True))
     return [have[i] if i in have else by_index[i] for i in want]
 
 
 def pieces_of(profile: Profile, block_length: int, offset: int, length: int) -> list[Piece]:
-    """Which parts of which data fragments hold bytes [offset, offset+length) of the block."""
+    """Returns the data fragment ranges that hold bytes [offset, offset + length) of the block."""
     size, end = profile.fragment_length(block_length), min(block_length, offset + length)
     pieces = []
     while offset < end:
@@ -62,10 +62,10 @@ def pieces_of(profile: Profile, block_length: int, offset: int, length: int) -> 
     return pieces
 
 
-def _slices(profile: Profile, block: Buffer) -> list[Buffer]:
+def _split_block(profile: Profile, block: Buffer) -> list[Buffer]:
     view, size = memoryview(block).cast("B"), profile.fragment_length(len(block))
-    made: list[Buffer] = []
+    fragments: list[Buffer] = []
     for index in range(profile.data):
         part = view[index * size : (index + 1) * size]
-        made.append(part if len(part) == size else bytes(part) + bytes(size - len(part)))
-    return made
+        fragments.append(part if len(part) == size else bytes(part) + bytes(size - len(part)))
+    return fragments

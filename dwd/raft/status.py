@@ -1,4 +1,4 @@
-"""What a host tells people and reconcilers about its groups."""
+"""The group status that a host reports to operators and reconcilers."""
 
 from __future__ import annotations
 
@@ -11,8 +11,10 @@ from dwd.raft.ports import StateHash
 
 @frozen
 class SnapshotProgress:
-    """A transfer of a snapshot, as seen by the end that reports it. Bytes; `bytes_total` 0 until the sender's copy is
-    there. `bytes_done` counts what the receiver has, `bytes_reused` the part of it that it had already.
+    """A snapshot transfer's progress, as the reporting side sees it.
+
+    `bytes_total` is 0 until the sender's copy is ready. `bytes_done` counts what the receiver has, and `bytes_reused`
+    is the part that it already had.
     """
 
     source: NodeId
@@ -23,8 +25,9 @@ class SnapshotProgress:
 
 @frozen
 class CompactionReport:
-    """What a compaction on demand did. `first` is the first entry the log still has, `applied` where the state machine
-    stood; entries and bytes are those the log let go of (none: it was as short as its followers allow).
+    """The result of an on-demand compaction. `first` is the first remaining log index.
+
+    Nothing is removed if followers still need the whole log.
     """
 
     group: GroupId
@@ -36,7 +39,7 @@ class CompactionReport:
 
 @frozen
 class MemberStatus:
-    """A member as seen from here; `match` and `state` are known to the leader alone (0 and "" elsewhere)."""
+    """This node's view of a member. Only the leader knows `match` and `state`, which are 0 and empty elsewhere."""
 
     member: Member
     match: LogIndex
@@ -45,11 +48,11 @@ class MemberStatus:
     caught_up: bool
     """A learner that may be promoted now (known to the leader alone)."""
     last_contact_seconds: float
-    """Since any word of the member's node; infinity if none came since this host started. 0 for itself."""
+    """The time since the member's node was heard from. It is 0 for this node, and infinite without contact."""
     sending: SnapshotProgress | None = None
     """A snapshot that this replica is sending to the member."""
     relayed: bool = False
-    """Another learner feeds it (known to the leader alone)."""
+    """Whether a relay replicates to this member. Only the leader knows."""
 
 
 @frozen
@@ -70,24 +73,23 @@ class GroupStatus:
     log_bytes: int
     configuration: Configuration
     members: tuple[MemberStatus, ...]
-    """All of them; a learner in a relay tree has only the voters and itself here."""
+    """All members, except that a learner in a relay tree lists only the voters and itself."""
     snapshot: SnapshotProgress | None
     tail_doubt: bool
     """The log lost its tail: the replica acknowledges nothing until a leader has confirmed its log."""
     failed: DwError | None
     hindered: str | None = None
-    """Why nothing more can be written to the log or the state here for now, as when their disk is full."""
+    """Why the log or state machine currently cannot be written, such as a full disk."""
     quarantined: str | None = None
     """Why the state here is not trusted: the replica votes, but neither leads nor serves until it is re-seeded."""
     state_hash: StateHash | None = None
-    """At the newest checkpoint applied here."""
+    """The hash at the newest applied checkpoint."""
     alarm: str | None = None
-    """What an operator must know and the cluster cannot repair by itself, as far as this replica's node found out."""
+    """A fault detected on this node that the cluster cannot repair without an operator."""
     last_term: Term = ZERO_TERM
-    """Of the entry at `last`."""
     witness: bool = False
     """It votes and keeps the log, and has no state."""
     hibernating: bool = False
-    """It rests, as all its members do: nobody uses it, and nothing is said (`dwd.raft.host.hibernation`)."""
+    """The group is idle and sends no heartbeats (`dwd.raft.host.hibernation`)."""
     version: int = 0
     """The active version of the group's commands; 0 on a witness, or when not known."""

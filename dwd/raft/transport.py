@@ -21,14 +21,14 @@ class Absence(IntEnum):
     """Why a node does not answer for a replica."""
 
     UNKNOWN = 0
-    """The replica does not live here: it lost its log, was dropped, or never came."""
+    """The node has no such replica. It lost its log, was dropped, or was never created."""
     QUARANTINED = 1
     """The replica is here and broken (corrupt log or state); it takes no part until it is replaced."""
 
 
 @frozen
 class Absent:
-    """The answer of a node to a message for a replica it cannot speak for. `source` is that replica."""
+    """A node's reply to a message for a missing or broken replica. `source` is that replica."""
 
     source: ReplicaId
     target: ReplicaId
@@ -37,7 +37,7 @@ class Absent:
 
 @frozen
 class Nap:
-    """A leader asks a member to rest: it stands at `index` of `term`, all is applied, and nothing more is to come."""
+    """A leader's request to hibernate. The leader is idle, and has applied its whole log up to `index`."""
 
     source: ReplicaId
     target: ReplicaId
@@ -47,7 +47,7 @@ class Nap:
 
 @frozen
 class NapReply:
-    """`agreed`: the member rests from now on, until it hears anything else of the group. Else it is awake."""
+    """A member's answer to a request to hibernate. If `agreed`, it hibernates until the next message."""
 
     source: ReplicaId
     target: ReplicaId
@@ -68,12 +68,12 @@ class Activity(IntEnum):
 
 @frozen
 class Beat:
-    """A node lives: sent for all groups that rest, to every node with a member of one. In the group `NODES`."""
+    """A per-node heartbeat that covers all hibernating groups shared with the receiver. Its group is `NODES`."""
 
     boot: int
     """A random id of the sender's run. A new one shows that it has restarted and leads nothing."""
     resting: int
-    """Digest of the groups that the sender leads, that rest, and that have a member on the receiver."""
+    """A digest of the hibernating groups that the sender leads and that have a member on the receiver."""
     activity: Activity = Activity.ACTIVE
     late: tuple[NodeId, ...] = ()
     """The nodes whose silence made the sender tick again."""
@@ -83,7 +83,7 @@ class Beat:
 
 @frozen
 class Pace:
-    """What the sender's writes of the log take until they are durable: the 99th percentile. In the group `NODES`."""
+    """Reports the p99 latency of the sender's durable log writes. Its group is `NODES`."""
 
     sync_us: int
     source: ReplicaId = NO_REPLICA
@@ -91,18 +91,20 @@ class Pace:
 
 
 NODES = GroupId((1 << 63) - 1)
-"""The group of parcels that speak for a node instead of a replica. No real group has this id."""
+"""The group ID for messages between nodes rather than replicas. No real group uses it."""
 
 Parcel = Message | Absent | Nap | NapReply | Beat | Pace
 
 
 @frozen
 class SnapshotRequest:
-    """Asks the sender of an offer for a part of its copy. `token` 0 lets it make one, or share one that stands at
-    `index_min` or later; the number from a header means that very copy (NotFound: it is gone, start again).
+    """Requests part of an offered snapshot.
 
-    Not `ranged`: all from `offset` on, as daemons asked before there were ranges. Ranged: pages of
-    [offset, offset + length) but for those whose hashes are in `page_hashes`, in place; length 0 asks for the header.
+    With `token` 0, the sender makes a copy or reuses one at `index_min` or later. A token from a header selects that
+    exact copy. NotFound then means that it is gone, and the receiver must start over.
+
+    A `ranged` request asks for the pages in [offset, offset + length) that differ from `page_hashes`. Length 0 asks
+    only for the header. Other requests, as sent by older releases, ask for everything from `offset` onward.
     """
 
     group: GroupId
@@ -118,8 +120,9 @@ class SnapshotRequest:
 
 @frozen
 class SnapshotHeader:
-    """First item of every answer: what the copy holds, the number that names it, and what the whole file hashes to
-    (empty from a daemon that knows no ranges: it sends everything).
+    """The first item of every snapshot response. `token` identifies the copy.
+
+    `digest` covers the whole file. It is empty if the sender does not support ranges, and so sends everything.
     """
 
     token: int
@@ -127,13 +130,14 @@ class SnapshotHeader:
     bytes_total: int
     digest: bytes = b""
     term: Term = ZERO_TERM
-    """The sender's, once the copy was made: it holds nothing that was committed in a later one."""
+    """The sender's term after making the copy. The copy contains nothing committed in a later term."""
 
 
 @frozen
 class SnapshotChunk:
-    """Up to CHUNK_BYTES. `data` belongs at `offset`, or piece by piece into `extents` if there are any, which ascend
-    from `offset`; `crc32c` covers `data`.
+    """Up to CHUNK_BYTES of snapshot data, covered by `crc32c`.
+
+    `data` belongs at `offset`, or is split across `extents` if there are any. They ascend from `offset`.
     """
 
     offset: int
@@ -146,40 +150,40 @@ SnapshotItem = SnapshotHeader | SnapshotChunk
 
 
 class TransportHandler(Protocol):
-    """The host's side. The first two are called on the event loop and return at once."""
+    """The host's callbacks. `received` and `broken` run on the event loop and must not block."""
 
     def received(self, node: NodeId, group: GroupId, parcels: Sequence[Parcel]) -> None:
-        """Parcels from `node`, whose identity the transport has proven."""
+        """Handles messages from `node`, which the transport has authenticated."""
         ...
 
     def broken(self, node: NodeId) -> None:
-        """A stream to or from `node` just broke."""
+        """Reports that a stream to or from `node` broke."""
         ...
 
     def serve_snapshot(self, node: NodeId, request: SnapshotRequest) -> AsyncGenerator[SnapshotItem, None]:
-        """A header, then chunks in order. Raises NotFound, Corrupt (no such range), Busy, NoSpace, Unavailable."""
+        """Yields a header, then chunks in order. Raises NotFound, Corrupt (bad range), Busy, NoSpace or Unavailable."""
         ...
 
     async def prepare_replica(self, group: GroupId, replica: ReplicaId, *, witness: bool) -> None:
-        """`Host.create_replica`, asked for by a leader's reconciler."""
+        """Runs `Host.create_replica` for a leader's reconciler."""
         ...
 
     async def drop_replica(self, group: GroupId, replica: ReplicaId) -> None:
-        """`Host.drop_replica`, likewise, for a replica that is no longer a member; another one is left alone."""
+        """Drops a removed member's replica for a leader's reconciler, only if the local replica has that ID."""
         ...
 
 
 class Transport(Protocol):
-    """One node's way to all others."""
+    """Sends one node's Raft messages to all other nodes."""
 
     async def start(self, handler: TransportHandler) -> None: ...
 
     def send(self, node: NodeId, group: GroupId, parcels: Sequence[Parcel]) -> None:
-        """Queue for `node`, in order a kind (urgent, appends); drops when the bounded queue is full."""
+        """Queues messages for `node`, or drops them if the queue is full. Appends and others are ordered separately."""
         ...
 
     def fetch_snapshot(self, node: NodeId, request: SnapshotRequest) -> AsyncGenerator[SnapshotItem, None]:
-        """The other end of `serve_snapshot`. Raises what that raises, and Unavailable when the stream breaks."""
+        """Calls `serve_snapshot` on `node`. Raises its errors, and Unavailable if the stream breaks."""
         ...
 
     async def close(self) -> None: ...

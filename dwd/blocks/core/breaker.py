@@ -1,10 +1,10 @@
-"""The circuit breaker of one device: after failures in a row nobody asks it for a while, then one request tries.
+"""A device's circuit breaker. After consecutive failures the device is avoided, until a trial request succeeds.
 
     CLOSED --5 failures in a row--> OPEN --30 s--> one request is let through: HALF_OPEN
     HALF_OPEN --it succeeded--> CLOSED          HALF_OPEN --it failed--> OPEN again
-    HALF_OPEN --its caller went away--> OPEN, due: the next request is the one
+    HALF_OPEN --its caller went away--> OPEN, and the next request is the trial
 
-An open breaker is advice: where nothing else is left the device is asked all the same, and an answer closes it.
+An open breaker is advisory. Without an alternative the device is used anyway, and a success closes the breaker.
 Source: Nygard, "Release It!", 2007.
 """
 
@@ -26,13 +26,13 @@ class BreakerState(Enum):
 
 @dataclass(slots=True)
 class Breaker:
-    """`now` is monotonic seconds."""
+    """One breaker's state. Times are monotonic seconds."""
 
     state: BreakerState = BreakerState.CLOSED
     failures: int = 0
-    """In a row."""
+    """The number of consecutive failures."""
     due: float = 0.0
-    """OPEN: when one request may try."""
+    """When an open breaker allows its trial request."""
 
     def allows(self, now: float) -> bool:
         match self.state:
@@ -45,7 +45,7 @@ class Breaker:
         assert_never(self.state)
 
     def began(self, now: float) -> None:
-        """A request goes out; where one was due, it is the one that tries."""
+        """Records the start of a request, which becomes the trial if one is due."""
         if self.state is BreakerState.OPEN and now >= self.due:
             self.state = BreakerState.HALF_OPEN
 
@@ -53,7 +53,7 @@ class Breaker:
         self.state, self.failures = BreakerState.CLOSED, 0
 
     def failed(self, now: float) -> bool:
-        """True: it opened just now."""
+        """Records a failure, and returns whether it opened the breaker."""
         self.failures += 1
         if self.failures < FAILURES_MAX:
             return False
@@ -64,6 +64,6 @@ class Breaker:
         return opened
 
     def abandoned(self, now: float) -> None:
-        """A request ended without telling anything about the device."""
+        """Records a request that ended with no result. If it was the trial, the next request takes its place."""
         if self.state is BreakerState.HALF_OPEN:
             self.state, self.due = BreakerState.OPEN, now

@@ -58,7 +58,7 @@ class BadFragments:
         changes.notify()
 
     def first(self, limit: int) -> list[BadFragment]:
-        return [self._waiting[at] for at in list(self._waiting)[:limit]]
+        return [self._waiting[location] for location in list(self._waiting)[:limit]]
 
     def done(self, findings: Sequence[BadFragment]) -> None:
         for finding in findings:

@@ -1,4 +1,4 @@
-"""A device: a directory on a disk, marked as ours, locked, with its volumes and a reserve of free space.
+"""A device: a marked and locked directory on a disk, with its volumes and a reserve of free space.
 
 Layout of the directory:
 
@@ -7,17 +7,17 @@ Layout of the directory:
     volumes/           volume-0000000001 ...
     index.sqlite       a cache of the volumes, rebuilt when lost or damaged
     fence.json         which layouts are too old (dwd.blocks.devices.fence)
-    scrub.json         how far scrubbing came (dwd.blocks.devices.scrubber)
+    scrub.json         scrub progress (dwd.blocks.devices.scrubber)
 
-What goes wrong, and what then:
+Faults and their effects:
 
     a sync or a write fails            FAILED: nobody knows what the disk holds; nothing is written until a restart
-    reads fail at READ_ERRORS_MAX places   FAILED; the fragments met before count as corrupt, and repair replaces them
-    no descriptors or memory left      Busy: nothing is done, and nothing is held against the device
-    the marker is gone, or another's   FAILED, until the directory is back
+    reads fail at READ_ERRORS_MAX places   FAILED; earlier unreadable ones count as corrupt, and repair replaces them
+    no descriptors or memory left      Busy: the request is refused, but is not a device error
+    the marker is missing or changed   FAILED, until the directory is back
     the file system takes no writes    READ_ONLY: reads go on
     the index is damaged               REBUILDING from the volumes, then OPEN again
-    the disk is full                   clients' writes are refused from the reserve on, repair's later; reads, deletes
+    the disk is full                   client writes stop at the reserve, and repair writes later; reads, deletes
                                        and compaction go on
 """
 
@@ -52,9 +52,9 @@ from dwd.runtime.budget import ByteBudget
 from dwd.runtime.files import Files
 
 REPAIRED_MAX = 1_000_000
-"""Fragments written by repair that are remembered until the device is closed."""
+"""The limit on repaired fragments that are remembered until the device is closed."""
 READ_ERRORS_MAX = 3
-"""Fragments that may prove unreadable before the device is taken out: one bad sector is no dead disk."""
+"""The device fails at this many unreadable fragments. One bad sector does not mean a dead disk."""
 
 _log = structlog.get_logger("dwd.blocks")
 
@@ -62,7 +62,7 @@ R = TypeVar("R")
 
 
 class Device:
-    """Owned by one event loop. `on_failed(device, error)` is called whenever it stops serving."""
+    """One device, used from one event loop. It calls `on_failed(device, error)` whenever it stops serving."""
 
     def __init__(
         self,
@@ -84,9 +84,9 @@ class Device:
         self.lost_places = 0
         """Counts the damaged locations found at opening, plus 1 if the index had to be rebuilt."""
         self.active = 0
-        """Reads and writes of clients and repair under way."""
+        """The number of client and repair operations in progress."""
         self.poisoned = False
-        """A write or sync failed, or too many reads: the disk is not trusted again before a restart."""
+        """A write, a sync or too many reads failed, so the disk is not trusted until a restart."""
         self._marker, self._pool, self._clock = marker, pool, clock
         self._on_failed = on_failed
         self._options = options = options or DeviceOptions()
@@ -102,7 +102,7 @@ class Device:
         self._repaired: set[FragmentKey] = set()
 
     async def open(self) -> None:
-        """Raises Conflict (locked), StorageFailed, VersionRefused, Corrupt."""
+        """Locks and opens the device. Raises Conflict (locked), StorageFailed, VersionRefused or Corrupt."""
         loop = asyncio.get_running_loop()
         self._lock = await loop.run_in_executor(self._pool, self._options.lock, self.path)
         try:
@@ -116,7 +116,7 @@ class Device:
         read_only = await loop.run_in_executor(self._pool, refuses_writes, self.files, self.path)
         free = await loop.run_in_executor(self._pool, self.files.free_bytes, self.path)
         self.space.seen(*free, self._clock.monotonic())
-        opening = VolumeOpener(
+        opener = VolumeOpener(
             files=self.files,
             path=self.path,
             marker=self._marker,
@@ -125,20 +125,20 @@ class Device:
             total_bytes=self.space.total,
             read_only=read_only,
         )
-        volumes, found, made = await opening.open(anew=self._index_damaged, on_broken=self._broken)
+        volumes, recovered, rebuilt = await opener.open(anew=self._index_damaged, on_broken=self._handle_failure)
         await loop.run_in_executor(self._pool, self.fence.load)
         self._volumes, self._index_damaged = volumes, False
         self.state, self.reason = DeviceState.OPEN, ""
         if read_only:
             self.state, self.reason = DeviceState.READ_ONLY, "its file system is read-only"
-        self.lost_places = found.damaged + (found.from_nothing or made)
+        self.lost_places = recovered.damaged + (recovered.from_nothing or rebuilt)
         self._looked_at = float("-inf")
         _log.info(
             "device opened",
             device=hex_id(self.id),
             path=str(self.path),
-            batches_scanned=found.scanned_batches,
-            damaged=found.damaged,
+            batches_scanned=recovered.scanned_batches,
+            damaged=recovered.damaged,
             read_only=read_only,
         )
 
@@ -148,24 +148,24 @@ class Device:
 
     @property
     def volumes(self) -> Volumes:
-        """Raises StorageFailed once the device is out of service, Unavailable while it is being made to serve."""
+        """The open volumes. Raises Unavailable during a rebuild, and StorageFailed if out of service."""
         if self._volumes is None or not self.serves:
             kind = Unavailable if self.state is DeviceState.REBUILDING else StorageFailed
             raise kind("blocks.device_failed", f"device {hex_id(self.id)} is {self.state.value}: {self.reason}")
         return self._volumes
 
     async def put(self, fragments: Sequence[PutFragment]) -> None:
-        """All durable on return. Raises NoSpace, Conflict blocks.layout_fenced, Busy, StorageFailed."""
+        """Writes the fragments durably. Raises NoSpace, Conflict blocks.layout_fenced, Busy or StorageFailed."""
         size = sum(len(f.content) for f in fragments)
         async with self._writing.holding(size, deadline=self._writing.soon(CALL_SECONDS)):
             volumes = self._written()
             await self._require_space(repair=all(f.repair for f in fragments))
             self.fence.check(f.layout_epoch for f in fragments)
             self._repaired.update(f.key for f in fragments if f.repair and len(self._repaired) < REPAIRED_MAX)
-            await self._appending(volumes.put([(f.key, f.head, f.content) for f in fragments]))
+            await self._run_append(volumes.put([(f.key, f.head, f.content) for f in fragments]))
 
     async def get(self, key: FragmentKey, offset: int, length: int) -> Fetched:
-        """Raises NotFound, Corrupt (also for a place that cannot be read), Busy, StorageFailed."""
+        """Reads a fragment range. Raises NotFound, Corrupt (also for a read error), Busy or StorageFailed."""
         volumes = self.volumes
         self.active += 1
         try:
@@ -179,7 +179,7 @@ class Device:
         return Fetched(head=head, content=content)
 
     def unreadable(self, key: FragmentKey, error: StorageFailed) -> DwError:
-        """A fragment cannot be read: what to tell who asked for it. Too many, and the device is taken out."""
+        """Records a read error, and returns the error for the caller. Too many of them fail the device."""
         self._count_error()
         self._unreadable.add(key)
         if len(self._unreadable) >= READ_ERRORS_MAX:
@@ -192,14 +192,14 @@ class Device:
         )
 
     async def delete(self, keys: Sequence[FragmentKey]) -> None:
-        await self._appending(self._written().delete(keys))
+        await self._run_append(self._written().delete(keys))
 
     async def delete_copies(self, copies: Sequence[CopyKey]) -> None:
-        await self._appending(self._written().delete_copies([(copy.key, copy.copy) for copy in copies]))
+        await self._run_append(self._written().delete_copies([(copy.key, copy.copy) for copy in copies]))
 
     async def delete_leftovers(self, keys: Sequence[FragmentKey]) -> None:
-        """As Fragments.delete_leftovers. Once more was repaired than is remembered, nothing is certain any more: then
-        what a write left behind is an orphan.
+        """Deletes the fragments that repair did not write. After REPAIRED_MAX repairs that is unknown, so nothing is
+        deleted and the leftovers become orphans.
         """
         if len(self._repaired) < REPAIRED_MAX:
             await self.delete([key for key in keys if key not in self._repaired])
@@ -208,7 +208,7 @@ class Device:
         return await held_in(self.volumes, blocks, self.get if verify else None)
 
     async def stats(self, *, recount: bool = True) -> DeviceStats:
-        """What it holds and has free. Never raises: of a disk that is full or hangs what was known last is told."""
+        """Returns usage and free space. It never raises: a full or hung disk reports its last known values."""
         hung = True
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(STATS_SECONDS):
@@ -242,7 +242,7 @@ class Device:
             self._held = sum(u.fragments for u in uses), sum(u.bytes for u in uses)
 
     async def check(self) -> None:
-        """Look whether the directory is still there and takes writes; the state says what was found."""
+        """Checks that the directory is still present and writable, and updates `state`."""
         if self.serves:
             self._looked_at = float("-inf")
             with contextlib.suppress(DwError):
@@ -253,8 +253,8 @@ class Device:
                     self.state, self.reason = DeviceState.READ_ONLY, f"{self.reason}; its file system became read-only"
 
     async def may_return(self) -> bool:
-        """Whether `reopen` is worth trying: an index to rebuild, a directory that is back, a file system that takes
-        writes again. Never raises.
+        """Returns whether `reopen` may succeed: the index needs a rebuild, or the directory is present and writable
+        again. It never raises.
         """
         if self.poisoned:
             return False
@@ -263,18 +263,18 @@ class Device:
                 return True
             case DeviceState.FAILED | DeviceState.READ_ONLY:
                 with contextlib.suppress(DwError):
-                    return await self.run(self._is_well)
+                    return await self.run(self._is_usable)
             case DeviceState.OPEN | DeviceState.CLOSED:
                 pass
         return False
 
-    def _is_well(self) -> bool:
+    def _is_usable(self) -> bool:
         marked = read_marker(self.files, self.path, self._marker.cluster) == self._marker
         return marked and not refuses_writes(self.files, self.path)
 
     async def reopen(self) -> None:
-        """Serve again, from what the disk holds now: after the index was damaged, or the directory came back. Raises
-        as `open`; then it is FAILED. Raises Conflict for a device whose writes failed.
+        """Reopens the device after index damage or the directory's return. Raises whatever `open` raises, which leaves
+        it FAILED. Raises Conflict if the device is `poisoned`.
         """
         if self.poisoned:
             raise Conflict("blocks.device_poisoned", f"device {hex_id(self.id)}: {self.reason}")
@@ -298,7 +298,7 @@ class Device:
         self._unlock()
 
     def run(self, work: Callable[[], R]) -> asyncio.Future[R]:
-        """`work` on one of the device's threads."""
+        """Runs `work` on one of the device's threads."""
         return asyncio.get_running_loop().run_in_executor(self._pool, work)
 
     async def _close_volumes(self) -> None:
@@ -311,8 +311,8 @@ class Device:
             raise StorageFailed("blocks.device_read_only", f"device {hex_id(self.id)} is read-only: {self.reason}")
         return self.volumes
 
-    async def _appending(self, work: Awaitable[object]) -> None:
-        """An append; an I/O error takes the device out of service, or leaves it for reading."""
+    async def _run_append(self, work: Awaitable[object]) -> None:
+        """Awaits an append. An I/O error fails the device or makes it read-only."""
         self.active += 1
         try:
             _ = await work
@@ -320,7 +320,7 @@ class Device:
             self._looked_at = float("-inf")
             raise
         except StorageFailed as error:
-            self._broken(error)
+            self._handle_failure(error)
             raise
         finally:
             self.active -= 1
@@ -330,29 +330,29 @@ class Device:
         self.space.require(repair=repair)
 
     async def sparse_below(self) -> float:
-        """The share of a volume below which it is worth compacting now."""
+        """Returns the share of live data below which a volume is worth compacting now."""
         with contextlib.suppress(DwError):
             await self._look()
         return live_share_min(self.space.available, self.space.reserve)
 
     async def _look(self) -> None:
-        """At free space, marker and file system, unless just done. Raises StorageFailed: the device was taken out."""
+        """Checks free space, marker and writability, unless recently done. Raises StorageFailed if the device fails."""
         now, before = self._clock.monotonic(), self._looked_at
         if now - before < LOOK_SECONDS:
             return
         self._looked_at = now
 
-        def look() -> tuple[tuple[int, int], bool]:
+        def probe() -> tuple[tuple[int, int], bool]:
             if read_marker(self.files, self.path, self._marker.cluster) != self._marker:
                 raise StorageFailed("blocks.device_replaced", f"{self.path} now contains a different device")
             return self.files.free_bytes(self.path), refuses_writes(self.files, self.path)
 
         try:
-            (available, total), read_only = await self.run(look)
+            (available, total), read_only = await self.run(probe)
         except Busy:
-            return  # nothing was learnt; the next look is a second away
+            return  # the next check is only a second away
         except asyncio.CancelledError:
-            self._looked_at = before  # nothing was learnt: whoever comes next looks
+            self._looked_at = before  # the next caller repeats the check
             raise
         except DwError as error:
             self._count_error()
@@ -362,8 +362,8 @@ class Device:
         if read_only:
             self._become_read_only("its file system became read-only")
 
-    def _broken(self, error: DwError) -> None:
-        """A write or sync failed, or the index did."""
+    def _handle_failure(self, error: DwError) -> None:
+        """Handles a failed write or sync, or a damaged index."""
         if isinstance(error, IndexDamaged):
             self._index_damaged = True
             if self.serves:

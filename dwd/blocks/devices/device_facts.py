@@ -1,4 +1,4 @@
-"""What a device is told and what it tells of itself."""
+"""A device's options, states and statistics."""
 
 from __future__ import annotations
 
@@ -15,14 +15,14 @@ from dwd.runtime.journal.writer import QUEUE_BYTES_MAX
 CLOSE_SECONDS = 5.0
 """A disk that hangs must not keep the daemon from stopping."""
 STATS_SECONDS = 0.5
-"""A disk that does not tell how much is on it for longer is hung."""
+"""A disk that takes longer to report its usage counts as hung."""
 
 
 class DeviceState(Enum):
     OPEN = "open"
     READ_ONLY = "read_only"
     REBUILDING = "rebuilding"
-    """Its index is being made from its volumes."""
+    """Its index is being rebuilt from its volumes."""
     FAILED = "failed"
     CLOSED = "closed"
 
@@ -36,21 +36,22 @@ class DeviceStats:
     available_bytes: int
     total_bytes: int
     reserve_bytes: int
-    """Of the free ones, kept from clients."""
+    """The free bytes that clients may not use."""
     fragments: int
     live_bytes: int
     errors: int
-    """Since the daemon started."""
+    """The number of I/O errors since the daemon started."""
     full_seconds: float | None = None
-    """How long clients' writes have been refused for want of space; None: they are not."""
+    """How long client writes have been refused for lack of space, or None if they are accepted."""
     hung: bool = False
-    """Its disk does not answer: the figures are as last known."""
+    """The disk is not responding, so these are the last known values."""
 
 
 @frozen
 class DeviceOptions:
-    """`scratch`: where the index of a read-only device is copied to. `vfs`: as of FragmentIndex. The sizes are the most
-    that is used; small devices use less (`dwd.blocks.devices.volumes.sizes`).
+    """A device's settings. A read-only device's index is copied to `scratch`. `vfs` is passed to FragmentIndex.
+
+    The sizes are maximums, and small devices use less (`dwd.blocks.devices.volumes.sizes`).
     """
 
     scratch: Path | None = None
@@ -63,7 +64,7 @@ class DeviceOptions:
     lock: Callable[[Path], Lock] = lock_directory
 
     def sizes(self, total: int) -> Sizes:
-        """On a file system of `total` bytes."""
+        """Returns the volume and reserve sizes for a file system of `total` bytes."""
         return sizes_of(
             total,
             volume_bytes=self.volume_bytes,

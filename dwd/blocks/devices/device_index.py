@@ -27,7 +27,7 @@ _log = structlog.get_logger("dwd.blocks")
 
 @frozen(kw_only=False)
 class IndexPlace:
-    """Of one device. Its methods block."""
+    """Locates and opens one device's index. Its methods block."""
 
     directory: Path
     device: DeviceId
@@ -36,7 +36,7 @@ class IndexPlace:
     read_only: bool
 
     def open(self) -> tuple[FragmentIndex, bool]:
-        """Also returns whether the index had to be rebuilt. Raises StorageFailed."""
+        """Returns the opened index, and whether it had to be recreated. Raises StorageFailed."""
         self._refresh_copy()
         try:
             return FragmentIndex(self._path(), self.journal, vfs=self.options.vfs), False
@@ -45,7 +45,7 @@ class IndexPlace:
             return self.recreate(), True
 
     def recreate(self) -> FragmentIndex:
-        """Empty; opening the volumes fills it."""
+        """Replaces the index with an empty one, which is filled when the volumes are opened."""
         path = self._path()
         _remove_database(path)
         return FragmentIndex(path, self.journal, vfs=self.options.vfs)
@@ -100,28 +100,28 @@ class VolumeOpener:
         loop = asyncio.get_running_loop()
         place = IndexPlace(self.path, self.marker.device, self.marker.journal, self.options, self.read_only)
         if anew:
-            index, made = await loop.run_in_executor(self.pool, place.recreate), True
+            index, rebuilt = await loop.run_in_executor(self.pool, place.recreate), True
         else:
-            index, made = await loop.run_in_executor(self.pool, place.open)
+            index, rebuilt = await loop.run_in_executor(self.pool, place.open)
         try:
-            volumes = self._volumes(index, on_broken)
+            volumes = self._build_volumes(index, on_broken)
             try:
-                found = await volumes.open(hex_id(self.marker.device), on_broken)
+                recovered = await volumes.open(hex_id(self.marker.device), on_broken)
             except IndexDamaged:
                 await loop.run_in_executor(self.pool, index.close)
-                made = True
+                rebuilt = True
                 index = await loop.run_in_executor(self.pool, place.recreate)
-                volumes = self._volumes(index, on_broken)
-                found = await volumes.open(hex_id(self.marker.device), on_broken)
+                volumes = self._build_volumes(index, on_broken)
+                recovered = await volumes.open(hex_id(self.marker.device), on_broken)
         except asyncio.CancelledError:
             _ = self.pool.submit(index.close)  # the disk may hang, and the node is stopping
             raise
         except BaseException:
             await loop.run_in_executor(self.pool, index.close)
             raise
-        return volumes, found, made
+        return volumes, recovered, rebuilt
 
-    def _volumes(self, index: FragmentIndex, on_damaged: Callable[[DwError], None]) -> Volumes:
+    def _build_volumes(self, index: FragmentIndex, on_damaged: Callable[[DwError], None]) -> Volumes:
         sizes = self.options.sizes(self.total_bytes)
         return Volumes(
             files=self.files,

@@ -1,4 +1,4 @@
-"""The server's side: frames in, snapshots out, replicas prepared. Who may call, the server's admission has decided."""
+"""The Raft gRPC service: receives frames, serves snapshots and creates replicas. The server authorizes callers."""
 
 from __future__ import annotations
 
@@ -32,8 +32,10 @@ SERVICE = "dwd.raft.v1.Raft"
 
 
 class RaftService:
-    """Closed until `open` gives it the host. `announce` tells a node the recovery epoch of this one; `introduce` hears
-    where nodes are, from whom a replica is created for.
+    """Serves Raft calls, and refuses them until `open` is called.
+
+    `announce` sends the local recovery epoch to a node. `introduce` receives the peer addresses in a request to create
+    a replica.
     """
 
     def __init__(
@@ -51,8 +53,8 @@ class RaftService:
         self._announce = announce
         self.introduce = introduce
         self._versions = versions
-        self._told: dict[NodeId, str] = {}
-        """What the log says of nodes that are refused: once each, until it changes. Members only get here."""
+        self._logged_refusals: dict[NodeId, str] = {}
+        """The last refusal logged per node, to avoid repeats. Only members reach this, so it is bounded."""
         self._handler: TransportHandler | None = None
 
     def register(self, server: RpcServer) -> None:
@@ -82,11 +84,11 @@ class RaftService:
         return self._handler
 
     async def deliver(self, _: object, context: Context) -> bytes:
-        """One peer's stream. It ends with the first frame that is not for us, or cannot be read."""
+        """Reads one peer's stream, and ends it at the first misdirected or malformed frame."""
         caller = caller_node(context)
         self._check_version(caller, context)
-        carrier: GrpcServed[bytes] = GrpcServed(context)
-        while (encoded := await carrier.read()) is not None:
+        stream: GrpcServed[bytes] = GrpcServed(context)
+        while (encoded := await stream.read()) is not None:
             handler = self.handler()
             self._silence.heard.add(caller)
             source, target, epoch, parcels, self._silence.gaps.asked_ms[caller] = decode.frame(encoded)
@@ -103,19 +105,19 @@ class RaftService:
         return b""
 
     def _check_version(self, caller: NodeId, context: Context) -> None:
-        """Raises VersionRefused when the caller and this node have no version in common, InvalidArgument."""
+        """Raises VersionRefused if the caller shares no wire version with this node, or InvalidArgument."""
         try:
             self._versions.require_common(stated(context.invocation_metadata() or ()))
         except VersionRefused as error:
             REFUSED.add(1, reason="wire_version")
-            if self._told.get(caller) != error.message:
-                self._told[caller] = error.message
+            if self._logged_refusals.get(caller) != error.message:
+                self._logged_refusals[caller] = error.message
                 _log.error("node rejected", peer=hex_id(caller), error=error.message, hint=error.hint)
             raise
-        _ = self._told.pop(caller, None)
+        _ = self._logged_refusals.pop(caller, None)
 
     async def check_epoch(self, caller: NodeId, epoch: int) -> None:
-        """Raises PermissionDenied when the caller lives in another recovery epoch; one of an older is told so."""
+        """Raises PermissionDenied on a recovery epoch mismatch. An outdated caller is also sent the current epoch."""
         verdict = await self._epochs.judge(caller, epoch)
         if verdict is EpochAction.ACCEPT:
             return
@@ -159,7 +161,7 @@ class _Admin(wire.RaftAdminServicer):
 
 
 def caller_node(context: Context) -> NodeId:
-    """Raises PermissionDenied for anyone but a node."""
+    """Returns the calling node's ID. Raises PermissionDenied if the caller is not a node."""
     node = peer_of(context).node_id
     if node is None:
         raise PermissionDenied("raft.nodes_only", "only cluster nodes can send Raft messages")

@@ -13,14 +13,14 @@ LOOK_SECONDS = 0.25
 STEADY_LOOKS = 3
 SILENT_LOOKS = 2
 TURNS_A_FRAME = 4
-"""One more than gRPC needs, so that a queue which has formed shrinks."""
+"""Event loop iterations allowed per frame. It is one more than gRPC needs, so that a backlog shrinks."""
 LATE_SECONDS = 0.01
 GAP_MS_MIN, GAP_MS_MAX = 80, 400
-"""Below the first a node keeps up anyway. The second leaves room for two heartbeats in an election timeout."""
+"""Below the minimum, a node keeps up without a gap. The maximum fits two heartbeats in an election timeout."""
 OVERLOADED_MS, OVERLOADED_LOOKS = 200, 40
-"""A node that asks for such a gap counts as overloaded for so many looks, since some of its turns are still short."""
+"""A gap this long marks a node as overloaded for this many polls, since some iterations are still short."""
 HEARD_LOOKS = 6
-"""An overloaded node that sends no frame for so many looks may be dead."""
+"""An overloaded node that sends no frame for this many polls may be dead."""
 
 
 class SilenceDetector:
@@ -33,7 +33,7 @@ class SilenceDetector:
         self.pulse = Pulse()
         self.heard: set[NodeId] = set()
         """The nodes that have sent a frame since the last poll."""
-        self._looks: dict[NodeId, tuple[int, int]] = {}
+        self._poll_counts: dict[NodeId, tuple[int, int]] = {}
         """How steadily each node's frames have arrived, and how many polls have found none since. Slow heartbeats never
         count as steady.
         """
@@ -53,12 +53,12 @@ class SilenceDetector:
 
     def look(self) -> None:
         self.gaps.look(self.heard)
-        for node in self.heard | self._looks.keys():
-            steady, silent = self._looks.pop(node, (0, 0))
+        for node in self.heard | self._poll_counts.keys():
+            steady, silent = self._poll_counts.pop(node, (0, 0))
             if node in self.heard:
-                self._looks[node] = (min(max(steady - 2 * silent, 0) + 1, 2 * STEADY_LOOKS), 0)
+                self._poll_counts[node] = (min(max(steady - 2 * silent, 0) + 1, 2 * STEADY_LOOKS), 0)
             elif silent + 1 < SILENT_LOOKS:
-                self._looks[node] = (steady, silent + 1)
+                self._poll_counts[node] = (steady, silent + 1)
             elif steady >= STEADY_LOOKS:
                 self._missed.add(node)
                 self._changed(node)
@@ -71,18 +71,17 @@ class SilenceDetector:
 class Gaps:
     """Lets a busy node ask its peers for fewer and larger frames.
 
-    gRPC gives a stream one message in every few turns of the event loop, and buffers the rest without holding the
-    sender up. Where turns are long, as under large uploads, frames would queue without bound, and every answer would
-    come too late. So each frame says how long its sender takes to read one, and peers gather their messages for that
-    long.
+    gRPC delivers one message per stream every few event loop iterations, and buffers the rest without backpressure.
+    With long iterations, as under large uploads, frames would queue without bound and every reply would be late. Each
+    frame therefore states how long its sender takes to read one, and peers batch their messages for that long.
 
-    `own_ms` is what this node asks for.
+    `own_ms` is the gap that this node requests.
     """
 
     def __init__(self) -> None:
         self.own_ms = 0
         self.asked_ms: dict[NodeId, int] = {}
-        """What the last frame of each peer asked for."""
+        """The gap that each peer requested in its last frame."""
         self._overloaded: dict[NodeId, int] = {}
         self._heard: deque[frozenset[NodeId]] = deque(maxlen=HEARD_LOOKS)
 
@@ -104,7 +103,7 @@ class Gaps:
         return self.is_overloaded(node) and any(node in heard for heard in self._heard)
 
     def look(self, heard: Iterable[NodeId] = ()) -> None:
-        """`heard` are the nodes that have sent a frame since the last look."""
+        """Updates which nodes count as overloaded. `heard` lists those that sent a frame since the last poll."""
         self._heard.append(frozenset(heard))
         self._overloaded = {node: left - 1 for node, left in self._overloaded.items() if left > 1}
         for node, asked_ms in self.asked_ms.items():
@@ -112,7 +111,7 @@ class Gaps:
                 self._overloaded[node] = OVERLOADED_LOOKS
 
     async def measure(self, late_seconds: float) -> None:
-        """Times some turns of the loop, if a timer was so late that they may be long."""
+        """Updates `own_ms` by timing a few event loop iterations, if a late timer suggests that they are long."""
         if late_seconds < LATE_SECONDS and not self.own_ms:
             return
         loop = asyncio.get_running_loop()

@@ -1,7 +1,7 @@
-"""The real transport: gRPC streams between nodes.
+"""The Raft transport over gRPC streams.
 
-Two streams to each node, "urgent" for small messages and "appends": a batch of megabytes never delays a heartbeat by
-more than HTTP/2 interleaving does. They open when there is something to say and stay open.
+Each peer gets two streams, "urgent" for small messages and "appends" for entries. A large batch thus delays a heartbeat
+only by HTTP/2 interleaving. Streams open on first use and stay open.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ _log = structlog.get_logger("dwd.raft")
 
 PEERS_MAX = 10_000
 TRANSFER_SECONDS_MAX = 24 * 3600.0
-"""One stream of a snapshot; the receiver watches each chunk."""
+"""The deadline of a whole snapshot stream. The receiver also has a timeout per chunk."""
 DELIVER = "/dwd.raft.v1.Raft/Deliver"
 LIMITS = SenderLimits()
 APPEND_BYTES_MAX = 2 * MIB
@@ -73,7 +73,7 @@ class GrpcTransport:
         self._encoder = Encoder(node, lambda: epochs.current, lambda: self.gaps.own_ms)
         self._service = RaftService(node, epochs, self._announce, introduce, versions, self._silence)
         self._lanes: dict[NodeId, tuple[PeerStream, PeerStream]] = {}
-        self._tasks = Tasks("raft.transport", _failed)
+        self._tasks = Tasks("raft.transport", _log_task_failure)
         self._handler: TransportHandler | None = None
 
     def register(self, server: RpcServer) -> None:
@@ -102,9 +102,9 @@ class GrpcTransport:
     async def fetch_snapshot(self, node: NodeId, request: SnapshotRequest) -> AsyncGenerator[SnapshotItem, None]:
         stub = wire.RaftStub(self._channels.to(node, ChannelKind.BULK))
         with translated(sent=False):
-            asked = encode.snapshot_request(request)
-            asked.epoch = self._epochs.current
-            call = stub.FetchSnapshot(asked, timeout=TRANSFER_SECONDS_MAX)
+            message = encode.snapshot_request(request)
+            message.epoch = self._epochs.current
+            call = stub.FetchSnapshot(message, timeout=TRANSFER_SECONDS_MAX)
             try:
                 async for item in call:
                     yield decode.snapshot_item(item)
@@ -118,7 +118,7 @@ class GrpcTransport:
         self._lanes.clear()
 
     def _announce(self, node: NodeId) -> None:
-        """Tell `node` this node's recovery epoch."""
+        """Sends the local recovery epoch to `node`."""
         if self._handler is not None:
             lanes = self._lanes.get(node) or self._open(node, self._handler)
             lanes[0].announce()
@@ -144,7 +144,7 @@ class GrpcTransport:
         return urgent, appends
 
 
-def _failed(name: str, error: BaseException) -> None:
+def _log_task_failure(name: str, error: BaseException) -> None:
     _log.error("transport channel failed", task=name, exc_info=error)
 
 
@@ -180,7 +180,7 @@ class PeerStream:
         self._sender: OneWaySender[tuple[GroupId, Parcel], bytes] = OneWaySender(
             self._connect,
             partial(encoder.frame, node),
-            moved=self._moved,
+            moved=self._has_moved,
             broken=self._broken,
             pause=pause,
             limits=LIMITS,
@@ -188,7 +188,7 @@ class PeerStream:
         self._news: dict[GroupId, Append] = {}
         self._beat: Beat | None = None
         self._activity = Activity.ACTIVE
-        self._spoke = False
+        self._was_used = False
         """Other parcels were sent since the last Beat."""
 
     def announce(self) -> None:
@@ -199,21 +199,23 @@ class PeerStream:
         for parcel in parcels:
             size = PARCEL_BYTES
             if isinstance(parcel, Beat):
-                may_wait = self._spoke and parcel.activity is self._activity is not Activity.QUIET and not parcel.late
-                self._beat, self._spoke, self._activity = parcel if may_wait else None, False, parcel.activity
+                may_wait = (
+                    self._was_used and parcel.activity is self._activity is not Activity.QUIET and not parcel.late
+                )
+                self._beat, self._was_used, self._activity = parcel if may_wait else None, False, parcel.activity
                 if self._beat is None:
-                    self._tell(group, parcel, size)
+                    self._enqueue(group, parcel, size)
                 continue
             if isinstance(parcel, Append):
                 if not parcel.entries:
-                    self._hold(group, parcel)
+                    self._defer_commit_update(group, parcel)
                     continue
                 self._news.pop(group, None)
                 size += sum(len(entry.payload) + PARCEL_BYTES for entry in parcel.entries)
             if self._beat is not None:
-                self._tell(NODES, self._beat, PARCEL_BYTES)
-            self._beat, self._spoke = None, True
-            self._tell(group, parcel, size)
+                self._enqueue(NODES, self._beat, PARCEL_BYTES)
+            self._beat, self._was_used = None, True
+            self._enqueue(group, parcel, size)
 
     @property
     def queued(self) -> int:
@@ -224,28 +226,28 @@ class PeerStream:
         """Keeps the stream open while there is something to send. Runs until it is cancelled."""
         await self._sender.run(tasks)
 
-    def _tell(self, group: GroupId, parcel: Parcel, size: int) -> None:
+    def _enqueue(self, group: GroupId, parcel: Parcel, size: int) -> None:
         if not self._sender.tell((group, parcel), size):
             DROPPED.add(1, queue=self._name)
 
-    def _hold(self, group: GroupId, news: Append) -> None:
+    def _defer_commit_update(self, group: GroupId, append: Append) -> None:
         if not self._news:
             asyncio.get_running_loop().call_later(NEWS_SECONDS, self._tell_news)
-        self._news[group] = news
+        self._news[group] = append
 
     def _tell_news(self) -> None:
-        news, self._news = self._news, {}
-        for group, append in news.items():
+        updates, self._news = self._news, {}
+        for group, append in updates.items():
             _ = self._sender.tell((group, append), PARCEL_BYTES)
 
     async def _connect(self) -> GrpcOneWay[bytes]:
         self._channel = self._channels.to(self._node, ChannelKind.URGENT)
         method: Any = self._channel.stream_unary(DELIVER)
-        carrier: GrpcOneWay[bytes] = GrpcOneWay(method(metadata=(("lane", self._name), self._versions.metadata())))
-        await carrier.connected(CONNECT_SECONDS)
-        return carrier
+        stream: GrpcOneWay[bytes] = GrpcOneWay(method(metadata=(("lane", self._name), self._versions.metadata())))
+        await stream.connected(CONNECT_SECONDS)
+        return stream
 
-    def _moved(self) -> bool:
+    def _has_moved(self) -> bool:
         return self._channel is None or self._channels.moved(self._node, ChannelKind.URGENT, self._channel)
 
     def _broken(self, reason: DwError, dropped: int) -> None:

@@ -1,9 +1,9 @@
-"""The file a snapshot is received into: begun as a copy of the replica's own state, page by page made the sender's.
+"""The file that receives a snapshot. It starts as a copy of the local state, and differing pages are overwritten.
 
-All of it blocks and runs on worker threads, one call at a time. Whatever the file holds is good to begin with: its
-pages' hashes decide what is fetched. So what an interrupted transfer left, also one of another sender or before a
-restart, is where the next one goes on.
-Invariant: `finish` returns only if the file is durable, of the announced size, and hashes to the announced digest.
+All methods block, and run on worker threads one at a time. Any initial content is safe, because page hashes decide what
+is fetched. A transfer can therefore reuse a partial file, even one from another sender or before a restart.
+
+Invariant: `finish` returns only if the file is durable and has the announced size and digest.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from dwd.runtime.files import File
 from dwd.runtime.os_files import OsFiles, sync_draft
 
 CopyOwn = Callable[[Path], object]
-"""Blocking: writes a copy of the replica's own state."""
+"""Writes a copy of the replica's own state. It blocks."""
 
 
 class IncomingFile:
@@ -27,11 +27,12 @@ class IncomingFile:
         self.path = path
         self._files = OsFiles()
         self._filled = 0
-        """Up to here the file may hold something."""
+        """The offset up to which the file may contain data."""
 
     def begin(self, size: int, reserve_bytes: int, copy_own: CopyOwn) -> None:
-        """Reserve `size` bytes, leaving `reserve_bytes` on the disk, and fill in what is here already. Raises NoSpace,
-        StorageFailed.
+        """Allocates `size` bytes, leaving `reserve_bytes` free, and seeds a new file with the local state.
+
+        Raises NoSpace or StorageFailed.
         """
         present = self._size()
         if present < size:
@@ -44,7 +45,7 @@ class IncomingFile:
         if not present:
             try:
                 copy_own(self.path)
-            except DwError:  # of no use to begin with, whatever is wrong with it: all of it is fetched
+            except DwError:  # the local state is unusable, so the whole file is fetched
                 self.path.unlink(missing_ok=True)
             present = self._size()
         self._filled = min(present, size)
@@ -57,35 +58,35 @@ class IncomingFile:
             file.close()
 
     def hashes(self, offset: int) -> bytes:
-        """Of what is here of the range that begins at `offset`."""
+        """Returns the hashes of the existing pages in the range that starts at `offset`."""
         return hash_extent(self.path, Extent(offset=offset, length=min(RANGE_BYTES, self._filled - offset)))
 
     def write(self, extents: Sequence[Extent], data: bytes) -> None:
-        view, at = memoryview(data), 0
+        view, start = memoryview(data), 0
         file = self._open()
         try:
             for extent in extents:
-                file.write_at(extent.offset, [view[at : at + extent.length]])
-                at += extent.length
+                file.write_at(extent.offset, [view[start : start + extent.length]])
+                start += extent.length
         finally:
             file.close()
         self._filled = max(self._filled, extents[-1].end)
 
     def finish(self, size: int, digest: bytes) -> None:
-        """Raises Corrupt: some pages are not the sender's. Their hashes tell which."""
+        """Syncs and verifies the file. Raises Corrupt if its size or digest differs from the sender's."""
         file = self._open()
         try:
             sync_draft(file)
             file.drop_cache(0, 0)  # a sync may have failed before a restart, so the digest must read the disk
-            found = file.size()
+            actual_size = file.size()
         except StorageFailed:
             self.discard()
             raise
         finally:
             file.close()
-        self._filled = found
-        if found != size:
-            raise Corrupt("raft.snapshot_size", f"received {found} bytes, expected {size}")
+        self._filled = actual_size
+        if actual_size != size:
+            raise Corrupt("raft.snapshot_size", f"received {actual_size} bytes, expected {size}")
         if digest and file_digest(self.path, size) != digest:
             raise Corrupt("raft.snapshot_digest", "checksum mismatch in the received snapshot")
 

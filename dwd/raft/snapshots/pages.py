@@ -1,9 +1,12 @@
-"""Pages of snapshot files by their hashes: which of them the other end has already.
+"""Compares snapshot files by page hashes, to find the pages that the receiver lacks.
 
-Both ends cut the file into pages of PAGE_BYTES, those of the databases; the last one may be shorter. A page is named by
-HASH_BYTES of SHA-256: on today's processors the fastest of hashlib, which lets other threads run meanwhile. What
-names the whole file is the hash of its size and of all its pages' hashes, so one pass over a file gives both.
-Source: the idea of SQLite's sqlite3_rsync. Invariant: nothing here holds more of a file in memory than a slice.
+Both sides split the file into pages of PAGE_BYTES, the database page size. The last may be shorter. A page's hash is
+HASH_BYTES of SHA-256, which is hashlib's fastest on current CPUs and releases the GIL. The file's digest covers its
+size and all page hashes, so one pass yields both.
+
+Source: the idea of SQLite's sqlite3_rsync.
+
+Invariant: at most one slice of a file is in memory at a time.
 """
 
 from __future__ import annotations
@@ -23,11 +26,11 @@ from dwd.runtime.system_errors import translated
 PAGE_BYTES = 4 * KIB
 """Part of the protocol."""
 HASH_BYTES = 16
-"""Part of the protocol: with 128 bits, two pages that differ and hash alike do not happen."""
+"""Part of the protocol. Collisions are negligible with 128 bits."""
 RANGE_BYTES = 64 * MIB
-"""What a receiver asks for at a time."""
+"""The size of one range request."""
 SLICE_BYTES = 1 * MIB
-"""What is read and hashed at a time."""
+"""The number of bytes read and hashed at a time."""
 
 if (
     RANGE_BYTES // PAGE_BYTES * HASH_BYTES * 2 > MESSAGE_BYTES_MAX
@@ -39,7 +42,7 @@ if (
 
 @frozen
 class Extent:
-    """Bytes [offset, offset + length) of a file; begins with a page, ends with one or with the file."""
+    """Bytes [offset, offset + length) of a file. It is page-aligned, except at the end of the file."""
 
     offset: int
     length: int
@@ -50,70 +53,72 @@ class Extent:
 
 
 def hash_pages(content: bytes | memoryview) -> bytes:
-    """HASH_BYTES for each page of `content`, which begins with a page."""
+    """Returns HASH_BYTES for each page of `content`, which must start at a page boundary."""
     view, sha256 = memoryview(content), hashlib.sha256
     return b"".join(
-        [sha256(view[at : at + PAGE_BYTES]).digest()[:HASH_BYTES] for at in range(0, len(view), PAGE_BYTES)]
+        [sha256(view[start : start + PAGE_BYTES]).digest()[:HASH_BYTES] for start in range(0, len(view), PAGE_BYTES)]
     )
 
 
 def hash_extent(path: Path, extent: Extent) -> bytes:
-    """The hashes of what `path` has of `extent`; none if it is not there. Blocking. Raises StorageFailed."""
+    """Returns the page hashes for the part of `extent` that exists. It blocks. Raises StorageFailed."""
     if extent.length <= 0 or not portable.exists(path):
         return b""
     return b"".join(hash_pages(piece) for piece in read_slices(path, extent))
 
 
 def write_hashes(path: Path, hashes: Path) -> tuple[int, bytes]:
-    """Write the hashes of all pages of `path` to `hashes`; the size of `path` and its digest. Blocking.
-    Raises NoSpace, StorageFailed.
+    """Writes all page hashes of `path` to `hashes`, and returns the size and digest of `path`.
+
+    It blocks. Raises NoSpace or StorageFailed.
     """
     digest, size = hashlib.sha256(), 0
-    with _translating(path), hashes.open("wb") as out:
+    with _translate_errors(path), hashes.open("wb") as out:
         for piece in read_slices(path, Extent(offset=0, length=path.stat().st_size)):
-            named = hash_pages(piece)
-            digest.update(named)
-            out.write(named)
+            page_hashes = hash_pages(piece)
+            digest.update(page_hashes)
+            out.write(page_hashes)
             size += len(piece)
-    return size, _sealed(digest, size)
+    return size, _finish_digest(digest, size)
 
 
 def file_digest(path: Path, size: int) -> bytes:
-    """What names the first `size` bytes of `path`. Blocking. Raises StorageFailed."""
-    digest, seen = hashlib.sha256(), 0
+    """Returns the digest of the first `size` bytes of `path`. It blocks. Raises StorageFailed."""
+    digest, bytes_read = hashlib.sha256(), 0
     for piece in read_slices(path, Extent(offset=0, length=size)):
         digest.update(hash_pages(piece))
-        seen += len(piece)
-    return _sealed(digest, seen)
+        bytes_read += len(piece)
+    return _finish_digest(digest, bytes_read)
 
 
 def read_hashes(hashes: Path, extent: Extent) -> bytes:
-    """What `write_hashes` wrote of the pages of `extent`. Blocking. Raises StorageFailed."""
+    """Reads the hashes that `write_hashes` stored for `extent`. It blocks. Raises StorageFailed."""
     first, last = extent.offset // PAGE_BYTES, -(-extent.end // PAGE_BYTES)
-    with _translating(hashes), hashes.open("rb") as file:
+    with _translate_errors(hashes), hashes.open("rb") as file:
         file.seek(first * HASH_BYTES)
         return file.read((last - first) * HASH_BYTES)
 
 
 def differing(extent: Extent, own: bytes, others: bytes) -> Iterator[Extent]:
-    """The parts of `extent` whose pages' hashes are not the same in `own` and `others`, which may be shorter. Each of
-    at most CHUNK_BYTES, in order.
+    """Yields the parts of `extent` whose page hashes differ, in order and at most CHUNK_BYTES each.
+
+    `others` may be shorter than `own`. Its missing pages count as different.
     """
-    began = None
-    for at in range(0, len(own), HASH_BYTES):
-        offset = extent.offset + at // HASH_BYTES * PAGE_BYTES
-        same = own[at : at + HASH_BYTES] == others[at : at + HASH_BYTES]
-        if began is not None and (same or offset - began >= CHUNK_BYTES):
-            yield Extent(offset=began, length=offset - began)
-            began = None
-        if not same and began is None:
-            began = offset
-    if began is not None:
-        yield Extent(offset=began, length=extent.end - began)
+    run_start = None
+    for position in range(0, len(own), HASH_BYTES):
+        offset = extent.offset + position // HASH_BYTES * PAGE_BYTES
+        same = own[position : position + HASH_BYTES] == others[position : position + HASH_BYTES]
+        if run_start is not None and (same or offset - run_start >= CHUNK_BYTES):
+            yield Extent(offset=run_start, length=offset - run_start)
+            run_start = None
+        if not same and run_start is None:
+            run_start = offset
+    if run_start is not None:
+        yield Extent(offset=run_start, length=extent.end - run_start)
 
 
 def grouped(extents: Iterator[Extent]) -> Iterator[list[Extent]]:
-    """`extents` in groups of at most CHUNK_BYTES: what one message carries."""
+    """Groups `extents` into messages of at most CHUNK_BYTES."""
     group: list[Extent] = []
     size = 0
     for extent in extents:
@@ -127,8 +132,8 @@ def grouped(extents: Iterator[Extent]) -> Iterator[list[Extent]]:
 
 
 def read_slices(path: Path, extent: Extent) -> Iterator[bytes]:
-    """What `path` has of `extent`, in slices. Blocking. Raises StorageFailed."""
-    with _translating(path), path.open("rb") as file:
+    """Yields the existing bytes of `extent` in slices. It blocks. Raises StorageFailed."""
+    with _translate_errors(path), path.open("rb") as file:
         file.seek(extent.offset)
         left = extent.length
         while left > 0 and (piece := file.read(min(SLICE_BYTES, left))):
@@ -137,8 +142,8 @@ def read_slices(path: Path, extent: Extent) -> Iterator[bytes]:
 
 
 def read_extents(path: Path, extents: list[Extent]) -> bytes:
-    """The bytes of `extents` one after another. Blocking. Raises StorageFailed, also if the file is shorter."""
-    with _translating(path), path.open("rb") as file:
+    """Returns the concatenated bytes of `extents`. It blocks. Raises StorageFailed, also on a short file."""
+    with _translate_errors(path), path.open("rb") as file:
         parts = []
         for extent in extents:
             file.seek(extent.offset)
@@ -150,13 +155,13 @@ def read_extents(path: Path, extents: list[Extent]) -> bytes:
 
 
 @contextmanager
-def _translating(path: Path) -> Iterator[None]:
+def _translate_errors(path: Path) -> Iterator[None]:
     try:
         yield
     except OSError as error:
         raise translated(error, f"reading or hashing {path.name}") from error
 
 
-def _sealed(digest: hashlib._Hash, size: int) -> bytes:
+def _finish_digest(digest: hashlib._Hash, size: int) -> bytes:
     digest.update(size.to_bytes(8, "big"))
     return digest.digest()

@@ -28,8 +28,10 @@ HURRY_MAX = 20.0
 
 @frozen
 class Pass:
-    """One reading of everything a device holds. Times are Unix milliseconds, 0 for not yet. `segment` and `offset` say
-    where it goes on, `found` how many fragments were bad; `order` names the job that asked for it.
+    """One scrub of a whole device. Times are Unix milliseconds, or 0 if not reached yet.
+
+    `segment` and `offset` are the resume position, and `found` counts bad fragments. `order` names the job that
+    requested the pass.
     """
 
     number: int = 0
@@ -51,7 +53,7 @@ class Pass:
 
 @frozen
 class ScrubState:
-    """`current` is under way, or the last one when none is; `last` is the last finished."""
+    """A device's scrub progress. `current` is the running or latest pass, and `last` is the latest finished one."""
 
     current: Pass = Pass()
     last: Pass = Pass()
