@@ -1,9 +1,10 @@
-"""The fence of a device: writes placed by older layouts are refused, of somebody who missed that those retired.
+"""Makes a device reject writes that use a retired layout.
 
-Beside it every shard has a fence (`FenceLayouts`): no row may begin to name a retired layout. That one keeps data
-readable; the device's keeps fragments from being written that no row will ever name.
+Each shard also has a fence (`FenceLayouts`), which keeps data readable by rejecting new references to a retired layout.
+The device's fence prevents writing fragments that no row could ever reference.
 
-A device's file `fence.json`: {"epoch": N}. A damaged one is ignored: the control group gives the epoch at once.
+The fence is stored in `fence.json` as {"epoch": N}. A damaged file is ignored, because the control group sets the epoch
+again.
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ _log = structlog.get_logger("dwd.blocks")
 
 
 class Fence:
-    """`epoch`: the oldest layout that may place writes. Reading and writing the file blocks."""
+    """One device's fence. `epoch` is the oldest layout that writes may use. Its file access blocks."""
 
     def __init__(self, files: Files, directory: Path) -> None:
         self.epoch = LayoutEpoch(0)
@@ -31,7 +32,7 @@ class Fence:
         self._path = directory / FENCE_FILE
 
     def load(self) -> None:
-        """Raises StorageFailed."""
+        """Loads the stored epoch, if any. Raises StorageFailed."""
         if not self._files.exists(self._path):
             return
         try:
@@ -40,11 +41,11 @@ class Fence:
             _log.warning("device fence is corrupt; the control group will set it again", path=str(self._path))
 
     def raise_to(self, epoch: LayoutEpoch) -> None:
-        """In force at once, durable on return. Raises StorageFailed."""
+        """Advances the fence immediately, and returns once that is durable. Raises StorageFailed."""
         self.epoch = max(self.epoch, epoch)
         self._files.write_durably(self._path, json.dumps({"epoch": self.epoch}).encode() + b"\n")
 
     def check(self, epochs: Iterable[LayoutEpoch]) -> None:
-        """Raises Conflict blocks.layout_fenced."""
+        """Raises Conflict blocks.layout_fenced if any epoch is older than the fence."""
         if min(epochs) < self.epoch:
             raise Conflict("blocks.layout_fenced", f"layout is older than {self.epoch}", fence=self.epoch)

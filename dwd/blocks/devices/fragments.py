@@ -1,4 +1,4 @@
-"""The fragment port: what can be asked of any device of the cluster, wherever it is.
+"""The interface for fragment operations on any device in the cluster, local or remote.
 
 Implementations: `LocalFragments` (dwd.blocks.devices.service) on the node that has the device, `RemoteFragments`
 (dwd.blocks.rpc) over the wire, `FragmentRouter` in front of both.
@@ -20,11 +20,11 @@ from dwd.runtime.files import Buffer
 GARBAGE_AGE_SECONDS_MIN = 5.0
 """Garbage collection waits longer than this before it deletes a block."""
 BLOCKS_ASKED_MAX = 4_096
-"""Blocks of one `held`, keys of one `delete`."""
+"""The most blocks in one `held` call, or keys in one `delete` call."""
 
 
 class Purpose(IntEnum):
-    """For whom a fragment is read or written: clients come first (dwd.blocks.devices.pacing)."""
+    """The priority of a fragment read or write. Clients come first (dwd.blocks.devices.pacing)."""
 
     CLIENT = 0
     REPAIR = 1
@@ -34,7 +34,7 @@ class Purpose(IntEnum):
 
 @frozen(kw_only=False)
 class CopyKey:
-    """One copy of a fragment: `copy` is what `held` said of it. Written again, it is another copy."""
+    """Identifies one stored copy of a fragment. `copy` comes from `held`, and changes on every rewrite."""
 
     key: FragmentKey
     copy: int
@@ -42,7 +42,7 @@ class CopyKey:
 
 @frozen
 class PutFragment:
-    """`head` is encoded (dwd.blocks.devices.volumes.fragment). Repair may use the device's reserve."""
+    """A fragment to write, with its encoded header in `head`. Repair writes may use the device's reserve."""
 
     device: DeviceId
     key: FragmentKey
@@ -58,7 +58,7 @@ class PutFragment:
 
 @frozen
 class Fetched:
-    """`content` is verified and [offset, offset + length) of the fragment, cut at its end."""
+    """The result of a read. `content` is the verified range, clipped to the end of the fragment."""
 
     head: FragmentHead
     content: memoryview
@@ -66,7 +66,7 @@ class Fetched:
 
 @frozen
 class HeldFragment:
-    """A fragment a device has. `sound` None: its pages were not looked at. `copy` tells this copy from later ones."""
+    """A stored fragment. `sound` is its verification result, or None if unchecked. `copy` changes on rewrite."""
 
     key: FragmentKey
     length: int
@@ -75,14 +75,14 @@ class HeldFragment:
 
 
 class Fragments(Protocol):
-    """`deadline` in seconds of the monotonic clock. Every method raises Unavailable (device or node cannot be reached),
-    StorageFailed, Busy and DeadlineExceeded.
+    """Reads, writes and deletes fragments. Deadlines are monotonic seconds.
 
-    `put` and `get` return a future where the request needs no task, else a coroutine. They may raise at once.
+    Every method may raise Unavailable (unreachable device or node), StorageFailed, Busy or DeadlineExceeded. `put` and
+    `get` return a future if they need no task, and otherwise a coroutine. They may raise before being awaited.
     """
 
     def put(self, fragment: PutFragment, *, deadline: float) -> Awaitable[None]:
-        """Durable on return; the same fragment again replaces it. Raises NoSpace, Conflict blocks.layout_fenced."""
+        """Writes a fragment durably, replacing any earlier copy. Raises NoSpace or Conflict blocks.layout_fenced."""
         ...
 
     def get(
@@ -95,30 +95,30 @@ class Fragments(Protocol):
         deadline: float,
         purpose: Purpose = Purpose.CLIENT,
     ) -> Awaitable[Fetched]:
-        """Raises NotFound blocks.no_such_fragment, Corrupt."""
+        """Reads and verifies a range of a fragment. Raises NotFound blocks.no_such_fragment or Corrupt."""
         ...
 
     async def delete(self, device: DeviceId, keys: Sequence[FragmentKey], *, deadline: float) -> None:
-        """Gone durably on return; unknown keys are no error."""
+        """Deletes fragments durably, and ignores unknown keys."""
         ...
 
     async def delete_copies(self, device: DeviceId, copies: Sequence[CopyKey], *, deadline: float) -> None:
-        """As `delete`, of those copies only: what was written since, or is being written, stays."""
+        """Deletes only these exact copies. Newer copies and writes in progress are kept."""
         ...
 
     async def delete_leftovers(self, device: DeviceId, keys: Sequence[FragmentKey], *, deadline: float) -> None:
-        """As `delete`, but what repair wrote since this device was opened stays."""
+        """Deletes fragments, except those that repair wrote since the device was opened."""
         ...
 
     async def held(
         self, device: DeviceId, blocks: Sequence[BlockId], *, verify: bool, deadline: float
     ) -> tuple[HeldFragment, ...]:
-        """Which fragments of these blocks the device has; with `verify` every page is read."""
+        """Returns the device's fragments of these blocks. With `verify`, every page is read and checked."""
         ...
 
 
 class FragmentRouter:
-    """Local devices directly, others through the wire."""
+    """Routes fragment operations to a local device directly, or to another node over RPC."""
 
     def __init__(self, topology: Topology, local: Fragments, remote: NodeFragments) -> None:
         self._topology, self._local, self._remote = topology, local, remote
@@ -180,7 +180,7 @@ class FragmentRouter:
         return await self._remote.held(node, device, blocks, verify=verify, deadline=deadline)
 
     def _node(self, device: DeviceId) -> NodeId | None:
-        """None: here."""
+        """Returns the device's node, or None if it is local. Raises Unavailable for an unknown device."""
         view = self._topology.devices().get(device)
         if view is None:
             raise Unavailable("blocks.unknown_device", f"device {device:016x} is not a member")
@@ -188,7 +188,7 @@ class FragmentRouter:
 
 
 class NodeFragments(Protocol):
-    """`Fragments` of a named node."""
+    """Like `Fragments`, but each call names the node that has the device."""
 
     def put(self, node: NodeId, fragment: PutFragment, *, deadline: float) -> Awaitable[None]: ...
 

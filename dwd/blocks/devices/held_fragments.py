@@ -1,4 +1,4 @@
-"""Telling which fragments of some blocks a device has, and whether they are sound."""
+"""Lists and optionally verifies a device's fragments of given blocks."""
 
 from __future__ import annotations
 
@@ -15,17 +15,20 @@ Get = Callable[[FragmentKey, int, int], Awaitable[Fetched]]
 
 
 async def held_in(volumes: Volumes, blocks: Sequence[BlockId], get: Get | None) -> tuple[HeldFragment, ...]:
-    """Tells what is held, by the index; with `get` each is read too. Raises what `get` does, but Corrupt, NotFound."""
-    found = [
+    """Returns the blocks' indexed fragments, and verifies each one if `get` is given.
+
+    Raises whatever `get` raises, except Corrupt and NotFound.
+    """
+    fragments = [
         HeldFragment(key=FragmentKey(block, index), length=place.length, copy=place.copy)
         for block, indexes in zip(blocks, await volumes.of_blocks(blocks), strict=True)
         for index, place in indexes
     ]
-    return tuple([await verified(held, get) for held in found]) if get is not None else tuple(found)
+    return tuple([await verified(held, get) for held in fragments]) if get is not None else tuple(fragments)
 
 
 async def verified(held: HeldFragment, get: Get) -> HeldFragment:
-    """The same, and whether all of its pages are as they were written."""
+    """Reads the whole fragment, and returns `held` with `sound` set to the result."""
     try:
         _ = await get(held.key, 0, held.length)
     except (Corrupt, NotFound):

@@ -31,7 +31,7 @@ _log = structlog.get_logger("dwd.node")
 
 
 class DeviceHost:
-    """Its owner runs `upkeep` and `scrub`, sets `scrub_days`, and calls `close`."""
+    """Hosts local devices. Its owner must run `upkeep` and `scrub`, set `scrub_days`, and call `close`."""
 
     def __init__(self, fragments: LocalFragments, files: Files, clock: Clock) -> None:
         self._files, self._clock = files, clock
@@ -39,16 +39,18 @@ class DeviceHost:
         self.scrub_days: Callable[[], float] = lambda: PERIOD_DAYS.default
         self._tasks = tasks = Tasks("device workers", _log_stuck)
         self.scrub = ScrubWorker(
-            local=fragments, findings=self.findings, period_days=self._period, clock=clock, tasks=tasks
+            local=fragments, findings=self.findings, period_days=self._get_period, clock=clock, tasks=tasks
         )
         self.upkeep: tuple[Worker, ...] = (
             IndexWorker(fragments, tasks),
             CompactionWorker(fragments, self.findings.add, tasks),
         )
-        self._unwatch = watch_space(lambda: {one.id: one.space for one in fragments.devices() if one.serves})
+        self._unwatch = watch_space(
+            lambda: {device.id: device.space for device in fragments.devices() if device.serves}
+        )
 
     async def open(self, path: Path, marker: Marker, options: DeviceOptions, pool: Executor) -> Device:
-        """Opens a device and serves it. Raises as `Device.open` and `read_marker`."""
+        """Opens a device and serves it. Raises whatever `Device.open` or `read_marker` raises."""
         # A process that replaces another may find the disk unmounted, or another one in its place.
         if (
             await asyncio.get_running_loop().run_in_executor(pool, read_marker, self._files, path, marker.cluster)
@@ -56,7 +58,13 @@ class DeviceHost:
         ):
             raise StorageFailed("blocks.device_replaced", f"{path} now contains a different device")
         device = Device(
-            files=self._files, path=path, marker=marker, pool=pool, clock=self._clock, on_failed=_fail, options=options
+            files=self._files,
+            path=path,
+            marker=marker,
+            pool=pool,
+            clock=self._clock,
+            on_failed=_log_failure,
+            options=options,
         )
         await device.open()
         self.fragments.add(device)
@@ -67,12 +75,12 @@ class DeviceHost:
         await self._tasks.close()
         await self.fragments.close()
 
-    def _period(self) -> float:
+    def _get_period(self) -> float:
         return self.scrub_days()
 
 
-def _fail(device: DeviceId, error: DwError) -> None:
-    """Only logs. The announcer tells the control group."""
+def _log_failure(device: DeviceId, error: DwError) -> None:
+    """Logs a device failure. The announcer reports it to the control group."""
     _log.error("device failed", device=hex_id(device), code=error.code, error=error.message)
 
 

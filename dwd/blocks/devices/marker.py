@@ -1,4 +1,4 @@
-"""What makes a directory a device: its marker file, and the lock of the daemon that uses it.
+"""Manages the marker file that makes a directory a device, and the lock on that directory.
 
     dwd-device.json    {"format": 1, "cluster": id, "device": hex id, "journal": hex of the id in every volume's header}
     lock               flocked by the daemon that uses it
@@ -41,8 +41,10 @@ class Marker:
 
 
 def read_marker(files: Files, path: Path, cluster: ClusterId) -> Marker:
-    """Raises StorageFailed blocks.device_missing (no directory or marker), Corrupt, VersionRefused (other cluster),
-    Busy (no descriptors).
+    """Reads and validates the marker.
+
+    Raises StorageFailed blocks.device_missing without one, and Corrupt if it is unreadable. Raises VersionRefused for a
+    newer format or another cluster, and Busy if out of file descriptors.
     """
     if not files.exists(path / MARKER):
         raise StorageFailed(
@@ -77,7 +79,7 @@ def read_marker(files: Files, path: Path, cluster: ClusterId) -> Marker:
 
 
 def format_device(files: Files, path: Path, cluster: ClusterId, rng: Rng) -> Marker:
-    """Make an empty (or new) directory a device of a new id. Raises AlreadyExists: there is something in it."""
+    """Formats an empty or new directory as a device with a new ID. Raises AlreadyExists if it is not empty."""
     if files.exists(path) and [name for name in files.list(path) if name != "lost+found"]:
         raise AlreadyExists("blocks.device_not_empty", f"{path} is not empty", hint="choose an empty directory")
     marker = Marker(cluster=cluster, device=DeviceId(rng.bits(ID_BITS) or 1), journal=rng.token_bytes(JOURNAL_ID_BYTES))
@@ -111,7 +113,7 @@ class _FileLock:
 
 
 def lock_directory(path: Path) -> Lock:
-    """Raises Conflict blocks.device_locked, StorageFailed, Busy."""
+    """Takes the device's exclusive lock. Raises Conflict blocks.device_locked, StorageFailed or Busy."""
     try:
         try:
             descriptor = os.open(path / LOCK, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)

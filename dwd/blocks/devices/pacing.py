@@ -1,13 +1,12 @@
-"""How fast repair may use each device of this node: a token bucket a device, and feedback from what clients wait.
+"""Throttles repair on each local device, using a token bucket and feedback from client latency.
 
-Repair is held up here, where the disk is, so that the repairs of all shards' leaders share one budget and every client
-counts, whichever node serves it. On its own ("auto") a device's rate moves by additive increase and multiplicative
-decrease: while the 99th percentile of clients' requests stays below twice what it is without repair, and the event loop
-is on time, it grows; else it shrinks. When clients come after a rest, repair slows down at once and their latency is
-measured again. Without clients it goes at the ceiling.
+Throttling happens at the disk, so repairs from all shard leaders share one budget, and clients of every node count. In
+"auto" mode the rate follows additive increase and multiplicative decrease. It grows while client p99 latency is below
+twice its baseline and the event loop is not lagging, and otherwise shrinks. When clients return after an idle period,
+repair slows immediately and the baseline is measured again. Without clients, repair runs at the ceiling.
 
-Blocks that are one loss from unreadable have a bucket of their own that feedback cannot slow below a quarter of the
-ceiling: losing data is worse than waiting for it.
+Blocks that one more loss would make unreadable have their own bucket. Feedback never slows it below a quarter of the
+ceiling, because data loss is worse than latency.
 
 Source: the control law is TCP's (Jacobson 1988); a rate in bytes, and a floor, as in Ceph's and MinIO's healers.
 """
@@ -25,61 +24,61 @@ from dwd.base.units import MIB
 from dwd.runtime.pacing import TokenBucket
 
 CEILING_BYTES = 256 * MIB
-"""The most that feedback allows in a second beside clients, however high the ceiling is without them."""
+"""The maximum bytes per second while clients are active, even if the configured ceiling is higher."""
 FLOOR_BYTES = 2 * MIB
-"""A second: what repair may always do, or it would never end beside busy clients."""
+"""The minimum bytes per second, so that repair finishes even under constant client load."""
 LOOK_SECONDS = 0.25
-"""How often the rate is thought over."""
+"""How often the rate is adjusted."""
 WINDOW_SECONDS = 2.0
-"""What clients' requests are looked back on; without any in it they are idle."""
+"""The window for client latency samples. Clients count as idle if it is empty."""
 SAMPLES_MAX = 512
 SAMPLES_MIN = 8
-"""Fewer say nothing about a percentile."""
+"""The fewest samples that give a meaningful percentile."""
 SLOWER_FACTOR = 2.0
-"""How much longer clients may wait because of repair."""
+"""The factor by which repair may increase client latency."""
 SLOW_SECONDS_MIN = 0.01
-"""Waits below this are never called slow."""
+"""Lower latencies never count as slow."""
 LAG_SECONDS = 0.1
-"""An event loop so late is busy with clients or with too much repair."""
+"""Event loop lag above this indicates overload from clients or repair."""
 CALM_LOOKS = 4
-"""Looks at the floor, after clients came, in which their calm is measured."""
+"""When clients return, repair stays at the floor for this many intervals to measure baseline latency."""
 CALM_WEIGHT = 0.3
 GROWTH = 0.005
-"""Of the ceiling, a look. All devices grow at once, and a percentile is slow to tell that it was too much."""
+"""The increase per interval, as a share of the ceiling. It is small: all devices grow together, and p99 lags."""
 SHRINK = 0.6
 URGENT_SHARE = 0.25
 URGENT_FACTOR = 4.0
-"""How much faster exposed blocks go where an operator set the rate."""
+"""The multiplier for urgent repairs when an operator has fixed the rate."""
 
 
 class DevicePacer:
     def __init__(self, clock: Clock, pacing: Pacing) -> None:
         self._clock, self._pacing = clock, pacing
-        self._waits: deque[tuple[float, float]] = deque(maxlen=SAMPLES_MAX)
+        self._latencies: deque[tuple[float, float]] = deque(maxlen=SAMPLES_MAX)
         self._rate = float(pacing.ceiling)
-        self._calm: float | None = None
-        self._calm_left = 0
+        self._baseline: float | None = None
+        self._baseline_intervals_left = 0
         self._looked_at = clock.monotonic()
         self._bucket = TokenBucket(clock, rate=self._rate, burst=BLOCK_BYTES)
         self._urgent = TokenBucket(clock, rate=self._rate, burst=BLOCK_BYTES)
-        self._turns = {False: asyncio.Lock(), True: asyncio.Lock()}
+        self._locks = {False: asyncio.Lock(), True: asyncio.Lock()}
 
     @property
     def rate(self) -> float:
-        """Bytes a second now."""
+        """The current rate in bytes per second."""
         return self._rate
 
     def client_waited(self, seconds: float) -> None:
-        """A client's request took so long here."""
+        """Records the latency of a client request on this device."""
         now = self._clock.monotonic()
-        if not self._waits or now - self._waits[-1][0] > WINDOW_SECONDS:
-            self._calm_left = CALM_LOOKS  # they come after a rest: step aside, and see what they wait without repair
-        self._waits.append((now, seconds))
+        if not self._latencies or now - self._latencies[-1][0] > WINDOW_SECONDS:
+            self._baseline_intervals_left = CALM_LOOKS  # clients are back, so measure their latency without repair
+        self._latencies.append((now, seconds))
 
     async def admit(self, size: int, *, urgent: bool) -> None:
-        """Return when repair may move so many bytes. Callers go in turn, so small ones do not starve a large one."""
+        """Waits until repair may transfer `size` bytes. Callers queue in order, so large requests do not starve."""
         bucket = self._urgent if urgent else self._bucket
-        async with self._turns[urgent]:
+        async with self._locks[urgent]:
             self._look()
             while pause := bucket.take(size):
                 await asyncio.sleep(min(pause, LOOK_SECONDS))
@@ -93,39 +92,43 @@ class DevicePacer:
         fixed = self._pacing.fixed
         if fixed is not None:
             self._rate = fixed
-            self._set(urgent=URGENT_FACTOR * fixed)
+            self._apply_rates(urgent=URGENT_FACTOR * fixed)
             return
         ceiling = min(self._pacing.ceiling, CEILING_BYTES)
-        waits = sorted(seconds for at, seconds in self._waits if now - at <= WINDOW_SECONDS)
+        waits = sorted(seconds for sampled_at, seconds in self._latencies if now - sampled_at <= WINDOW_SECONDS)
         if not waits:
             self._rate = self._pacing.ceiling
-        elif self._calm_left > 0:
-            self._calm_left -= 1
+        elif self._baseline_intervals_left > 0:
+            self._baseline_intervals_left -= 1
             self._rate = FLOOR_BYTES
-            self._note_calm(waits)
-        elif self._pacing.lag() > LAG_SECONDS or (len(waits) >= SAMPLES_MIN and _p99(waits) > self._slow()):
+            self._update_baseline(waits)
+        elif self._pacing.lag() > LAG_SECONDS or (
+            len(waits) >= SAMPLES_MIN and _p99(waits) > self._get_latency_limit()
+        ):
             self._rate = max(FLOOR_BYTES, self._rate * SHRINK)
         else:
             self._rate = min(ceiling, self._rate + ceiling * GROWTH)
-        self._set(urgent=max(self._rate, ceiling * URGENT_SHARE))
+        self._apply_rates(urgent=max(self._rate, ceiling * URGENT_SHARE))
 
-    def _set(self, *, urgent: float) -> None:
+    def _apply_rates(self, *, urgent: float) -> None:
         self._bucket.set_rate(rate=self._rate, burst=BLOCK_BYTES)
         self._urgent.set_rate(rate=urgent, burst=BLOCK_BYTES)
 
-    def _note_calm(self, waits: list[float]) -> None:
+    def _update_baseline(self, waits: list[float]) -> None:
         if len(waits) >= SAMPLES_MIN:
-            seen = _p99(waits)
-            self._calm = seen if self._calm is None else self._calm + CALM_WEIGHT * (seen - self._calm)
+            p99 = _p99(waits)
+            self._baseline = p99 if self._baseline is None else self._baseline + CALM_WEIGHT * (p99 - self._baseline)
 
-    def _slow(self) -> float:
-        calm = self._calm if self._calm is not None else SLOW_SECONDS_MIN
-        return max(SLOW_SECONDS_MIN, SLOWER_FACTOR * calm)
+    def _get_latency_limit(self) -> float:
+        baseline = self._baseline if self._baseline is not None else SLOW_SECONDS_MIN
+        return max(SLOW_SECONDS_MIN, SLOWER_FACTOR * baseline)
 
 
 class Pacing:
-    """Of all devices of a node. `fixed`: bytes a second and device that an operator asked for, None: by feedback.
-    `lag`: how late the event loop is, in seconds.
+    """Holds the repair throttles of a node's devices.
+
+    `fixed` is an operator's rate in bytes per second per device, or None to use feedback. `lag` returns the event
+    loop's lag in seconds.
     """
 
     def __init__(self, clock: Clock, *, ceiling: float = CEILING_BYTES, lag: Callable[[], float] = lambda: 0.0) -> None:

@@ -1,4 +1,4 @@
-"""What a node asks of its own devices, whether they run in the daemon or in processes of their own."""
+"""The interfaces to a node's own devices, which run in the daemon or in separate processes."""
 
 from __future__ import annotations
 

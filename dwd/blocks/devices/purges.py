@@ -1,11 +1,11 @@
-"""Purges: a device searches its volumes for deleted fragments of some buckets, and compacts those that hold any.
+"""Erases the deleted fragments of given buckets from a device, by compacting the volumes that contain them.
 
-A purge is ordered by asking how far it is. The worker "blocks.compaction" carries it out. Its position is saved
-on the device, because reading a large one can take longer than the node runs.
+The first request for a purge's progress starts it, and the "blocks.compaction" worker runs it. Its position is saved on
+the device, because scanning a large one may span restarts.
 
-The search for orphans looks for fragments of some buckets whose blocks no shard has. It deletes none.
-A rewrite or a new profile copies bytes into a block that has no row yet, and leaves it there if it is interrupted.
-Blocks of ordinary writes and deletions have no row for a moment too, so a fragment counts only if it stays that way.
+A purge also detects orphans, which are fragments of those buckets whose blocks no shard references. It does not delete
+them. An interrupted rewrite or profile change can leave such a block. Ordinary writes and deletes also briefly have
+blocks without rows, so only a lasting orphan counts.
 """
 
 from __future__ import annotations
@@ -34,9 +34,9 @@ from dwd.blocks.placement.topology import Topology
 from dwd.runtime.passes import PassDirectory, Passes
 
 CLOCK_MARGIN_MS = 60_000
-"""The id of a block has the time of its writer, whose clock may be ahead."""
+"""A block ID contains its writer's time, and that clock may be ahead."""
 ORDERS_MAX = 64
-"""A device remembers so many purges. It forgets the oldest finished one first."""
+"""A device remembers this many purges. It forgets the oldest finished one first."""
 PAGE = 256
 SUSPECTS_MAX = 10_000
 SETTLE_SECONDS = 120.0
@@ -53,7 +53,7 @@ class Purging(Protocol):
 
 
 class NodePurging(Protocol):
-    """`Purging` of a named node."""
+    """Like `Purging`, but each call names the node that has the device."""
 
     async def purge(
         self, node: NodeId, device: DeviceId, order: int, buckets: frozenset[str], *, deadline: float
@@ -62,7 +62,7 @@ class NodePurging(Protocol):
 
 @frozen
 class _Position:
-    """The search for orphans continues at `block`. Once that is None, the search of the volumes does at `segment`."""
+    """A purge's resume position: `block` for the orphan search and, once that is None, `segment` for volumes."""
 
     block: BlockId | None
     has_orphans: bool
@@ -70,7 +70,7 @@ class _Position:
 
 
 class Purge:
-    """Looks for orphans first. So whatever is deleted during that look is found in the volumes afterwards."""
+    """One purge of one device. It searches for orphans first, so the volume scan sees deletes made meanwhile."""
 
     def __init__(self, device: Device, buckets: frozenset[str], clock: Clock, order: int | None = None) -> None:
         """Without an `order` the position is not saved."""
@@ -89,7 +89,7 @@ class Purge:
         return 1 if self._search is None else self._search.left
 
     async def step(self, shards: BlockRows) -> int | None:
-        """Does as `VolumeSearch.step`."""
+        """Advances the purge and saves its position. Returns a volume that needs compacting, or None."""
         saved, segment = await self._passes.resume(self._name), None
         if self._may_resume and saved and saved.cursor:
             with suppress(Corrupt):
@@ -118,18 +118,18 @@ class Purges:
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
         self.shards: BlockRows | None = None
-        """No purge goes on until this is set."""
+        """No purge runs until this is set."""
         self.on_order: Callable[[], None] = lambda: None
         self._orders: dict[DeviceId, dict[int, Purge]] = {}
 
     def order(self, device: Device, order: int, buckets: frozenset[str]) -> int:
-        """Does as `Purging.purge`."""
-        orders = self._of(device)
+        """Starts the purge if it is new, and returns the number of volumes left. See `Purging.purge`."""
+        orders = self._get_orders(device)
         if device.state is DeviceState.READ_ONLY:
             raise StorageFailed("blocks.device_read_only", f"device {hex_id(device.id)} is read-only")
         if order not in orders:
             if len(orders) >= ORDERS_MAX:
-                if (done := next((one for one, search in orders.items() if not search.left), None)) is None:
+                if (done := next((order_id for order_id, search in orders.items() if not search.left), None)) is None:
                     raise Busy("blocks.too_many", f"device {hex_id(device.id)} already has {ORDERS_MAX} pending purges")
                 del orders[done]
             orders[order] = Purge(device, buckets, self._clock, order)
@@ -140,10 +140,10 @@ class Purges:
 
     def due(self, device: Device) -> Purge | None:
         """Returns the oldest purge of the device that is not done."""
-        return next((search for search in self._of(device).values() if search.left), None)
+        return next((search for search in self._get_orders(device).values() if search.left), None)
 
-    def _of(self, device: Device) -> dict[int, Purge]:
-        """A device that was opened again has forgotten its purges."""
+    def _get_orders(self, device: Device) -> dict[int, Purge]:
+        """Returns the device's purges by ID. They are cleared if the device was reopened."""
         volumes, orders = device.volumes, self._orders.setdefault(device.id, {})
         if any(search.volumes is not volumes for search in orders.values()):
             orders.clear()
@@ -166,35 +166,35 @@ class PurgeRouter:
 
 class BlockRows(Protocol):
     async def rows(self, blocks: Sequence[tuple[BlockId, Owner]], *, deadline: float) -> Container[BlockId]:
-        """Returns those of the blocks that the shards have. Raises where that is not certain."""
+        """Returns the blocks that have a row in a shard. Raises DwError if that cannot be determined."""
         ...
 
 
 async def owned_page(
     device: Device, after: FragmentKey, limit: int, before: Stamp
 ) -> list[tuple[CopyKey, Owner | None]]:
-    """Returns fragments behind `after` whose blocks were made before `before`, and their owners where readable."""
+    """Lists fragments past `after` whose blocks are older than `before`, with their owners if readable."""
     volumes = device.volumes
     await volumes.flush()
     page = await volumes.run(lambda: volumes.index.page(after, limit, before.to_bytes(8)))
-    found: list[tuple[CopyKey, Owner | None]] = []
+    fragments: list[tuple[CopyKey, Owner | None]] = []
     for key, place in page:
         try:
             owner: Owner | None = (await device.get(key, 0, 0)).head.owner
         except (NotFound, Corrupt):
             owner = None
-        found.append((CopyKey(key, place.copy), owner))
-    return found
+        fragments.append((CopyKey(key, place.copy), owner))
+    return fragments
 
 
 class OrphanSearch:
-    """Covers the blocks that were made before `before`. It ends at its first find."""
+    """Searches for an orphan among the blocks created before `before`, and stops at the first one."""
 
     def __init__(self, device: Device, buckets: frozenset[str], before: Stamp, clock: Clock) -> None:
         self._device, self._buckets, self._before, self._clock = device, buckets, before, clock
         self._after: FragmentKey | None = FragmentKey(BlockId(b""), 0)
         self._suspects: deque[tuple[BlockId, Owner, float]] = deque()
-        """Each has the time at which it was first seen without a row."""
+        """Possible orphans, each with the time at which it was first seen without a row."""
         self.found = False
 
     @property
@@ -211,23 +211,25 @@ class OrphanSearch:
         self._after = None if block is None else FragmentKey(block, -1)
 
     async def step(self, shards: BlockRows) -> bool:
-        """Looks at one page. Returns False where it has to wait, for a shard or for blocks without a row."""
+        """Processes one page. Returns False if it must wait for a shard, or for blocks that have no row yet."""
         now = self._clock.monotonic()
         if self._after is not None and len(self._suspects) < SUSPECTS_MAX:
             page = await owned_page(self._device, self._after, PAGE, self._before)
             self._after = page[-1][0].key if len(page) == PAGE else None
-            self._suspects += ((one.key.block, by, inf) for one, by in page if by and by.bucket in self._buckets)
+            self._suspects += (
+                (fragment.key.block, owner, inf) for fragment, owner in page if owner and owner.bucket in self._buckets
+            )
             return True
-        asked = list(islice(self._suspects, PAGE))
+        batch = list(islice(self._suspects, PAGE))
         try:
-            rows = await shards.rows([(block, by) for block, by, _ in asked], deadline=now + CALL_SECONDS)
+            rows = await shards.rows([(block, owner) for block, owner, _ in batch], deadline=now + CALL_SECONDS)
         except DwError:
             return False
-        unnamed = [block for block, _, _ in asked if block not in rows]
-        held = {one.key.block for one in await self._device.held(unnamed, verify=False)}
-        for _ in asked:
+        unreferenced = [block for block, _, _ in batch if block not in rows]
+        held = {fragment.key.block for fragment in await self._device.held(unreferenced, verify=False)}
+        for _ in batch:
             self._suspects.popleft()
-        left = [(block, by, min(since, now)) for block, by, since in asked if block in held]
-        self._suspects += left
-        self.found = any(now - since >= SETTLE_SECONDS for _, _, since in left)
-        return self.found or len(left) < len(asked)
+        remaining = [(block, owner, min(since, now)) for block, owner, since in batch if block in held]
+        self._suspects += remaining
+        self.found = any(now - since >= SETTLE_SECONDS for _, _, since in remaining)
+        return self.found or len(remaining) < len(batch)

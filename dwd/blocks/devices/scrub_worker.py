@@ -1,6 +1,7 @@
-"""Scrubbing of this node's devices: passes begun when they are due, read at the rate that ends them in time, held back
-by what clients wait (dwd.blocks.devices.pacing). A pass that an operator ordered goes as fast as clients allow, or as
-it can.
+"""Scrubs this node's devices on schedule, at the rate needed to finish each pass in time.
+
+Client latency throttles scrubbing (dwd.blocks.devices.pacing). A pass that an operator requested runs as fast as that
+throttle allows, or optionally at full speed.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ from dwd.runtime.tasks import Tasks
 from dwd.runtime.worker import Progress
 
 CREDIT_SECONDS_MAX = 60.0
-"""What was due while the worker was kept from working is read at once for so long, and no more."""
+"""A delayed worker catches up on at most this many seconds of reading in one burst."""
 
 _READ = metrics.counter(
     "dwd.blocks.scrubbed", "Bytes read and verified by scrubbing", "By", needed_by=Audience.PLANNERS
@@ -30,12 +31,12 @@ _READ = metrics.counter(
 
 
 def choose_quiet_seconds(period_days: float) -> float:
-    """Without clients, a scrub reads more at a time. It sleeps too briefly to lose credit, or to end a pass late."""
+    """Returns the sleep interval on an idle node. It is too short to lose credit or make a pass late."""
     return min(CREDIT_SECONDS_MAX / 2, period_days * DAY_SECONDS / 1_000)
 
 
 class ScrubWorker:
-    """Worker "blocks.scrub". `period_days` follows the cluster's setting."""
+    """Runs the scrubs of all local devices. `period_days` follows the cluster's setting."""
 
     name = "blocks.scrub"
     idle_seconds = 2.0
@@ -54,7 +55,7 @@ class ScrubWorker:
         self._steps, self._orders = IsolatedSteps[Device](tasks), IsolatedSteps[Device](tasks)
         self._scrubs: dict[DeviceId, DeviceScrub] = {}
         self._credit: dict[DeviceId, tuple[float, float]] = {}
-        """Bytes that may be read, and when that was reckoned."""
+        """Each device's read allowance in bytes, and when it was computed."""
 
     @property
     def period_days(self) -> float:
@@ -70,14 +71,14 @@ class ScrubWorker:
         return await self._steps.run([device for device in devices if device.serves], self._step)
 
     def states(self) -> dict[DeviceId, tuple[ScrubState, float]]:
-        """What is known of each device's passes, and how many bytes a second it reads of late."""
+        """Returns each device's scrub state and recent rate in bytes per second."""
         return {device: (scrub.state, scrub.rate) for device, scrub in self._scrubs.items()}
 
     async def order(self, order: str, devices: Collection[DeviceId], *, full_speed: bool) -> None:
-        """Begin a pass over those of `devices` that are here and serve, unless this order had one."""
+        """Starts a pass on each local, serving device in `devices`, unless job `order` already started one."""
 
         async def begin(device: Device) -> None:
-            scrub = await self._scrub_of(device)
+            scrub = await self._load_scrub(device)
             if order not in {scrub.state.current.order, scrub.state.last.order}:
                 await scrub.begin(order=order, full_speed=full_speed)
 
@@ -85,12 +86,12 @@ class ScrubWorker:
         _ = await self._orders.run(ordered, begin)
 
     async def drop_order(self, order: str) -> None:
-        """What is left of its passes goes on at the usual pace."""
+        """Detaches a job from its running passes, which continue at the usual rate."""
         for scrub in self._scrubs.values():
             if scrub.state.current.order == order and scrub.state.current.running:
                 scrub.release()
 
-    async def _scrub_of(self, device: Device) -> DeviceScrub:
+    async def _load_scrub(self, device: Device) -> DeviceScrub:
         scrub = self._scrubs.get(device.id)
         if scrub is None or scrub.device is not device:
             scrub = self._scrubs[device.id] = DeviceScrub(device, self._bad_fragments, self._clock)
@@ -98,30 +99,30 @@ class ScrubWorker:
         return scrub
 
     async def _step(self, device: Device) -> bool:
-        """Whether more is due at once."""
-        scrub, now_ms = await self._scrub_of(device), self._clock.unix_ms()
+        """Scrubs one piece if it is due. Returns whether more is due immediately."""
+        scrub, now_ms = await self._load_scrub(device), self._clock.unix_ms()
         if not scrub.state.current.running:
-            holds = await scrub.device.volumes.run(scrub.device.volumes.index.holds_anything)
-            if not scrub.state.is_due(now_ms, self.period_days, holds=holds):
+            has_data = await scrub.device.volumes.run(scrub.device.volumes.index.holds_anything)
+            if not scrub.state.is_due(now_ms, self.period_days, holds=has_data):
                 return False
             await scrub.begin()
         current = scrub.state.current
-        if not current.order and self._due(scrub) <= 0:
+        if not current.order and self._refill_credit(scrub) <= 0:
             return False
         if not current.full_speed:
             await self._local.pacing.of(scrub.device.id).admit(PIECE_BYTES, urgent=False)
         async with self._local.piece(scrub.device.id, PIECE_BYTES):
             size = await scrub.step()
         _READ.add(size)
-        credit, at = self._credit.get(scrub.device.id, (0.0, self._clock.monotonic()))
-        self._credit[scrub.device.id] = credit - size, at
-        return scrub.state.current.running and (bool(current.order) or self._due(scrub) > 0)
+        credit, updated_at = self._credit.get(scrub.device.id, (0.0, self._clock.monotonic()))
+        self._credit[scrub.device.id] = credit - size, updated_at
+        return scrub.state.current.running and (bool(current.order) or self._refill_credit(scrub) > 0)
 
-    def _due(self, scrub: DeviceScrub) -> float:
-        """How many bytes may be read now; below 0 for a piece larger than was due."""
+    def _refill_credit(self, scrub: DeviceScrub) -> float:
+        """Returns how many bytes may be read now. It is negative after a piece that exceeded the allowance."""
         now = self._clock.monotonic()
-        credit, at = self._credit.get(scrub.device.id, (0.0, now))
+        credit, updated_at = self._credit.get(scrub.device.id, (0.0, now))
         rate = rate_of(scrub.state.current, self._clock.unix_ms(), self.period_days)
-        credit = min(credit + rate * (now - at), rate * CREDIT_SECONDS_MAX)
+        credit = min(credit + rate * (now - updated_at), rate * CREDIT_SECONDS_MAX)
         self._credit[scrub.device.id] = credit, now
         return credit

@@ -1,8 +1,8 @@
-"""Reading everything a device holds, as it lies, to find what rotted before somebody needs it.
+"""Reads and verifies every fragment on a device, to find corruption before a client needs the data.
 
-Fragments are read in the order of their places, each from the device itself: the page cache is dropped around the read,
-so that what is verified is the disk, and a pass does not push out what clients read. Every page is checked against its
-checksum, every head against the index. What is bad is handed to `BadFragments`. An index that disagrees with itself is
+Fragments are read in disk order. The page cache is dropped around each read,
+so the disk itself is verified and clients' cached data is not evicted. Every page is checked against its
+checksum, and every header against the index. Failures go to `BadFragments`. An inconsistent index is
 rebuilt from the volumes.
 
 Compaction moves fragments past the end of a pass only after it verified them, so nothing escapes both.
@@ -44,7 +44,7 @@ SAVE_BYTES = GIB
 
 @frozen
 class _Piece:
-    """What one step read. `over`: nothing lies beyond."""
+    """The result of one step. `over` means that the pass is complete."""
 
     segment: int
     offset: int
@@ -55,7 +55,7 @@ class _Piece:
 
 
 class DeviceScrub:
-    """Of one device, from its opening on."""
+    """Scrubs one open device."""
 
     def __init__(self, device: Device, findings: BadFragments, clock: Clock) -> None:
         self.device = device
@@ -67,7 +67,7 @@ class DeviceScrub:
 
     @property
     def rate(self) -> float:
-        """Bytes a second of late."""
+        """The recent read rate in bytes per second."""
         return self._rate
 
     async def load(self) -> None:
@@ -87,11 +87,11 @@ class DeviceScrub:
         await self.save()
 
     def release(self) -> None:
-        """Nobody waits for the pass any more: it goes on as one that was due."""
+        """Turns a requested pass into an ordinary scheduled one."""
         self.state = replace(self.state, current=replace(self.state.current, order="", full_speed=False))
 
     async def step(self) -> int:
-        """Read and verify the next few megabytes; their size. Raises StorageFailed, Unavailable."""
+        """Verifies the next few megabytes, and returns their size. Raises StorageFailed or Unavailable."""
         volumes, current = self.device.volumes, self.state.current
         began = self._clock.monotonic()
         if self.device.state is DeviceState.OPEN:
@@ -101,8 +101,8 @@ class DeviceScrub:
             return piece.size
         self._note(piece, self.state.current, volumes.index.live_bytes, self._clock.monotonic() - began)
         for key, error in piece.bad:
-            told = self.device.unreadable(key, error) if isinstance(error, StorageFailed) else error
-            self._bad_fragments.add(self.device.id, key, f"scrub:{told.code}")
+            reported = self.device.unreadable(key, error) if isinstance(error, StorageFailed) else error
+            self._bad_fragments.add(self.device.id, key, f"scrub:{reported.code}")
         if piece.over:
             self.state = self.state.end(self._clock.unix_ms())
             await self.save()
@@ -114,7 +114,7 @@ class DeviceScrub:
         return piece.size
 
     def _note(self, piece: _Piece, current: Pass, live_bytes: int, seconds: float) -> None:
-        """The total follows `live_bytes`, so that a pass speeds up when the device fills."""
+        """Adds a piece to the pass. The total follows `live_bytes`, so a pass speeds up as the device fills."""
         done = current.done_bytes + piece.size
         self.state = replace(
             self.state,
@@ -133,7 +133,7 @@ class DeviceScrub:
             self._rate = measured if not self._rate else self._rate + 0.2 * (measured - self._rate)
 
     async def save(self) -> None:
-        """On a device that takes no writes it is kept in memory."""
+        """Saves the progress to the device, unless it is not writable."""
         self._saved_at, self._saved_bytes = self._clock.monotonic(), self.state.current.done_bytes
         if self.device.state is DeviceState.OPEN:
             content = {"format": FORMAT, **dataclasses.asdict(self.state)}
@@ -151,7 +151,7 @@ class DeviceScrub:
 
 
 def _read(volumes: Volumes, current: Pass) -> _Piece:
-    """On a worker thread."""
+    """Reads and verifies the pass's next piece. It runs on a worker thread."""
     segment, offset = current.segment, current.offset
     entries = volumes.index.lying(segment, offset, PIECE_FRAGMENTS) if segment else []
     while not entries:
@@ -175,7 +175,7 @@ def _read(volumes: Volumes, current: Pass) -> _Piece:
 
 
 def _verify(volumes: Volumes, key: FragmentKey, place: Place) -> DwError | None:
-    """What is wrong with the fragment at its place; nothing when it is no longer there."""
+    """Returns the fragment's error, or None if it is intact or has since been moved or deleted."""
     try:
         with volumes.open_files.reading(place.segment) as file:
             file.drop_cache(place.offset, place.bytes)

@@ -1,4 +1,4 @@
-"""The devices of this node, answering for their fragments."""
+"""Serves fragment operations for this node's devices."""
 
 from __future__ import annotations
 
@@ -24,15 +24,13 @@ from dwd.runtime.budget import ByteBudget
 from dwd.runtime.observability import tracing
 
 READ_BYTES_MAX = 128 * MIB
-"""Fragments being read for clients at once; more wait."""
+"""The memory limit for concurrent client reads. Further reads wait."""
 BACKGROUND_BYTES_MAX = 32 * MIB
-"""Bytes of this node's devices in memory for background work: fragments read for repair, for verifying, for scrubbing,
-and what compaction moves.
-"""
+"""The memory limit for background work on all devices: repair, verification, scrubbing and compaction."""
 CACHED_BYTES_MAX = 2 * MIB + 64 * KIB
 """A longer read goes to a thread even when it is cached, so that it does not hold up the event loop."""
 DEVICE_SHARE = 2
-"""One device may have half of either, so that one that hangs does not hold up the others."""
+"""One device may use half of either limit, so a hung device does not block the others."""
 PIECE_SECONDS = 60.0
 """How long a worker's next piece waits for memory."""
 HUNG_SECONDS = 2.0
@@ -40,7 +38,7 @@ HUNG_SECONDS = 2.0
 
 
 class LocalFragments:
-    """`Fragments` of the devices here. Devices may be added while it serves."""
+    """Implements `Fragments` for local devices. Devices may be added while it serves."""
 
     def __init__(self, clock: Clock, pacing: Pacing | None = None) -> None:
         self._clock = clock
@@ -64,46 +62,46 @@ class LocalFragments:
         return tuple(self._devices.values())
 
     def writable(self) -> list[DeviceId]:
-        return [one.id for one in self._devices.values() if one.state is DeviceState.OPEN]
+        return [device.id for device in self._devices.values() if device.state is DeviceState.OPEN]
 
     async def aged(
         self, device: DeviceId, after: FragmentKey, limit: int, before: Stamp
     ) -> list[tuple[CopyKey, Owner | None]]:
-        """Does as `owned_page`."""
+        """Lists a page of fragments whose blocks are older than `before`, with their owners (`owned_page`)."""
         return await owned_page(self._device(device), after, limit, before)
 
     async def raise_fence(self, device: DeviceId, epoch: LayoutEpoch) -> None:
-        """Has the device refuse writes of older layouts. Raises StorageFailed."""
-        here = self._device(device)
-        if epoch > here.fence.epoch:
-            await here.run(lambda: here.fence.raise_to(epoch))
+        """Makes the device reject writes that use older layouts. Raises StorageFailed."""
+        target = self._device(device)
+        if epoch > target.fence.epoch:
+            await target.run(lambda: target.fence.raise_to(epoch))
 
     async def put(self, fragment: PutFragment, *, deadline: float) -> None:
         device = self._device(fragment.device)
         async with (
-            self._paced(device.id, fragment.purpose, len(fragment.content), deadline),
+            self._throttle(device.id, fragment.purpose, len(fragment.content), deadline),
             self._until(deadline),
         ):
             await self._write(device, (fragment,))
 
     async def put_many(self, fragments: Sequence[PutFragment], *, deadline: float) -> list[DwError | None]:
-        """Of one device and one purpose, in one append where that goes; what became of each. Raises Unavailable.
+        """Writes fragments that share a device and purpose. Returns each one's error or None. Raises Unavailable.
 
-        What cannot be appended together is tried one by one: one that is refused (written for a layout that is over)
-        does not fail its companions.
+        If the combined append is refused, each fragment is retried alone. One with a retired layout thus does not fail
+        the rest.
         """
         device, purpose = self._device(fragments[0].device), fragments[0].purpose
         size = sum(len(fragment.content) for fragment in fragments)
-        async with self._paced(device.id, purpose, size, deadline):
-            together = await self._append(device, fragments, deadline)
-            if together is None or len(fragments) == 1 or isinstance(together, (StorageFailed, DeadlineExceeded)):
-                return [together] * len(fragments)
+        async with self._throttle(device.id, purpose, size, deadline):
+            error = await self._append(device, fragments, deadline)
+            if error is None or len(fragments) == 1 or isinstance(error, (StorageFailed, DeadlineExceeded)):
+                return [error] * len(fragments)
             async with asyncio.TaskGroup() as tasks:
-                alone = [tasks.create_task(self._append(device, (fragment,), deadline)) for fragment in fragments]
-            return [task.result() for task in alone]
+                retries = [tasks.create_task(self._append(device, (fragment,), deadline)) for fragment in fragments]
+            return [task.result() for task in retries]
 
     async def _append(self, device: Device, fragments: Sequence[PutFragment], deadline: float) -> DwError | None:
-        """What kept them from being durable; None: they are."""
+        """Writes the fragments durably. Returns the error instead of raising it, or None on success."""
         try:
             async with self._until(deadline):
                 await self._write(device, fragments)
@@ -129,13 +127,13 @@ class LocalFragments:
         purpose: Purpose = Purpose.CLIENT,
     ) -> Awaitable[Fetched]:
         if purpose is not Purpose.CLIENT or (cached := self.cached(device, key, offset, length)) is None:
-            return self._from_disk(device, key, offset, length, deadline, purpose)
+            return self._read_from_disk(device, key, offset, length, deadline, purpose)
         done: asyncio.Future[Fetched] = asyncio.get_running_loop().create_future()
         done.set_result(cached)
         return done
 
     def cached(self, device: DeviceId, key: FragmentKey, offset: int, length: int) -> Fetched | None:
-        """Read for a client from the page cache, or return None at once. Raises Unavailable, StorageFailed."""
+        """Serves a client read from the page cache, or returns None. Raises Unavailable or StorageFailed."""
         volumes, began = self._device(device).volumes, self._clock.monotonic()
         if length > CACHED_BYTES_MAX or (read := volumes.read_cached(key, offset, length)) is None:
             return None
@@ -146,49 +144,49 @@ class LocalFragments:
         self.pacing.of(device).client_waited(self.pacing.lag())  # the event loop is all that it waits for
         return Fetched(head=read[0], content=read[1])
 
-    async def _from_disk(
+    async def _read_from_disk(
         self, device: DeviceId, key: FragmentKey, offset: int, length: int, deadline: float, purpose: Purpose
     ) -> Fetched:
-        here = self._device(device)
+        target = self._device(device)
         size = min(length, BLOCK_BYTES)
         budget = self._reading if purpose is Purpose.CLIENT else self.background
         async with (
-            self._paced(device, purpose, size, deadline),
+            self._throttle(device, purpose, size, deadline),
             budget.holding(size, deadline=deadline, line=device),
             self._until(deadline),
         ):
             began = self._clock.monotonic()
             with tracing.span("device.read", device=hex_id(device)):
-                fetched = await here.get(key, offset, length)
+                fetched = await target.get(key, offset, length)
             telemetry.transferred(device, "read", len(fetched.content), self._clock.monotonic() - began)
             return fetched
 
     async def delete(self, device: DeviceId, keys: Sequence[FragmentKey], *, deadline: float) -> None:
-        self._bounded(len(keys))
-        here = self._device(device)
+        self._check_count(len(keys))
+        target = self._device(device)
         async with self._until(deadline):
-            await here.delete(keys)
+            await target.delete(keys)
 
     async def delete_copies(self, device: DeviceId, copies: Sequence[CopyKey], *, deadline: float) -> None:
-        self._bounded(len(copies))
-        here = self._device(device)
+        self._check_count(len(copies))
+        target = self._device(device)
         async with self._until(deadline):
-            await here.delete_copies(copies)
+            await target.delete_copies(copies)
 
     async def delete_leftovers(self, device: DeviceId, keys: Sequence[FragmentKey], *, deadline: float) -> None:
-        self._bounded(len(keys))
-        here = self._device(device)
+        self._check_count(len(keys))
+        target = self._device(device)
         async with self._until(deadline):
-            await here.delete_leftovers(keys)
+            await target.delete_leftovers(keys)
 
     async def held(
         self, device: DeviceId, blocks: Sequence[BlockId], *, verify: bool, deadline: float
     ) -> tuple[HeldFragment, ...]:
-        self._bounded(len(blocks))
-        here = self._device(device)
+        self._check_count(len(blocks))
+        target = self._device(device)
         async with self._until(deadline):
-            found = await here.held(blocks, verify=False)
-        return tuple([await self._verified(here, held, deadline) for held in found]) if verify else found
+            fragments = await target.held(blocks, verify=False)
+        return tuple([await self._verified(target, held, deadline) for held in fragments]) if verify else fragments
 
     async def purge(self, device: DeviceId, order: int, buckets: frozenset[str], *, deadline: float) -> int:
         """Implements `dwd.blocks.devices.purges.Purging`."""
@@ -214,18 +212,18 @@ class LocalFragments:
         _ = await asyncio.gather(*(device.close() for device in self._devices.values()))
 
     def _device(self, device: DeviceId) -> Device:
-        found = self._devices.get(device)
-        if found is None:
-            raise _unavailable(device)
-        return found
+        target = self._devices.get(device)
+        if target is None:
+            raise _make_not_here_error(device)
+        return target
 
-    def _bounded(self, count: int) -> None:
+    def _check_count(self, count: int) -> None:
         if count > BLOCKS_ASKED_MAX:
             raise InvalidArgument("blocks.too_many", f"{count} blocks in one request; the limit is {BLOCKS_ASKED_MAX}")
 
     @asynccontextmanager
-    async def _paced(self, device: DeviceId, purpose: Purpose, size: int, deadline: float) -> AsyncIterator[None]:
-        """Repair waits for its turn; what clients wait tells how fast repair may go."""
+    async def _throttle(self, device: DeviceId, purpose: Purpose, size: int, deadline: float) -> AsyncIterator[None]:
+        """Throttles a repair operation, or records a client operation's latency as feedback for the throttle."""
         pacer = self.pacing.of(device)
         if purpose is not Purpose.CLIENT:
             async with self._until(deadline):
@@ -250,5 +248,5 @@ class LocalFragments:
             raise DeadlineExceeded("blocks.deadline", "the device did not respond in time") from error
 
 
-def _unavailable(device: DeviceId) -> Unavailable:
+def _make_not_here_error(device: DeviceId) -> Unavailable:
     return Unavailable("blocks.device_not_here", f"device {hex_id(device)} is not on this node")

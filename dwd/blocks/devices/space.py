@@ -1,4 +1,4 @@
-"""The free space of a device: what is kept in reserve, and since when clients' writes are refused for want of it."""
+"""Tracks a device's free space, its reserve, and how long it has been full."""
 
 from __future__ import annotations
 
@@ -11,15 +11,13 @@ from dwd.base.ids import DeviceId, hex_id
 from dwd.blocks.devices.volumes.sizes import Sizes
 
 LOOK_SECONDS = 1.0
-"""How long a look at it is believed."""
+"""How long a free space reading stays valid."""
 
 _log = structlog.get_logger("dwd.blocks")
 
 
 class Space:
-    """The space of a device as it was seen last. Sizes in bytes, moments in monotonic seconds. `sizes`: the reserves
-    of a total.
-    """
+    """A device's last measured space, in bytes. Times are monotonic. `sizes` derives reserves from the total."""
 
     def __init__(self, device: DeviceId, sizes: Callable[[int], Sizes]) -> None:
         self.available = 0
@@ -38,15 +36,15 @@ class Space:
 
     @property
     def reserve(self) -> int:
-        """What clients may not use."""
+        """The free bytes that clients may not use."""
         return self._sizes(self.total).clients
 
     def full_seconds(self, now: float) -> float | None:
-        """Tells how long it has been full for clients; None: it is not."""
+        """Returns how long the device has been full for clients, or None if it is not."""
         return None if self._full_at is None else now - self._full_at
 
     def require(self, *, repair: bool) -> None:
-        """Raises NoSpace."""
+        """Raises NoSpace if free space is below the reserve for this kind of write."""
         if self.available < (self._sizes(self.total).repair if repair else self.reserve):
             raise NoSpace(
                 "blocks.device_full",

@@ -1,4 +1,4 @@
-"""What is measured of this node's devices."""
+"""Metrics for this node's devices."""
 
 from __future__ import annotations
 
@@ -50,13 +50,13 @@ def transferred(device: DeviceId, operation: str, size: int, seconds: float) -> 
 
 
 def watch_space(spaces: Callable[[], Mapping[DeviceId, Space]]) -> Callable[[], None]:
-    """Reports the space of these devices as it was last seen. Returns what ends that."""
+    """Publishes the devices' last measured space as gauges. Returns a function that unregisters them."""
 
-    def of_each(size: Callable[[Space], int]) -> Callable[[], Reading]:
+    def make_reader(size: Callable[[Space], int]) -> Callable[[], Reading]:
         return lambda: [(size(space), {"device": hex_id(device)}) for device, space in spaces().items()]
 
     watches = ExitStack()
-    watches.callback(_CAPACITY.watch(of_each(lambda space: space.total)))
-    watches.callback(_USED.watch(of_each(lambda space: space.total - space.available)))
-    watches.callback(_AVAILABLE.watch(of_each(lambda space: max(0, space.available - space.reserve))))
+    watches.callback(_CAPACITY.watch(make_reader(lambda space: space.total)))
+    watches.callback(_USED.watch(make_reader(lambda space: space.total - space.available)))
+    watches.callback(_AVAILABLE.watch(make_reader(lambda space: max(0, space.available - space.reserve))))
     return watches.close

@@ -1,6 +1,4 @@
-"""Upkeep of this node's devices: the index flushed, sparse volumes compacted, sooner and more of them when space is
-short.
-"""
+"""Background workers that flush indexes and compact sparse volumes, more aggressively when space is low."""
 
 from __future__ import annotations
 
@@ -39,7 +37,7 @@ _COMPACTED = metrics.counter(
 
 
 class IndexWorker:
-    """Worker "blocks.index": moves what memory knows of new fragments into the index."""
+    """Flushes the in-memory records of new fragments to each device's index."""
 
     name = "blocks.index"
     idle_seconds = 5.0
@@ -58,21 +56,22 @@ class IndexWorker:
 
 @dataclass(slots=True)
 class _DeviceCompaction:
-    """What compaction knows of a device since that was last opened."""
+    """A device's compaction state since it was last opened."""
 
     device: Device
     under_way: Compaction | None = None
     idle_at: Tail | None = None
-    """Where the volumes ended when there was last nothing to compact. The device is quiet while they still do."""
+    """The write position when there was last nothing to compact. The device is idle until it moves."""
     settled_share: float = 0.0
-    """No volume of the quiet device has less than this share alive."""
+    """Every volume on the idle device has at least this share of live data."""
     is_urgent: bool = False
-    """The device nears its reserve, had no space for what was to be moved, or has a purge that waits."""
+    """The device is near its reserve, ran out of space while compacting, or has a waiting purge."""
 
 
 class CompactionWorker:
-    """Worker "blocks.compaction": a few megabytes of one volume at a time, which is sparse or which a purge has
-    found. `on_bad` is told of fragments that proved unreadable on the way.
+    """Compacts volumes that are sparse or selected by a purge, a few megabytes at a time.
+
+    It reports unreadable fragments to `on_bad`.
     """
 
     name = "blocks.compaction"
@@ -85,7 +84,7 @@ class CompactionWorker:
 
     @property
     def idle_seconds(self) -> float:
-        """Shorter while space is short somewhere: writers wait for what was deleted."""
+        """The polling interval. It is shorter while any device is low on space, because writers are waiting."""
         return SHORT_SECONDS if any(state.is_urgent for state in self._states.values()) else IDLE_SECONDS
 
     async def work(self) -> Progress:
@@ -146,7 +145,7 @@ class CompactionWorker:
 
 
 async def _find_sparse(volumes: Volumes, state: _DeviceCompaction, share: float) -> int | None:
-    """Does as `sparse_volume`, but costs nothing once an unchanged device has been tidied."""
+    """Calls `sparse_volume`, unless the device is unchanged since the last search found nothing."""
     tail = volumes.tail
     is_quiet = tail == state.idle_at
     if is_quiet and share <= state.settled_share:
