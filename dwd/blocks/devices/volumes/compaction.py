@@ -1,13 +1,13 @@
-"""Giving space back: a volume of which little lives is copied to the end and removed.
+"""Reclaims space by copying a sparse volume's live fragments to the newest volume, then deleting the sparse one.
 
-Little is less than half. It is more while the device as a whole wastes a tenth, or nears its reserve
-(`dwd.blocks.devices.volumes.sizes`). The volume that is being written is sealed early if it is the one to compact.
+A volume is sparse if less than half of it is live. The threshold rises if a tenth of the device's data is dead, or it
+nears its reserve (`dwd.blocks.devices.volumes.sizes`). The newest volume is sealed early if it needs compacting.
 
-The copies are ordinary appends; a fragment deleted or replaced meanwhile keeps what happened to it. Tombstones are
-copied too while an older volume exists that may still hold what they delete. A fragment that cannot be read is reported
-and dropped: it is worthless here, and repair rebuilds it.
+The copies are ordinary appends, and never undo a concurrent delete or overwrite. Tombstones are also copied while an
+older volume may still hold the deleted fragments. An unreadable fragment is reported and dropped, so that repair
+rebuilds it.
 
-Invariant: a volume is removed only when the index knows of nothing in it any more.
+Invariant: a volume is removed only when the index no longer references it.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ from dwd.runtime.journal.scan import ScannedBatch, SegmentScan
 from dwd.runtime.journal.segments import HEADER_BYTES
 
 SEALED_SHARE = 1 / 8
-"""The newest volume is sealed early for so many dead bytes, as a share of a whole one."""
+"""When space is low, the newest volume is sealed once its dead bytes reach this share of a full volume."""
 DEAD_BYTES_MIN = MIB // 4
 """Less waste is not worth sealing a volume, or compacting one that is more than half alive."""
 TOMBSTONES_MIN = 256
@@ -38,17 +38,17 @@ TOMBSTONES_SHARE_MAX = 1 / 64
 """Tombstones beyond this share of their volume are dropped, so they cannot pile up, or make the next volume sparse.
 What they deleted may reappear when an index is rebuilt, and is an orphan then."""
 COPY_BYTES = 4 * MIB
-"""Appended at a time, in volumes of the usual size."""
+"""The bytes copied per step, for volumes of the usual size."""
 TOMBSTONES_MAX = 4_096
 LEFT_MAX = 64
-"""Fragments looked at one by one, after the scan did not meet them."""
+"""The most fragments per step that are read individually because the scan missed them."""
 
 OnBad = Callable[[FragmentKey, str], None]
 
 
 @dataclass(slots=True)
 class _Piece:
-    """What one step moves."""
+    """The fragments and tombstones that one step copies."""
 
     copies: list[tuple[FragmentKey, Place, Buffer]]
     tombstones: list[FragmentKey]
@@ -56,7 +56,7 @@ class _Piece:
 
 
 async def sparse_volume(volumes: Volumes, *, live_share_min: float = LIVE_SHARE, is_quiet: bool = False) -> int | None:
-    """Returns the volume to compact next, if any. It opens no volume. Raises as appends do.
+    """Returns the volume to compact next, if any. It opens no volume. Raises whatever an append raises.
 
     The newest volume is considered only if the device `is_quiet`, or if the share says that space is short.
     """
@@ -74,7 +74,7 @@ async def sparse_volume(volumes: Volumes, *, live_share_min: float = LIVE_SHARE,
 
 
 def _measure_volumes(volumes: Volumes, tail: Tail) -> dict[int, tuple[int, int]]:
-    """Returns the live and the written bytes of each volume. An older one in which nothing lives counts as one byte."""
+    """Returns the live and the written bytes of each volume. An older, fully dead one counts as one byte."""
     uses, sizes = volumes.index.uses(), dict[int, tuple[int, int]]()
     for segment in volumes.list_segments():
         if segment <= tail.segment:
@@ -92,7 +92,7 @@ def _choose_emptiest(sizes: dict[int, tuple[int, int]], live_share_min: float) -
 
 
 class Compaction:
-    """Of one volume, a piece at a time."""
+    """Compacts one volume in small steps."""
 
     def __init__(self, volumes: Volumes, segment: int, on_bad: OnBad) -> None:
         self.segment = segment
@@ -104,8 +104,9 @@ class Compaction:
         self._tombstones_left = 0
 
     async def step(self) -> int | None:
-        """Move a few megabytes of what lives; bytes read, None once the volume is removed. Raises NoSpace,
-        StorageFailed: nothing is lost, and the same may be tried again.
+        """Copies a few megabytes of live data. Returns the bytes read, or None once the volume is removed.
+
+        Raises NoSpace or StorageFailed. No data is lost then, and the compaction can be retried.
         """
         volumes = self._volumes
         if self._file is None:
@@ -124,7 +125,7 @@ class Compaction:
         return None
 
     def close(self) -> None:
-        """Give up, or done."""
+        """Closes the volume's file, whether or not compaction finished."""
         if self._file is not None:
             self._file.close()
             self._file = None
@@ -138,16 +139,16 @@ class Compaction:
             raise
         if segment > min(volumes.list_segments()):
             self._tombstones_left = max(TOMBSTONES_MIN, int(file.size() * TOMBSTONES_SHARE_MAX) // KEY_BYTES)
-        begins = first_sequence(file.read_at(0, HEADER_BYTES), journal=volumes.journal, segment=segment)
-        self._frames = _frames(SegmentScan(file, journal=volumes.journal, segment=segment, sequence=begins))
+        sequence = first_sequence(file.read_at(0, HEADER_BYTES), journal=volumes.journal, segment=segment)
+        self._frames = _frames(SegmentScan(file, journal=volumes.journal, segment=segment, sequence=sequence))
 
     def _gather(self) -> _Piece | None:
-        """The next few megabytes of what the scan finds; None at the end of the volume."""
+        """Collects the next few megabytes of live data, or returns None at the end of the volume."""
         piece, size, seen = _Piece(copies=[], tombstones=[], scanned=0), 0, False
         for frame, payload in self._frames:
             seen = True
             piece.scanned += len(payload)
-            for key, place in _changes(frame, payload):
+            for key, place in _decode_changes(frame, payload):
                 if place is None:
                     if self._tombstones_left and self._volumes.place_of(key) is None:
                         piece.tombstones.append(key)
@@ -160,13 +161,14 @@ class Compaction:
         return piece if seen else None
 
     async def _rescue(self) -> int:
-        """Move what the index knows and the scan did not meet: its batch is damaged, itself perhaps not. Bytes read,
-        0 when nothing is left.
+        """Copies indexed fragments that the scan missed, since a damaged batch may still hold intact ones.
+
+        Returns the bytes read, or 0 if none are left.
         """
         volumes = self._volumes
         await volumes.flush()
         async with volumes.maintenance:
-            piece, bad = await volumes.run(self._look_at_left)
+            piece, bad = await volumes.run(self._read_remaining)
             await _append(volumes, piece)
             if bad:
                 _ = await volumes.delete([key for key, _ in bad])
@@ -174,7 +176,7 @@ class Compaction:
             self._on_bad(key, cause)
         return piece.scanned
 
-    def _look_at_left(self) -> tuple[_Piece, list[tuple[FragmentKey, str]]]:
+    def _read_remaining(self) -> tuple[_Piece, list[tuple[FragmentKey, str]]]:
         volumes, piece, bad = self._volumes, _Piece(copies=[], tombstones=[], scanned=0), []
         for key, place in volumes.index.lying(self.segment, 0, LEFT_MAX):
             piece.scanned += place.bytes
@@ -190,7 +192,7 @@ class Compaction:
 
 
 async def compact(volumes: Volumes, segment: int, on_bad: OnBad | None = None) -> int:
-    """Move what lives in the volume and remove it; bytes read."""
+    """Compacts and removes a whole volume, and returns the bytes read."""
     compaction = Compaction(volumes, segment, on_bad or (lambda _key, _cause: None))
     total = 0
     with contextlib.closing(compaction):
@@ -200,14 +202,14 @@ async def compact(volumes: Volumes, segment: int, on_bad: OnBad | None = None) -
 
 
 def _frames(scan: SegmentScan) -> Iterator[tuple[FrameHeader, memoryview]]:
-    for found in scan:
-        if isinstance(found, ScannedBatch):
-            yield from zip(found.head.frames, found.payloads, strict=True)
+    for event in scan:
+        if isinstance(event, ScannedBatch):
+            yield from zip(event.head.frames, event.payloads, strict=True)
         else:
-            yield from found.sound
+            yield from event.sound
 
 
-def _changes(frame: FrameHeader, payload: memoryview) -> list[tuple[FragmentKey, Place | None]]:
+def _decode_changes(frame: FrameHeader, payload: memoryview) -> list[tuple[FragmentKey, Place | None]]:
     try:
         return list(changes_of_frame(frame, payload))
     except Corrupt:
@@ -215,19 +217,21 @@ def _changes(frame: FrameHeader, payload: memoryview) -> list[tuple[FragmentKey,
 
 
 async def _append(volumes: Volumes, piece: _Piece) -> None:
-    """Append what still holds now that we are on the loop, where nothing can come between."""
+    """Appends the copies and tombstones that are still valid. The check runs on the event loop, so it cannot race."""
     copies = [c for c in piece.copies if not volumes.gone(c[0])]
     tombstones = [key for key in piece.tombstones if not volumes.expected(key)]
     frames = [Frame(kind=FRAME_FRAGMENT, group=0, replica=key.index, pieces=(payload,)) for key, _, payload in copies]
     frames.extend(
-        Frame(kind=FRAME_TOMBSTONE, group=0, replica=0, pieces=(encode_keys(tombstones[at : at + TOMBSTONES_MAX]),))
-        for at in range(0, len(tombstones), TOMBSTONES_MAX)
+        Frame(
+            kind=FRAME_TOMBSTONE, group=0, replica=0, pieces=(encode_keys(tombstones[start : start + TOMBSTONES_MAX]),)
+        )
+        for start in range(0, len(tombstones), TOMBSTONES_MAX)
     )
     if not frames:
         return
 
-    def landed(positions: Sequence[Position]) -> None:
+    def record_moves(positions: Sequence[Position]) -> None:
         for (key, old, _), position in zip(copies, positions, strict=False):
             volumes.moved(key, old, Place(position.segment, position.offset, old.head, old.length))
 
-    await volumes.submit(frames, landed)
+    await volumes.submit(frames, record_moves)

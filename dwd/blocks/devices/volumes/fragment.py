@@ -1,4 +1,4 @@
-"""A fragment as it lies in a volume and travels between nodes: its own story, checksums per page, then its bytes.
+"""The format of a fragment on disk and on the wire: a header, per-page checksums, then the data.
 
 Layout (big-endian), version 1; the payload of one journal frame of kind FRAGMENT:
 
@@ -10,7 +10,7 @@ Layout (big-endian), version 1; the payload of one journal frame of kind FRAGMEN
 
 A frame of kind TOMBSTONE holds keys of 17 bytes: block id, index.
 
-The story names the block and the scheme, so a fragment that is stale, swapped or of another block is recognised
+The header names the block and the scheme, so a fragment that is stale, swapped or of another block is recognised
 before its bytes are used; pages let a range read verify only what it touches.
 """
 
@@ -45,16 +45,16 @@ _KEY = struct.Struct(">16sB")
 
 @frozen(kw_only=False)
 class FragmentKey:
-    """Positional: made by the thousand."""
+    """Identifies a fragment. Its fields are positional for speed, since keys are created in bulk."""
 
     block: BlockId
     index: int
 
 
 class FragmentHead(NamedTuple):
-    """What a fragment says of itself. `raw` is the head as it was encoded, and `size` the length of that.
+    """A fragment's decoded header. `raw` is its encoding, and `size` is that encoding's length.
 
-    Every read decodes two heads, so this is a tuple, and what few readers need stays encoded.
+    Every read decodes two headers, so this is a tuple, and rarely used fields are decoded on demand.
     """
 
     key: FragmentKey
@@ -76,7 +76,7 @@ class FragmentHead(NamedTuple):
     @property
     def pages(self) -> tuple[int, ...]:
         """The checksum of each page."""
-        count = _page_count(self.length)
+        count = _count_pages(self.length)
         return struct.unpack_from(f">{count}I", self.raw, self.size - _CRC.size * (count + 1))
 
 
@@ -108,7 +108,7 @@ def encode_head(
     owner: Owner,
     pages: Sequence[int],
 ) -> bytes:
-    """The bytes before the fragment's own."""
+    """Returns the header that precedes the fragment's data."""
     bucket, name = owner.bucket.encode(), owner.key.encode()
     fixed = _FIXED.pack(
         FORMAT,
@@ -133,15 +133,15 @@ def encode_head(
 
 
 def head_size(raw: Buffer) -> int:
-    """Length of the head that begins here, unverified. Raises Corrupt when `raw` cannot hold its fixed part."""
+    """Returns the unverified length of the header in `raw`. Raises Corrupt if its fixed part is truncated."""
     if len(raw) < _FIXED.size:
         raise Corrupt("blocks.fragment_head", "fragment is truncated")
     fields = _FIXED.unpack_from(raw)
-    return _FIXED.size + int(fields[5]) + int(fields[6]) + 4 * _page_count(fields[10]) + _CRC.size
+    return _FIXED.size + int(fields[5]) + int(fields[6]) + 4 * _count_pages(fields[10]) + _CRC.size
 
 
 def decode_head(raw: Buffer) -> FragmentHead:
-    """The verified head at the start of `raw`. Raises Corrupt, VersionRefused."""
+    """Decodes and verifies the header at the start of `raw`. Raises Corrupt or VersionRefused."""
     size = head_size(raw)
     if len(raw) < size:
         raise Corrupt("blocks.fragment_head", "fragment header is truncated")
@@ -152,11 +152,11 @@ def decode_head(raw: Buffer) -> FragmentHead:
     if version != FORMAT:
         raise VersionRefused("blocks.fragment_version", f"unsupported fragment version {version}", version=version)
     key = FragmentKey(block, index)
-    return FragmentHead(key, _scheme(kind, data, parity), whole, crc, length, partition, epoch, size, raw)
+    return FragmentHead(key, _format_scheme(kind, data, parity), whole, crc, length, partition, epoch, size, raw)
 
 
 def verify_pages(head: FragmentHead, content: Buffer, *, first_page: int = 0) -> None:
-    """Check whole pages of a fragment, `content` starting at `first_page`. Raises Corrupt."""
+    """Verifies the whole pages in `content`, which starts at `first_page`. Raises Corrupt."""
     pages = head.pages
     for number, crc in enumerate(checksum_pages(content, PAGE_BYTES), first_page):
         if crc != pages[number]:
@@ -179,11 +179,11 @@ def decode_keys(raw: Buffer) -> Sequence[FragmentKey]:
 
 
 @lru_cache(maxsize=512)
-def _scheme(kind: int, data: int, parity: int) -> str:
+def _format_scheme(kind: int, data: int, parity: int) -> str:
     return Profile(name="", kind=_KINDS[kind], data=data, parity=parity).scheme
 
 
-def _page_count(length: int) -> int:
+def _count_pages(length: int) -> int:
     return -(-length // PAGE_BYTES)
 
 
