@@ -123,7 +123,7 @@ class FragmentRouter:
     def __init__(self, topology: Topology, local: Fragments, remote: NodeFragments) -> None:
         self._topology, self._local, self._remote = topology, local, remote
         self.before_delete: Callable[[float], Awaitable[None]] | None = None
-        """May delay or refuse a delete. It is told at least how many seconds ago the fragments were given up."""
+        """May delay or refuse a delete. It receives the minimum seconds since the fragments were released."""
 
     def put(self, fragment: PutFragment, *, deadline: float) -> Awaitable[None]:
         node = self._node(fragment.device)

@@ -85,6 +85,7 @@ class DevicePacer:
                 self._look()
 
     def _look(self) -> None:
+        """Adjusts the rate from client latency and event loop lag, or applies the fixed rate."""
         now = self._clock.monotonic()
         if now - self._looked_at < LOOK_SECONDS and self._pacing.fixed is None:
             return
