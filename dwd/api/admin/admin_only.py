@@ -11,7 +11,10 @@ from dwd.net.pki.peers import Peer, PeerKind
 
 
 def require_admin_for(context: AdminContext, peer: Peer, verb: str, names: Iterable[str]) -> None:
-    """Raises PermissionDenied access.role. A forwarded call was already checked by the node that received it."""
+    """Raises PermissionDenied access.role if a non-admin names an admin-only setting or worker.
+
+    A forwarded call was already checked by the node that received it.
+    """
     prefixes = tuple(prefix for feature in REGISTERED.values() for prefix in feature.admin_only)
     name = next((name for name in names if name.startswith(prefixes)), "")
     if name and peer.kind is not PeerKind.NODE and (role := context.role_of(peer)) not in ADMINS:

@@ -56,16 +56,16 @@ if TYPE_CHECKING:
     from dwd.runtime.workers import WorkerRunner
 
 PEER_SECONDS = 2.0
-"""How long one node may take to tell another what it knows."""
+"""The timeout for a status request to another node."""
 OPERATION_SECONDS = 25.0
-"""What an operator's request may take inside the cluster; dwctl waits a little longer."""
+"""The timeout for an operator's request inside the cluster. dwctl waits a little longer."""
 LEADERLESS_SECONDS = 4.0
 TRANSFER_SECONDS = 3_600.0
 
 
 @frozen
 class DeviceReport:
-    """A local device as it is. Sizes in bytes."""
+    """The current state of a local device. Sizes are in bytes."""
 
     device: DeviceId
     path: str
@@ -79,11 +79,11 @@ class DeviceReport:
     read_only: str = ""
     """Why nothing can be written to it."""
     rebuilding: bool = False
-    """It is out of service because its index is being made anew."""
+    """It is out of service because its index is being rebuilt."""
     reserve: int = 0
     errors: int = 0
     full_seconds: float | None = None
-    """How long it has refused clients' writes for want of space; None: it does not."""
+    """How long it has been too full for client writes, or None if it has space."""
     hung: bool = False
     """Its disk does not answer; the figures are the last known ones."""
     missing: bool = False
@@ -93,8 +93,9 @@ class DeviceReport:
 
 @frozen
 class Exposure:
-    """How the blocks of the shards led here stand, devices that are down taken into account. `uncounted` are shards
-    that no walk has counted yet: they are in no figure.
+    """Counts of degraded and at-risk blocks in the shards that this node leads, allowing for devices that are down.
+
+    The counts exclude the `uncounted` shards, which have not been scanned yet.
     """
 
     degraded: int
@@ -116,7 +117,7 @@ class CertificateStatus:
 
 @frozen
 class S3Listener:
-    """How clients call S3 on this node, but for the port, which control has. `region` is that of signatures."""
+    """This node's S3 endpoint and signing region. The control group stores the port."""
 
     scheme: str
     host: str
@@ -140,7 +141,7 @@ class BlockReports(Protocol):
     """What the block store of this node can tell operators."""
 
     async def devices(self, *, recount: bool = True) -> tuple[DeviceReport, ...]:
-        """Without `recount` nothing is written, and what each device holds is as it was counted last."""
+        """Reports on each local device. Without `recount`, it writes nothing and returns the last counted usage."""
         ...
 
     def list_unused_directories(self) -> dict[str, str]:
@@ -148,7 +149,7 @@ class BlockReports(Protocol):
         ...
 
     def exposure(self) -> Exposure:
-        """Tells the exposure of the shards this node leads, from memory."""
+        """Returns the cached counts of degraded and at-risk blocks in the shards that this node leads."""
         ...
 
 
@@ -157,9 +158,9 @@ class RegionContext:
     """A node's components for multi-region operation."""
 
     address: Callable[[], str] = str
-    """Where other regions can call it; empty where it does not listen, or does so on a wildcard."""
+    """Returns the address for other regions to call. It is empty without a listener, or with a wildcard address."""
     knock: Callable[[str], Awaitable[str]] | None = None
-    """Tries an address as `GrpcLinks.knock` does. None where links have no addresses."""
+    """Probes an address, like `GrpcLinks.knock`. It is None if links have no addresses."""
     links: Links
     objects: Context
     paxos: ConfigPaxos
@@ -191,7 +192,7 @@ class SurvivalContext:
 
 @frozen
 class AdminContext:
-    """Everything the verbs use. `loop_lag` is in seconds."""
+    """The node's components that admin operations use. `loop_lag` is in seconds."""
 
     node: NodeId
     cluster: ClusterId
@@ -206,7 +207,7 @@ class AdminContext:
     topology: Topology
     scrub: Scrubbing
     latencies: Latencies
-    """How devices have been answering this node."""
+    """The device latencies that this node has observed."""
     depots: RemoteTiers
     remotes: Remotes
     regions: RegionContext
@@ -224,23 +225,26 @@ class AdminContext:
     recovery: Execution
     certificate: Callable[[], CertificateStatus]
     role_of: Callable[[Peer], Role]
-    """Raises PermissionDenied for who is no operator in force."""
+    """Returns the peer's role. Raises PermissionDenied unless the peer is an active operator."""
     operator_life: timedelta
-    """How long a certificate lasts that is made here for an operator."""
+    """The lifetime of the operator certificates that this node issues."""
     finder: Finder
     known_nodes: Callable[[], Iterable[NodeId]]
-    """Of the cluster, as far as this node knows, also without a copy of control."""
+    """Returns the cluster's known nodes. It works without a replica of the control group."""
     note_event: Callable[[AuditEvent], None]
     """Adds an event to the audit log without waiting."""
     child_processes: Callable[[], ChildProcesses] = ChildProcesses
 
     def deadline(self, seconds: float = OPERATION_SECONDS) -> float:
-        """Absolute, on the clock's monotonic side. While a group here has no leader an operation gets
-        LEADERLESS_SECONDS: an election takes less, and without a quorum waiting longer helps nobody. Transfers keep
-        their time.
+        """Returns a deadline on the monotonic clock.
+
+        While a local group has no leader, the timeout is capped at LEADERLESS_SECONDS. An election takes less, and
+        without a quorum a longer wait is useless. Longer timeouts, such as those of transfers, are not capped.
         """
         host = self.host
-        if seconds <= OPERATION_SECONDS and any(host.serves(g) and not host.leader_node(g) for g in host.groups()):
+        if seconds <= OPERATION_SECONDS and any(
+            host.serves(group) and not host.leader_node(group) for group in host.groups()
+        ):
             seconds = min(seconds, LEADERLESS_SECONDS)
         return self.clock.monotonic() + seconds
 

@@ -1,4 +1,4 @@
-"""Reads the names by which operators filter lists. A mistyped one must not look as if nothing had happened."""
+"""Parses operators' list filters. Typos are rejected, so that they are not mistaken for empty results."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def caller_filter(text: str) -> str:
 
 
 def unknown(what: str, text: str, known: Iterable[str], hint: str) -> InvalidArgument:
-    """Returns the refusal of a word that is none of the `known`. It suggests the nearest ones, or gives `hint`."""
+    """Returns the error for a word that is not in `known`. It suggests close matches, or else gives `hint`."""
     close = get_close_matches(text[:64], list(known), cutoff=0.75)
     return no_match(f"unknown {what} {text[:64]!r}", f"did you mean {' or '.join(close)}?" if close else hint)
 

@@ -1,4 +1,4 @@
-"""What operators see of the processes that serve S3 beside a daemon."""
+"""The status of gateway workers, the additional processes that serve S3 on a node."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ class GatewayWorkerState(Enum):
 
 @frozen
 class GatewayWorker:
-    """`pid` is 0 between two processes. `last_end` says why the one before had to go."""
+    """The status of one gateway worker. `pid` is 0 during a restart. `last_end` is why the previous process ended."""
 
     number: int
     state: GatewayWorkerState

@@ -1,4 +1,4 @@
-"""What the verbs for users, keys, policies, groups and roles share."""
+"""Helpers shared by the operations on users, keys, policies, groups and roles."""
 
 from __future__ import annotations
 
@@ -30,20 +30,20 @@ _NAME = declare(
 
 
 def require_active(context: AdminContext) -> None:
-    """Raises Conflict meta.version_needed."""
+    """Raises Conflict meta.version_needed unless the cluster's active version supports IAM."""
     if context.meta.version(CONTROL_GROUP) < VERSION:
         raise too_early("managing policies, roles and the limits of keys", VERSION)
 
 
 async def change(context: AdminContext, *edits: IamEdit, key: CreateAccessKey | None = None) -> None:
-    """Returns once this node's copy shows the change. Raises the errors of ChangeIam."""
+    """Commits IAM edits and waits until the local replica shows them. Raises the errors of ChangeIam."""
     require_active(context)
     await context.meta.control(ChangeIam(edits=edits, key=key), deadline=context.deadline())
     await context.meta.refresh_view(deadline=context.deadline())
 
 
 async def current(context: AdminContext, kind: Entity, name: str) -> Attributes:
-    """Returns the attributes after every acknowledged change. Raises NotFound iam.not_found."""
+    """Returns an entity's attributes, including every acknowledged change. Raises NotFound iam.not_found."""
     await context.meta.refresh_view(deadline=context.deadline())
     if not (attributes := context.meta.view.iam(kind, name)):
         raise not_found(kind, name)
@@ -51,7 +51,7 @@ async def current(context: AdminContext, kind: Entity, name: str) -> Attributes:
 
 
 def creation(context: AdminContext, kind: Entity, name: str, attributes: Attributes) -> IamEdit:
-    """Raises InvalidArgument iam.bad_name."""
+    """Returns the edit that creates an entity. Raises InvalidArgument iam.bad_name."""
     _NAME.check(name)
     return edit_of(kind, name, {CREATED: str(context.clock.unix_ms()), **attributes}, Verb.CREATE)
 
@@ -73,7 +73,7 @@ def links(kind: Entity, names: Iterable[str], attribute: str, *, present: bool) 
 
 
 async def checked_policy(document: str, context: AdminContext | None = None) -> str:
-    """Returns the document without the space around it. Raises InvalidArgument access.malformed_policy.
+    """Validates a policy and returns it without surrounding whitespace. Raises InvalidArgument access.malformed_policy.
 
     With a context, it raises Conflict meta.version_needed while some node may be unable to read the policy.
     """

@@ -13,26 +13,26 @@ from dwd.runtime import lazy
 
 
 def require_job(role: Role, kind: str, arguments: Collection[str] = ()) -> None:
-    """Raises PermissionDenied when an operator of this role has no say over jobs of `kind`, or over one that
-    the arguments would have started later.
+    """Raises PermissionDenied unless the role may manage jobs of `kind`, and any follow-up jobs that the arguments
+    request.
     """
     roles = job_roles(kind)
     if role not in roles:
         raise denied(role, f"is not allowed to manage jobs of kind {kind[:64]}", roles)
-    for argument, later in JOBS[kind].starts.items() if kind in JOBS else ():
+    for argument, follow_up_kind in JOBS[kind].starts.items() if kind in JOBS else ():
         if argument in arguments:
-            require_job(role, later)
+            require_job(role, follow_up_kind)
 
 
 async def require_start(context: AdminContext, role: Role, kind: str, arguments: Collection[str]) -> None:
-    """Raises as `require_job` does, and what the kind's own check raises."""
+    """Checks that the role may start this job, with `require_job` and then the job kind's own check."""
     require_job(role, kind, arguments)
     if kind in JOBS and (check := JOBS[kind].check_start):
         await (await lazy.load(check))(context, role)
 
 
 async def require_change(context: AdminContext, role: Role, job: JobRow) -> None:
-    """Does the same for pausing, resuming and cancelling."""
+    """Checks that the role may pause, resume or cancel this job."""
     require_job(role, job.kind)
     if job.kind in JOBS and (check := JOBS[job.kind].check_change):
         await (await lazy.load(check))(context, role, job)

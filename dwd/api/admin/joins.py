@@ -46,7 +46,7 @@ class JoinGrant:
 
 
 async def create_token(context: AdminContext, *, minutes: int) -> NewToken:
-    """Raises InvalidArgument."""
+    """Issues a join token. Raises InvalidArgument if its lifetime is too long."""
     minutes = minutes or TOKEN_MINUTES_DEFAULT
     if minutes > TOKEN_MINUTES_MAX:
         raise InvalidArgument("token.too_long", f"a join token can be valid for at most {TOKEN_MINUTES_MAX} minutes")
@@ -54,9 +54,9 @@ async def create_token(context: AdminContext, *, minutes: int) -> NewToken:
     topology = context.meta.view.topology()
     token_id = os.urandom(8).hex()
     credential = open_cluster_authority(context, topology).issue_join(token_id, clock=context.clock, minutes=minutes)
-    up = [row for row in topology.nodes if row.liveness is Liveness.UP]
-    first = sorted(up, key=lambda row: row.node != context.node)
-    token = encode_token(credential, tuple(row.addresses.grpc for row in first[:ADDRESSES_MAX]))
+    live_nodes = [row for row in topology.nodes if row.liveness is Liveness.UP]
+    local_first = sorted(live_nodes, key=lambda row: row.node != context.node)
+    token = encode_token(credential, tuple(row.addresses.grpc for row in local_first[:ADDRESSES_MAX]))
     expires = context.clock.unix_ms() + minutes * 60_000
     digest = hashlib.sha256(credential.certificate).digest()
     command = CreateJoinToken(token=token_id, digest=digest, expires_unix_ms=expires)
@@ -65,15 +65,16 @@ async def create_token(context: AdminContext, *, minutes: int) -> NewToken:
 
 
 async def join(context: AdminContext, token_id: str, joining: JoiningNode) -> JoinGrant:
-    """Admit a node; the same node may come again with the same token. Raises InvalidArgument, PermissionDenied,
-    AlreadyExists, VersionRefused (its daemon could not carry out what the groups do by now).
+    """Admits a node. The same node may retry with the same token.
+
+    Raises InvalidArgument, PermissionDenied, AlreadyExists, or VersionRefused if its release is incompatible.
     """
     joining.check()
     await context.meta.freshness.ensure()
     _require_version(context, joining)
     topology = context.meta.view.topology()
     authority = open_cluster_authority(context, topology)
-    hosts = _hosts(joining.addresses)
+    hosts = _list_host_names(joining.addresses)
     certificate = authority.sign_node(joining.request, joining.node, clock=context.clock, names=hosts)
     ring = context.keyring()
     sealed = encrypt_keyring(ring, joining.sealing_key)
@@ -124,7 +125,9 @@ def _require_version(context: AdminContext, node: JoiningNode) -> None:
 
 
 def open_cluster_authority(context: AdminContext, topology: Topology) -> Authority:
-    """The authority that signs today. Raises Unavailable before the cluster is known here, Corrupt."""
+    """Decrypts the current certificate authority. Raises Corrupt, or Unavailable until the cluster's identity is
+    loaded.
+    """
     cluster = topology.cluster
     if cluster is None:
         raise Unavailable(
@@ -140,6 +143,6 @@ def open_cluster_authority(context: AdminContext, topology: Topology) -> Authori
     )
 
 
-def _hosts(addresses: NodeAddresses) -> tuple[str, ...]:
+def _list_host_names(addresses: NodeAddresses) -> tuple[str, ...]:
     host = addresses.grpc.rpartition(":")[0].strip("[]")
     return (host,) if host else ()

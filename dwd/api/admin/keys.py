@@ -1,4 +1,4 @@
-"""The cluster's keyring as operators see it, named keys, and how objects of buckets lie at rest."""
+"""Admin operations on the keyring, named keys, and the encryption and compression of buckets."""
 
 from __future__ import annotations
 
@@ -35,14 +35,14 @@ async def count_wrapped_keys(context: AdminContext) -> Counter[tuple[BoxKind, in
         after, more = "", True
         while more:
             answer = await context.meta.read(ListBoxes(kind=kind, after=after), deadline=context.deadline())
-            counts.update((kind, box_version(one.box)) for one in answer.boxes)
+            counts.update((kind, box_version(entry.box)) for entry in answer.boxes)
             more = answer.more and bool(answer.boxes)
             after = answer.boxes[-1].name if answer.boxes else ""
     return counts
 
 
 async def create_named_key(context: AdminContext, name: str) -> NamedKeyRow:
-    """Raises InvalidArgument, AlreadyExists, Busy.
+    """Creates a named key. Raises InvalidArgument, AlreadyExists or Busy.
 
     A key that was replicated to this region counts as created, so that a script may create it in every region.
     """
@@ -67,14 +67,14 @@ async def replicate_named_key(context: AdminContext, name: str) -> str:
 
 
 async def set_named_key(context: AdminContext, name: str, *, enabled: bool) -> NamedKeyRow:
-    """Raises NotFound."""
+    """Enables or disables a named key. Raises NotFound."""
     status = Standing.ENABLED if enabled else Standing.DISABLED
     await context.meta.control(SetNamedKeyState(name=name, standing=status), deadline=context.deadline())
     return await find_named_key(context, name)
 
 
 async def warn_of_kept_data(context: AdminContext, name: str) -> str:
-    """Records that a disabled key may shut protected objects, and returns the warning, or nothing.
+    """Records and returns a warning if disabling the key may make locked objects unreadable. Otherwise returns "".
 
     A request can name any key, so each bucket with object lock counts, whatever its own key is. The audit archive is
     an exception, because only the cluster writes to it.
@@ -83,12 +83,13 @@ async def warn_of_kept_data(context: AdminContext, name: str) -> str:
     checked = (
         (
             row.name,
-            row.object_lock and (row.at_rest.named_key == name or not any(own(view, row.name) for own in system)),
+            row.object_lock
+            and (row.at_rest.named_key == name or not any(owns_bucket(view, row.name) for owns_bucket in system)),
         )
         for page in view.bucket_pages()
         for row in page
     )
-    buckets = [bucket for bucket, keeps in await in_turns(collect(checked, BUCKETS_A_TURN)) if keeps]
+    buckets = [bucket for bucket, is_affected in await in_turns(collect(checked, BUCKETS_A_TURN)) if is_affected]
     if not buckets:
         return ""
     warning = (
@@ -106,15 +107,15 @@ async def warn_of_kept_data(context: AdminContext, name: str) -> str:
 
 
 async def find_named_key(context: AdminContext, name: str) -> NamedKeyRow:
-    found = await context.meta.read(ListNamedKeys(), deadline=context.deadline())
-    row = next((one for one in found.keys if one.name == name), None)
+    listing = await context.meta.read(ListNamedKeys(), deadline=context.deadline())
+    row = next((key for key in listing.keys if key.name == name), None)
     if row is None:
         raise NotFound("objects.no_such_named_key", f"named key {name[:64]!r} not found")
     return row
 
 
 def parse_encryption(text: str, named_key: str) -> Encryption | None:
-    """None leaves it as it is, or to the default. Raises InvalidArgument."""
+    """Parses a bucket's encryption option. None means unchanged or default. Raises InvalidArgument."""
     if named_key and text not in {"", ON}:
         raise InvalidArgument("bucket.named_key", "a named key requires encryption to be on")
     if named_key:
@@ -131,7 +132,7 @@ def encryption_name(encryption: Encryption) -> str:
 
 
 async def set_defaults(context: AdminContext, *, compression: int | None, encryption: str, by: str) -> None:
-    """Sets what buckets get that name nothing themselves. Raises as `change` does."""
+    """Sets the default compression and encryption of buckets. Raises the errors of `change`."""
     requested = (
         [] if compression is None else [parse_edit(DEFAULT_COMPRESSION, str(compression), code="bucket.compression")]
     )

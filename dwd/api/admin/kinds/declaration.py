@@ -71,7 +71,7 @@ class Kind:
     replication: Replication = Replication.NONE
     rollback_checks: tuple[RollbackCheck, ...] = ()
     handler: str = ""
-    """Names the subclass of `Handler` that reads, compares and applies it. Without one, files cannot hold it."""
+    """The import path of the `Handler` subclass for this kind. Without one, it cannot appear in configuration files."""
     after: tuple[str, ...] = ()
     """The kinds that are applied before it, and pruned after it."""
 

@@ -65,7 +65,11 @@ class Reference:
 
 
 class Handler(ABC, Generic[E]):
-    """Is built for one request, after the node's copy of the control group was refreshed. `read` is called first."""
+    """Reads and plans changes to the entries of one kind of configuration.
+
+    Each request builds its own handlers, after refreshing the local replica of the control group. `read` is called
+    first.
+    """
 
     model: Any
     """The type E, for pydantic's TypeAdapter: a subclass of `Entry`, or a text for settings."""
@@ -75,7 +79,7 @@ class Handler(ABC, Generic[E]):
     def __init__(self, context: AdminContext) -> None:
         self.context, self.view = context, context.meta.view
         self.warnings: list[str] = []
-        """What the operator should know before relying on the export, or agreeing to the plan."""
+        """Warnings to show with the export or the plan."""
         self.planned_settings: dict[str, str] = {}
         """The edits of settings that this request has planned so far. Its handlers share them."""
         self.planned_system_buckets: set[str] = set()
@@ -90,9 +94,9 @@ class Handler(ABC, Generic[E]):
 
     @abstractmethod
     async def plan_put(self, name: str, wanted: E, current: E | None, /) -> list[Call]:
-        """Validates an entry that differs from `current`, and returns the calls that make it so. Raises DwError.
+        """Validates an entry that differs from `current`, and returns the calls that apply it. Raises DwError.
 
-        What the entry refers to may not exist yet. After some of the calls were made, a new plan has the rest.
+        Referenced entries may not exist yet. After a partial apply, planning again returns the remaining calls.
         """
 
     @abstractmethod
@@ -102,12 +106,16 @@ class Handler(ABC, Generic[E]):
     def normalize(self, name: str, wanted: E, current: E | None, /) -> E:
         """Returns the entry as `read` would return it once applied, so that `==` compares them. Raises DwError."""
         if isinstance(wanted, Entry) and isinstance(current, Entry):
-            kept = {key: old for key, old in current if isinstance(old, SecretStr) and getattr(wanted, key) is None}
-            return self.keep_disabled(name, wanted.model_copy(update=kept) if kept else wanted, current)
+            stored_secrets = {
+                key: old for key, old in current if isinstance(old, SecretStr) and getattr(wanted, key) is None
+            }
+            return self.keep_disabled(
+                name, wanted.model_copy(update=stored_secrets) if stored_secrets else wanted, current
+            )
         return wanted
 
     def keep_disabled(self, name: str, wanted: E, current: E | None) -> E:
-        """What an operator disabled, perhaps after a leak, is enabled only by a file that says so."""
+        """Keeps a disabled entry disabled unless the file explicitly enables it, because it may have leaked."""
         if getattr(current, "enabled", True) or not isinstance(wanted, Entry) or "enabled" in wanted.model_fields_set:
             return wanted
         self.warnings.append(f"{name} stays disabled, unless the file says `enabled: true`")
@@ -117,12 +125,14 @@ class Handler(ABC, Generic[E]):
         return ()
 
     def refer_to_bucket(self, field_name: str, bucket: str) -> Reference:
-        """The bucket may also be one of the cluster's own, such as the audit archive."""
+        """Returns a reference to a bucket, which may be a system bucket such as the audit archive."""
         exists = bucket in self.planned_system_buckets or self.view.bucket(bucket) is not None
         return Reference(field_name, "buckets", bucket, exists=exists)
 
     def may_call(self, method: str) -> bool:
-        """A plan contacts a server from the file only for a role that could also apply the entry."""
+        """Returns whether the caller may call `method`. Planning contacts a server only if the caller could apply its
+        entry.
+        """
         return self.role in METHODS[PREFIX + method].roles
 
     async def combine(self, calls: list[Call]) -> list[Call]:

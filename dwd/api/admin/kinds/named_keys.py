@@ -37,17 +37,17 @@ class NamedKeyHandler(Handler[NamedKeyEntry]):
         return {name: self._decode(row) for name, row in self.view.named_keys().items()}
 
     def normalize(self, name: str, wanted: NamedKeyEntry, current: NamedKeyEntry | None) -> NamedKeyEntry:
-        """A stored secret is kept only for the same server."""
+        """Normalizes the Vault settings, and keeps the stored secret only if the server is unchanged."""
         wanted = self.keep_disabled(name, wanted, current)
         if (given := wanted.vault) is None:
             return wanted
-        spelled = {
+        normalized = {
             "endpoint": given.endpoint.removesuffix("/"),
             "namespace": given.namespace.strip("/"),
             "auth_mount": given.auth_mount.strip("/").removeprefix("auth/") or vault.AUTH_MOUNT,
         }
-        wanted = wanted.model_copy(update={"vault": given.model_copy(update=spelled)})
-        is_same = current and current.vault and current.vault.endpoint == spelled["endpoint"]
+        wanted = wanted.model_copy(update={"vault": given.model_copy(update=normalized)})
+        is_same = current and current.vault and current.vault.endpoint == normalized["endpoint"]
         return super().normalize(name, wanted, current if is_same else None)
 
     async def plan_put(self, name: str, wanted: NamedKeyEntry, current: NamedKeyEntry | None) -> list[Call]:

@@ -18,7 +18,7 @@ CONTACT_SECONDS = 8.0
 
 
 def can_contact(handler: Handler[Any], remote: str) -> bool:
-    """Only those who may set a remote can make a node contact the server that their file names."""
+    """Returns whether planning may contact the remote. One that the file changes requires permission to set remotes."""
     if remote in handler.planned.get("remotes", {}):
         return handler.may_call("Remotes/SetRemote")
     return handler.view.remote(remote) is not None
@@ -26,7 +26,7 @@ def can_contact(handler: Handler[Any], remote: str) -> bool:
 
 @asynccontextmanager
 async def open_remote_bucket(handler: Handler[Any], remote: str, bucket: str) -> AsyncIterator[HttpBucket]:
-    """Requires `can_contact`. Turns every failure of the server into an InvalidField."""
+    """Opens a bucket on a remote, and converts server failures to InvalidField. Check `can_contact` first."""
     hint, clock = f"check the endpoint and keys of remote {remote}, and its bucket {bucket}", handler.context.clock
     try:
         async with AsyncExitStack() as stack, asyncio.timeout(CONTACT_SECONDS):

@@ -51,7 +51,7 @@ class RemoteHandler(Handler[RemoteEntry]):
         return entries
 
     def normalize(self, name: str, wanted: RemoteEntry, current: RemoteEntry | None) -> RemoteEntry:
-        """A stored secret is kept only for the same server and access key."""
+        """Normalizes the address, and keeps the stored secret only if the server and access key are unchanged."""
         with blaming("endpoint"):
             endpoint = wanted.endpoint and check_endpoint(wanted.endpoint)
         wanted = wanted.model_copy(update={"endpoint": endpoint, "region": wanted.region or AWS_REGION})
