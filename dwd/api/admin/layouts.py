@@ -1,7 +1,7 @@
-"""What operators do with layouts: look at them, plan, apply what was shown, go back.
+"""Admin operations on layouts: show, plan, apply and revert.
 
-A plan is made from this node's copy of control and staged there; applying compares epoch and hash, so what takes effect
-is what was shown, and nothing that changed meanwhile is overwritten. A what-if is never staged.
+A plan is staged in the control group. Applying it compares the epoch and hash, so only the reviewed layout takes effect
+and no concurrent change is overwritten. A what-if plan is never staged.
 """
 
 from __future__ import annotations
@@ -41,7 +41,10 @@ _log = structlog.get_logger("dwd.admin")
 
 @frozen
 class Planned:
-    """`digest` is of the encoded layout; `changes`: it differs from the one in force."""
+    """A proposed layout and its effects.
+
+    `digest` is the hash of the encoded layout. `changes` is true if it differs from the current layout.
+    """
 
     before: Layout | None
     after: Layout
@@ -57,30 +60,32 @@ class Planned:
 
 
 async def plan(context: AdminContext, what_if: WhatIf) -> Planned:
-    """Of the present members, staged where it changes anything; or what the what-if would give, which is not.
-    Raises NotFound, InvalidArgument, Unavailable, Conflict, Busy.
+    """Plans a layout for the current devices, and stages it if it changes anything. A what-if plan is not staged.
+
+    Raises NotFound, InvalidArgument, Unavailable, Conflict or Busy.
     """
-    before = _newest_of(await _topology(context))
-    wanted = what_if.of(layout_devices(list(context.topology.devices().values())))
-    if not wanted:
+    before = _decode_current_layout(await _topology(context))
+    devices = what_if.of(layout_devices(list(context.topology.devices().values())))
+    if not devices:
         raise NotFound(
             "layout.no_devices", "no device can accept data", hint="run `dwctl device list` to check the devices"
         )
     epoch = LayoutEpoch(before.epoch + 1 if before is not None else 1)
     after = await asyncio.to_thread(
-        plan_layout, wanted, epoch=epoch, previous=before, held_for=widths_in_use(context.meta.view, before, wanted)
+        plan_layout, devices, epoch=epoch, previous=before, held_for=widths_in_use(context.meta.view, before, devices)
     )
     if what_if:
-        return replace(await _assessed(context, before, after, what_if=True), added=what_if.added)
-    return await _staged(context, before, after)
+        return replace(await _assess(context, before, after, what_if=True), added=what_if.added)
+    return await _assess_and_stage(context, before, after)
 
 
 async def revert(context: AdminContext, epoch: LayoutEpoch, *, dry_run: bool = False) -> Planned:
-    """The placement of an older layout (0: the one before the newest) under a new epoch, staged unless `dry_run`.
-    Raises NotFound, SafetyRefused when devices of it are gone.
+    """Plans a return to an older layout under a new epoch, and stages it unless `dry_run`.
+
+    Epoch 0 selects the previous layout. Raises NotFound, or SafetyRefused if some of its devices are gone.
     """
     topology = await _topology(context)
-    before, rows = _newest_of(topology), topology.layouts[:-1]
+    before, rows = _decode_current_layout(topology), topology.layouts[:-1]
     row = rows[-1] if rows and not epoch else next((row for row in rows if row.epoch == epoch), None)
     if row is None or before is None:
         raise NotFound(
@@ -90,7 +95,7 @@ async def revert(context: AdminContext, epoch: LayoutEpoch, *, dry_run: bool = F
         )
     older = decode_layout(row.layout)
     present = set(layout_devices(list(context.topology.devices().values())))
-    _require_there(older.devices, {device.device for device in present})
+    _require_present(older.devices, {device.device for device in present})
     if AUTOMATIC_LAYOUT.of(topology) and set(older.devices) != present:
         raise SafetyRefused(
             "layout.automatic_on",
@@ -98,11 +103,16 @@ async def revert(context: AdminContext, epoch: LayoutEpoch, *, dry_run: bool = F
             hint="run `dwctl layout auto off` first",
         )
     after = replace(older, epoch=LayoutEpoch(before.epoch + 1))
-    return await (_assessed(context, before, after, what_if=True) if dry_run else _staged(context, before, after))
+    return await (
+        _assess(context, before, after, what_if=True) if dry_run else _assess_and_stage(context, before, after)
+    )
 
 
 async def apply(context: AdminContext, digest: bytes, *, force: bool) -> Planned:
-    """What is staged, if it is what was shown (empty: whatever it is). Raises NotFound, Conflict, SafetyRefused."""
+    """Applies the staged layout if its hash is `digest`. An empty digest matches any layout.
+
+    Raises NotFound, Conflict or SafetyRefused.
+    """
     topology = await _topology(context)
     staged = topology.staged_layout
     if staged is None and not digest:
@@ -113,7 +123,7 @@ async def apply(context: AdminContext, digest: bytes, *, force: bool) -> Planned
             "the staged layout has changed since it was shown",
             hint="run `dwctl layout plan` and review it again",
         )
-    before, after = _newest_of(topology), decode_layout(staged.layout)
+    before, after = _decode_current_layout(topology), decode_layout(staged.layout)
     known = {device.device for device in context.topology.devices().values() if device.placed}
     if {device.device for device in after.devices} - known:
         raise Conflict(
@@ -121,19 +131,19 @@ async def apply(context: AdminContext, digest: bytes, *, force: bool) -> Planned
             "some devices in the plan are no longer available",
             hint="run `dwctl layout plan` again",
         )
-    found = await _assessed(context, before, after, what_if=False)
-    if found.refusals and not force:
+    planned = await _assess(context, before, after, what_if=False)
+    if planned.refusals and not force:
         raise SafetyRefused(
-            "layout.less_survived", "; ".join(found.refusals), hint="add devices first, or override with --force"
+            "layout.less_survived", "; ".join(planned.refusals), hint="add devices first, or override with --force"
         )
-    command = ApplyLayout(epoch=after.epoch, layout=b"", staged_hash=found.digest)
+    command = ApplyLayout(epoch=after.epoch, layout=b"", staged_hash=planned.digest)
     await context.meta.control(command, deadline=context.deadline())
-    _log.info("layout applied by an operator", epoch=after.epoch, moved_bytes=found.movement.moved_bytes, force=force)
-    return found
+    _log.info("layout applied by an operator", epoch=after.epoch, moved_bytes=planned.movement.moved_bytes, force=force)
+    return planned
 
 
 def newest(context: AdminContext) -> Layout | None:
-    """None before the first."""
+    """Returns the current layout, or None if there is none yet."""
     try:
         return context.topology.layout()
     except Unavailable:
@@ -141,13 +151,16 @@ def newest(context: AdminContext) -> Layout | None:
 
 
 def shown_profile(context: AdminContext, name: str, layout: Layout) -> Profile:
-    """Over whose fragments slots are counted: the named one, else what buckets get that name none."""
+    """Returns the profile used to count slots: the named one, or else the cluster's default."""
     topology = context.meta.view.topology()
     return choice_on(Policy(profile=name or DEFAULT_PROFILE.of(topology)), layout, topology).profile
 
 
 async def blocks_by_epoch(context: AdminContext) -> tuple[dict[LayoutEpoch, int], bool]:
-    """Blocks, live or waiting for collection, that name each layout; and whether every shard answered."""
+    """Counts the blocks that use each layout, including uncollected garbage.
+
+    Also returns whether every shard responded.
+    """
     used: dict[LayoutEpoch, int] = {}
     complete = True
     for group in context.meta.shards():
@@ -162,28 +175,28 @@ async def blocks_by_epoch(context: AdminContext) -> tuple[dict[LayoutEpoch, int]
 
 
 def digest_of(encoded: bytes) -> bytes:
-    """By which a staged layout is named."""
+    """Returns the hash that identifies a staged layout."""
     return hashlib.sha256(encoded).digest()
 
 
 async def _topology(context: AdminContext) -> Topology:
-    """As of now: what this very operator has just staged by way of another node must be in it."""
+    """Reads the latest topology, so that it includes a layout just staged through another node."""
     return await context.meta.read(GetTopology(), deadline=context.deadline())
 
 
-def _newest_of(topology: Topology) -> Layout | None:
+def _decode_current_layout(topology: Topology) -> Layout | None:
     return decode_layout(topology.layout.layout) if topology.layout is not None else None
 
 
-async def _staged(context: AdminContext, before: Layout | None, after: Layout) -> Planned:
-    found = await _assessed(context, before, after, what_if=False)
-    if found.changes:
+async def _assess_and_stage(context: AdminContext, before: Layout | None, after: Layout) -> Planned:
+    planned = await _assess(context, before, after, what_if=False)
+    if planned.changes:
         command = StageLayout(epoch=after.epoch, layout=encode_layout(after))
         await context.meta.control(command, deadline=context.deadline())
-    return found
+    return planned
 
 
-async def _assessed(context: AdminContext, before: Layout | None, after: Layout, *, what_if: bool) -> Planned:
+async def _assess(context: AdminContext, before: Layout | None, after: Layout, *, what_if: bool) -> Planned:
     settings = context.meta.view.topology()
     default = make_empty_load(Policy(profile=DEFAULT_PROFILE.of(settings)), before or after, settings)
     stored = await read_loads(context.meta, before or after, deadline=context.deadline())
@@ -192,7 +205,7 @@ async def _assessed(context: AdminContext, before: Layout | None, after: Layout,
     for load in stored:
         data_bytes[load.profile] += load.data_bytes
     movement = Movement(before, after, loads)
-    warnings, refusals = await asyncio.to_thread(_speaks_against, movement)
+    warnings, refusals = await asyncio.to_thread(_compute_risks, movement)
     if before is not None:
         view = context.meta.view
         refusals += await asyncio.to_thread(tuple, goals_lost(policies_in_use(view), view.topology(), before, after))
@@ -203,20 +216,20 @@ async def _assessed(context: AdminContext, before: Layout | None, after: Layout,
         changes=before is None or (before.devices, before.slots) != (after.devices, after.slots),
         what_if=what_if,
         digest=digest_of(encode_layout(after)),
-        warnings=warnings + describe_conversions(loads) + _still_moving(context),
+        warnings=warnings + describe_conversions(loads) + _warn_if_moving(context),
         refusals=refusals,
         data_bytes=data_bytes,
         loads=loads,
     )
 
 
-def _speaks_against(movement: Movement) -> tuple[tuple[str, ...], tuple[str, ...]]:
-    """Off the event loop: everything that the answer shows is computed here."""
+def _compute_risks(movement: Movement) -> tuple[tuple[str, ...], tuple[str, ...]]:
+    """Returns the warnings and refusals. It runs off the event loop, so it also precomputes the reply's figures."""
     _ = movement.devices, movement.least_bytes, movement.moved_bytes
     return risk.warnings(movement), risk.refusals(movement)
 
 
-def _still_moving(context: AdminContext) -> tuple[str, ...]:
+def _warn_if_moving(context: AdminContext) -> tuple[str, ...]:
     older = [row.epoch for row in context.meta.view.topology().layouts[:-1] if not row.retired]
     if not older:
         return ()
@@ -228,7 +241,7 @@ def _still_moving(context: AdminContext) -> tuple[str, ...]:
     )
 
 
-def _require_there(devices: tuple[LayoutDevice, ...], present: set[int]) -> None:
+def _require_present(devices: tuple[LayoutDevice, ...], present: set[int]) -> None:
     gone = [device.device for device in devices if device.device not in present]
     if gone:
         raise SafetyRefused(

@@ -1,6 +1,6 @@
-"""Operators: admitted, renewed and revoked. Keys are made where they are used: here requests are signed.
+"""Adds, renews and revokes operators. Private keys stay with the operator; this module signs certificate requests.
 
-Whoever is admitted, renewed or revoked is in the log with who asked for it, in control's row, and in the audit trail.
+Every change is recorded in the daemon's log, the control group and the audit log.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from dwd.net.pki.renewal import WARN, Alarm, Life, alarm_of
 from dwd.net.pki.trust import bundle_of
 
 EMERGENCY = timedelta(days=1)
-"""How long a certificate lasts that is made while control has no quorum."""
+"""The lifetime of a certificate issued while the control group has no quorum."""
 ISSUE_SECONDS = 10.0
 ROLES = {role_name(role): role for role in Role}
 _log = structlog.get_logger("dwd.admin")
@@ -36,7 +36,7 @@ _log = structlog.get_logger("dwd.admin")
 
 @frozen
 class Issued:
-    """`certificate` and `authority` are PEM. `row` is as it was committed."""
+    """A newly issued certificate and the operator's committed row. `certificate` and `authority` are PEM."""
 
     row: OperatorRow
     certificate: bytes = field(repr=False)
@@ -45,7 +45,7 @@ class Issued:
 
 
 def parse_role(name: str) -> Role:
-    """Raises InvalidArgument."""
+    """Returns the role with this name. Raises InvalidArgument."""
     if name not in ROLES:
         raise InvalidArgument(
             "operator.role", f"unknown role {name[:32]!r}", hint=f"use one of {', '.join(sorted(ROLES))}"
@@ -54,7 +54,7 @@ def parse_role(name: str) -> Role:
 
 
 async def list_operators(context: AdminContext) -> OperatorsAnswer:
-    """All, by name; as this node knows them where control does not answer."""
+    """Lists all operators by name. Uses the local replica if the control group does not respond."""
     try:
         return await context.meta.read(ListOperators(), deadline=context.deadline(ISSUE_SECONDS))
     except (Unavailable, DeadlineExceeded):
@@ -64,54 +64,56 @@ async def list_operators(context: AdminContext) -> OperatorsAnswer:
 async def add_operator(
     context: AdminContext, name: str, role: Role, request: bytes, *, added_by: str, buckets: Sequence[str] = ()
 ) -> Issued:
-    """Admit an operator and sign its request; one whose certificate ran out is admitted anew. Raises InvalidArgument,
-    AlreadyExists, Conflict (also for a key that is in force with another scope), Busy.
+    """Adds an operator and signs their certificate request. An expired operator is replaced.
+
+    Raises InvalidArgument, AlreadyExists, Busy or Conflict. An active key with a different scope is also a Conflict.
     """
-    made = _sign(context, name, request, context.operator_life)
+    signed = _sign(context, name, request, context.operator_life)
     known = await context.meta.read(ListOperators(), deadline=context.deadline())
     old = next((row for row in known.operators if row.name == name), None)
     expired = old is not None and state_of(old, context.clock.unix_ms()) == "expired"
-    if old is not None and old.standing is Standing.ENABLED and old.key in {b"", made.peer.key}:
+    if old is not None and old.standing is Standing.ENABLED and old.key in {b"", signed.peer.key}:
         scopes.require_unchanged(context.meta.view, old, buckets)
-    elif old is None or old.key != made.peer.key:
-        await scopes.confine(context, name, made.peer.key, role, buckets)
-    await propose(context, _adding(made, role, added_by, replace=expired), deadline=context.deadline())
-    if old is not None and old.key != made.peer.key:
+    elif old is None or old.key != signed.peer.key:
+        await scopes.confine(context, name, signed.peer.key, role, buckets)
+    await propose(context, _build_add_command(signed, role, added_by, replace=expired), deadline=context.deadline())
+    if old is not None and old.key != signed.peer.key:
         await scopes.forget(context, name, old.key)
     _log.warning("operator added", operator=name, role=role_name(role), by=added_by)
-    return await _issued(context, made)
+    return await _build_result(context, signed)
 
 
 async def renew_operator(context: AdminContext, peer: Peer, request: bytes) -> Issued:
-    """Sign a new certificate for the key that the caller calls with. Raises PermissionDenied, InvalidArgument."""
+    """Signs a new certificate for the caller's current key. Raises PermissionDenied or InvalidArgument."""
     role = context.role_of(peer)
-    made = _sign(context, peer.name, request, context.operator_life)
-    if made.peer.key != peer.key:
+    signed = _sign(context, peer.name, request, context.operator_life)
+    if signed.peer.key != peer.key:
         raise InvalidArgument(
             "operator.other_key",
             "a certificate can only be renewed with the same key",
             hint="to use a new key, add the operator again",
         )
-    command = RenewOperator(name=peer.name, key=peer.key, expires_unix_ms=made.peer.expires_unix_ms)
+    command = RenewOperator(name=peer.name, key=peer.key, expires_unix_ms=signed.peer.expires_unix_ms)
     await propose(context, command, deadline=context.deadline())
     _log.info("operator renewed", operator=peer.name, role=role_name(role))
-    return await _issued(context, made)
+    return await _build_result(context, signed)
 
 
 async def revoke_operator(context: AdminContext, name: str, *, by: str) -> OperatorRow:
-    """Refuse the operator's certificates from now on. Raises NotFound, SafetyRefused (the last admin)."""
+    """Revokes the operator's certificates. Raises NotFound, or SafetyRefused for the last admin."""
     await propose(context, RevokeOperator(name=name), deadline=context.deadline())
     _log.warning("operator revoked", operator=name, by=by)
     return await find_operator(context, name)
 
 
 async def issue_operator(context: AdminContext, peer: Peer, name: str, role_wanted: str, request: bytes) -> Issued:
-    """The way back for an operator whose certificate ran out or was lost: asked for by this node itself, which means
-    by who may read its key. Its former key, if it is another, is out of force from then on. It keeps its scope,
-    also after a revocation, unless it becomes an admin.
+    """Issues a certificate to an operator whose own has expired or was lost.
 
-    While control has no quorum nothing can be committed: an operator whose key is as it was gets a certificate for a
-    day, to bring the cluster back with. Raises PermissionDenied, InvalidArgument, SafetyRefused.
+    The caller must hold this node's key. A new operator key invalidates the old one. The operator keeps their scope,
+    even after a revocation, unless they become an admin.
+
+    Without a control group quorum, nothing can be committed. An operator with an unchanged key then gets a one-day
+    certificate to recover the cluster. Raises PermissionDenied, InvalidArgument or SafetyRefused.
     """
     if peer.node_id != context.node:
         raise PermissionDenied(
@@ -124,31 +126,31 @@ async def issue_operator(context: AdminContext, peer: Peer, name: str, role_want
         )
     role = parse_role(role_wanted) if role_wanted or old is None else old.role
     added_by = f"dwd operator-issue on node {hex_id(context.node)}"
-    made = _sign(context, name, request, context.operator_life)
+    signed = _sign(context, name, request, context.operator_life)
     try:
         deadline = context.deadline(ISSUE_SECONDS)
         scope = scopes.scope_of(context.meta.view, name, old.key) if old is not None and role is not Role.ADMIN else ()
-        if old is None or old.key != made.peer.key:
-            await scopes.confine(context, name, made.peer.key, role, scope)
-        await propose(context, _adding(made, role, added_by, replace=True), deadline=deadline)
+        if old is None or old.key != signed.peer.key:
+            await scopes.confine(context, name, signed.peer.key, role, scope)
+        await propose(context, _build_add_command(signed, role, added_by, replace=True), deadline=deadline)
     except (Unavailable, DeadlineExceeded, OutcomeUnknown):
-        if old is None or old.key not in {b"", made.peer.key} or old.standing is not Standing.ENABLED:
+        if old is None or old.key not in {b"", signed.peer.key} or old.standing is not Standing.ENABLED:
             raise
         _log.warning(
             "operator certificate issued for one day: control group is unavailable", operator=name, by=added_by
         )
-        made = _sign(context, name, request, min(EMERGENCY, context.operator_life))
-        return Issued(row=old, certificate=made.certificate, authority=made.authority, topology=made.topology)
-    if old is not None and (old.key != made.peer.key or role is Role.ADMIN):
+        signed = _sign(context, name, request, min(EMERGENCY, context.operator_life))
+        return Issued(row=old, certificate=signed.certificate, authority=signed.authority, topology=signed.topology)
+    if old is not None and (old.key != signed.peer.key or role is Role.ADMIN):
         await scopes.forget(context, name, old.key)
     _log.warning("operator certificate issued on a node", operator=name, role=role_name(role), by=added_by)
-    return await _issued(context, made)
+    return await _build_result(context, signed)
 
 
 async def find_operator(context: AdminContext, name: str) -> OperatorRow:
-    """Raises NotFound."""
-    found = await context.meta.read(ListOperators(), deadline=context.deadline())
-    for row in found.operators:
+    """Reads an operator's row. Raises NotFound."""
+    listing = await context.meta.read(ListOperators(), deadline=context.deadline())
+    for row in listing.operators:
         if row.name == name:
             return row
     raise NotFound(
@@ -157,46 +159,48 @@ async def find_operator(context: AdminContext, name: str) -> OperatorRow:
 
 
 def state_of(row: OperatorRow, now_ms: int) -> str:
-    """In a word: "active", "expired", "revoked"."""
+    """Returns "active", "expired" or "revoked"."""
     if row.standing is not Standing.ENABLED:
         return "revoked"
     return "expired" if 0 < row.expires_unix_ms <= now_ms else "active"
 
 
 def alarm_of_operator(row: OperatorRow, now_ms: int) -> Alarm:
-    """How soon an operator in force has no certificate, which dwctl should have renewed."""
+    """Returns the alarm level for the expiry of an enabled operator's certificate."""
     if not row.expires_unix_ms or row.standing is not Standing.ENABLED:
         return Alarm.NONE
     return alarm_of(Life(begins_unix_ms=stamp_ms(row.changed), ends_unix_ms=row.expires_unix_ms), now_ms)
 
 
 def operator_alarms(rows: Iterable[OperatorRow], now_ms: int) -> list[str]:
-    """A sentence for each operator whose certificate ends soon, or has of late: one that is long gone is not missed."""
+    """Returns a warning for each operator whose certificate expires soon or has recently expired."""
     lines = []
     for row in rows:
         if alarm_of_operator(row, now_ms) is Alarm.NONE:
             continue
-        left = (row.expires_unix_ms - now_ms) / 1000
-        if left > 0:
-            lines.append(f"operator {row.name}: certificate expires in {time_left(left)}; any dwctl command renews it")
-        elif -left < WARN.total_seconds():
+        seconds_left = (row.expires_unix_ms - now_ms) / 1000
+        if seconds_left > 0:
+            lines.append(
+                f"operator {row.name}: certificate expires in {time_left(seconds_left)}; any dwctl command renews it"
+            )
+        elif -seconds_left < WARN.total_seconds():
             lines.append(f"operator {row.name}: certificate has expired; revoke it or issue a new one")
     return lines
 
 
 @frozen
-class _Made:
+class _SignedCertificate:
     peer: Peer
     certificate: bytes
     authority: bytes
     topology: Topology
 
 
-def _sign(context: AdminContext, name: str, request: bytes, lasting: timedelta) -> _Made:
+def _sign(context: AdminContext, name: str, request: bytes, lasting: timedelta) -> _SignedCertificate:
     topology = context.meta.view.topology()
     authority = open_cluster_authority(context, topology)
     certificate = authority.sign_operator(request, name, clock=context.clock, lasting=lasting)
-    return _Made(
+    return _SignedCertificate(
         peer=parse_identity(certificate, context.cluster),
         certificate=certificate,
         authority=bundle_of(topology.authorities()),
@@ -204,17 +208,17 @@ def _sign(context: AdminContext, name: str, request: bytes, lasting: timedelta) 
     )
 
 
-def _adding(made: _Made, role: Role, added_by: str, *, replace: bool) -> AddOperator:
+def _build_add_command(signed: _SignedCertificate, role: Role, added_by: str, *, replace: bool) -> AddOperator:
     return AddOperator(
-        name=made.peer.name,
+        name=signed.peer.name,
         role=role,
-        key=made.peer.key,
-        expires_unix_ms=made.peer.expires_unix_ms,
+        key=signed.peer.key,
+        expires_unix_ms=signed.peer.expires_unix_ms,
         added_by=added_by,
         replace=replace,
     )
 
 
-async def _issued(context: AdminContext, made: _Made) -> Issued:
-    row = await find_operator(context, made.peer.name)
-    return Issued(row=row, certificate=made.certificate, authority=made.authority, topology=made.topology)
+async def _build_result(context: AdminContext, signed: _SignedCertificate) -> Issued:
+    row = await find_operator(context, signed.peer.name)
+    return Issued(row=row, certificate=signed.certificate, authority=signed.authority, topology=signed.topology)

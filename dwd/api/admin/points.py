@@ -17,20 +17,20 @@ if TYPE_CHECKING:
     Explainer = Callable[[AdminContext, ClusterSnapshot, str], Awaitable[Explanation | None]]
 
 NODE_STATUS: ExtensionPoint[Callable[[AdminContext, Any], None]] = ExtensionPoint()
-"""Each adds to this node's NodeStatusReply."""
+"""Hooks that add to this node's NodeStatusReply."""
 CLUSTER_STATUS: ExtensionPoint[Callable[[AdminContext, Any], Awaitable[None]]] = ExtensionPoint()
-"""Each adds to the ClusterStatusReply, which holds the answers of the nodes."""
+"""Hooks that add to the ClusterStatusReply, which holds the answers of the nodes."""
 EXPLAINERS: ExtensionPoint[Mapping[str, Explainer]] = ExtensionPoint()
 """The kinds of things that `dwctl why` explains. A function returns None for a name that it does not know."""
 CLUSTER_REASONS: ExtensionPoint[Callable[[AdminContext], Iterable[Reason]]] = ExtensionPoint()
-"""Each adds to `dwctl why cluster`."""
+"""Hooks that add reasons to `dwctl why cluster`."""
 SETTINGS_CHECKS: ExtensionPoint[Callable[[AdminContext, Proposal], None]] = ExtensionPoint()
-"""Each raises to refuse a change of cluster settings."""
+"""Checks that raise to refuse a change of cluster settings."""
 NOT_ROLLED_BACK: ExtensionPoint[Callable[[str], bool]] = ExtensionPoint()
-"""Each returns whether a rollback of settings has to leave this key alone."""
+"""Predicates that return whether a settings rollback must skip a key."""
 REMOTE_CHECKS: ExtensionPoint[Callable[[AdminContext, str], Awaitable[None]]] = ExtensionPoint()
-"""Each raises if the remote of this name is still in use."""
+"""Checks that raise if the named remote is still in use."""
 KEY_WARNINGS: ExtensionPoint[Callable[[AdminContext], Awaitable[str]]] = ExtensionPoint()
-"""Each says what stays readable after an encryption key is disabled."""
+"""Hooks that describe what stays readable after an encryption key is disabled."""
 SYSTEM_BUCKETS: ExtensionPoint[Callable[[ControlView, str], bool]] = ExtensionPoint()
-"""Each returns whether only the cluster itself writes to this bucket."""
+"""Predicates that return whether only the cluster itself writes to a bucket."""

@@ -1,4 +1,4 @@
-"""What operators ask of profiles: which there are, what a bucket gets and why, the cluster's tier."""
+"""Lists redundancy profiles, and explains which profile a bucket gets and why."""
 
 from __future__ import annotations
 
@@ -33,12 +33,12 @@ LISTED = (
     "raidz3-5",
     *ALIASES,
 )
-"""Of the families, those that have a name elsewhere or are typical."""
+"""The profiles shown in listings: those that are typical or known from other systems."""
 
 
 @frozen
 class Explanation:
-    """`bucket` is empty when none was named; `domains` are the cluster's or those that were imagined."""
+    """A profile choice and its inputs. `bucket` is empty if none was named. `domains` may be hypothetical."""
 
     bucket: str
     policy: Policy
@@ -47,12 +47,12 @@ class Explanation:
 
 
 def domains(context: AdminContext) -> Domains:
-    """Of this cluster. Raises Unavailable while there is no layout."""
+    """Returns the cluster's failure domains. Raises Unavailable while there is no layout."""
     return layout_domains(context.topology.layout())
 
 
 def tier(context: AdminContext) -> Tier:
-    """The cluster's."""
+    """Returns the cluster's service tier."""
     return TIER.of(context.meta.view.topology())
 
 
@@ -63,8 +63,10 @@ def default_profile(context: AdminContext) -> str:
 async def explain(
     context: AdminContext, what: str, asked: Policy, imagined: Domains | None, *, is_bucket: bool = False
 ) -> Explanation:
-    """`what`: a profile, else a bucket; nothing: auto by what `asked` says. `asked` overrides a bucket's own tier and
-    criticality. Raises NotFound, InvalidArgument.
+    """Explains the profile choice for `what`, which names a profile or else a bucket.
+
+    If it is empty, the policy `asked` decides. `asked` also overrides a bucket's tier and criticality. Raises NotFound
+    or InvalidArgument.
     """
     bucket, policy = "", asked
     if is_bucket or (what and not _is_profile(what)):
@@ -85,27 +87,29 @@ async def explain(
         )
     elif what:
         policy = Policy(profile=what, tier=asked.tier, criticality=asked.criticality)
-    where = imagined or domains(context)
-    return Explanation(bucket=bucket, policy=policy, choice=choose(policy, where, tier(context)), domains=where)
+    failure_domains = imagined or domains(context)
+    return Explanation(
+        bucket=bucket, policy=policy, choice=choose(policy, failure_domains, tier(context)), domains=failure_domains
+    )
 
 
 def stored_as(context: AdminContext, policy: Policy) -> str:
-    """The scheme that the policy means today; empty while there is no layout."""
+    """Returns the scheme that the policy currently selects, or "" while there is no layout."""
     try:
-        here = domains(context)
+        failure_domains = domains(context)
     except Unavailable:
         return ""
-    chosen = choose(policy, here, tier(context))
+    chosen = choose(policy, failure_domains, tier(context))
     return (chosen.meanwhile or chosen.profile).scheme
 
 
 def imagine(*, devices: int, nodes: int, zones: int) -> Domains | None:
-    """None when nothing is said. Raises InvalidArgument."""
+    """Builds hypothetical failure domains, or returns None if all counts are 0. Raises InvalidArgument."""
     return even_domains(devices=devices, nodes=nodes, zones=zones) if devices or nodes or zones else None
 
 
 def parse_policy(*, profile: str, tier: str, criticality: str, allow_fallback: bool) -> Policy:
-    """By the names people use; empty: not said. Raises InvalidArgument."""
+    """Builds a policy from user-facing names. An empty name selects the default. Raises InvalidArgument."""
     return Policy(
         profile=profile,
         tier=parse_tier(tier) if tier else Tier.CLUSTER,
@@ -115,22 +119,22 @@ def parse_policy(*, profile: str, tier: str, criticality: str, allow_fallback: b
 
 
 def parse_tier(name: str) -> Tier:
-    found = TIERS.get(name.lower())
-    if found is None:
+    parsed_tier = TIERS.get(name.lower())
+    if parsed_tier is None:
         raise InvalidArgument(
             "profile.no_such_tier", f"unknown tier {name[:40]!r}", hint=f"use one of {', '.join(TIERS)}"
         )
-    return found
+    return parsed_tier
 
 
 def _parse_criticality(name: str) -> Criticality:
-    found = CRITICALITIES.get(name.lower())
-    if found is None:
+    criticality = CRITICALITIES.get(name.lower())
+    if criticality is None:
         names = ", ".join(c for c in CRITICALITIES)
         raise InvalidArgument(
             "profile.no_such_criticality", f"unknown criticality {name[:40]!r}", hint=f"use one of {names}"
         )
-    return found
+    return criticality
 
 
 def _is_profile(name: str) -> bool:

@@ -1,4 +1,4 @@
-"""The record that control keeps of each recovery: who gave up which quorum, when, by which plan.
+"""Records each quorum recovery in the control group: who ordered it, when, and with which plan.
 
 recovery.EPOCH = JSON     a setting of control; EPOCH in 16 hex digits. The whole plan lies in the recovery.json of
                           every survivor.
@@ -18,7 +18,7 @@ from dwd.raft.quorum_loss.plan import RecoveryOrder
 
 PREFIX = "recovery."
 SURVIVORS_MAX = 40
-"""Named in the record, which has to fit a setting."""
+"""The most survivors that a record names, because it must fit in a setting."""
 
 
 @frozen
@@ -29,28 +29,28 @@ class RecoveryRecord:
     ordered_unix_ms: int
     survivors: tuple[NodeId, ...]
     groups: int
-    """How many were carried on."""
+    """The number of groups that were recovered."""
     groups_with_losses: int
-    """Of those, where acknowledged entries may be gone."""
+    """The number of groups that may have lost acknowledged entries."""
 
 
 def record_command(order: RecoveryOrder) -> SetSetting:
-    """The command that puts it into control. May be repeated."""
-    carried = [plan for plan in order.plan.groups if plan.chosen]
+    """Returns the idempotent command that records the recovery in the control group."""
+    recovered = [plan for plan in order.plan.groups if plan.chosen]
     document = {
         "plan": order.plan.hash,
         "by": order.ordered_by,
         "at": order.ordered_unix_ms,
         "survivors": [hex_id(node) for node in order.plan.nodes[:SURVIVORS_MAX]],
-        "groups": len(carried),
+        "groups": len(recovered),
         "losses": sum(1 for plan in order.plan.groups if plan.losses_possible),
     }
     return SetSetting(name=f"{PREFIX}{hex_id(order.epoch)}", value=json.dumps(document, separators=(",", ":")))
 
 
 def audit_gap(order: RecoveryOrder) -> AuditEvent | None:
-    """Returns the note for the audit trail, if the recovery may have cost it records."""
-    plan = next((one for one in order.plan.groups if one.group == AUDIT_GROUP), None)
+    """Returns an audit event if the recovery may have lost audit records."""
+    plan = next((group_plan for group_plan in order.plan.groups if group_plan.group == AUDIT_GROUP), None)
     if plan is None or (plan.chosen and not plan.losses_possible and plan.committed <= plan.kept):
         return None
     detail = (
@@ -70,13 +70,13 @@ def audit_gap(order: RecoveryOrder) -> AuditEvent | None:
 
 
 def records(topology: Topology) -> tuple[RecoveryRecord, ...]:
-    """By epoch, the oldest first. What cannot be read is left out."""
-    found = []
+    """Returns the recorded recoveries, oldest first. Unreadable records are skipped."""
+    recoveries = []
     for row in topology.settings:
         if row.name.startswith(PREFIX):
             try:
                 document = json.loads(row.value)
-                found.append(
+                recoveries.append(
                     RecoveryRecord(
                         epoch=parse_hex_id(row.name.removeprefix(PREFIX)),
                         plan=document["plan"],
@@ -89,4 +89,4 @@ def records(topology: Topology) -> tuple[RecoveryRecord, ...]:
                 )
             except (ValueError, KeyError, TypeError, DwError):
                 continue
-    return tuple(sorted(found, key=lambda record: record.epoch))
+    return tuple(sorted(recoveries, key=lambda record: record.epoch))

@@ -1,4 +1,4 @@
-"""Admin operations on regions: found a federation, invite or change a region, and compare accounts."""
+"""Admin operations on regions: create a federation, invite or change a region, and compare accounts."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ class RegionSpec:
 
 
 async def own_endpoints(context: AdminContext, given: tuple[str, ...], *, untried: bool) -> tuple[str, ...]:
-    """Returns where other regions are to reach this one. Raises InvalidArgument, SafetyRefused."""
+    """Validates and returns this region's endpoints. Raises InvalidArgument or SafetyRefused."""
     if not given and not context.regions.address():
         raise InvalidArgument(
             "federation.no_endpoint",
@@ -61,7 +61,10 @@ async def own_endpoints(context: AdminContext, given: tuple[str, ...], *, untrie
 
 
 async def invite(context: AdminContext, name: str, *, witness: bool, priority: int, minutes: int) -> tuple[str, int]:
-    """Returns the token, and when it expires in Unix ms. Raises InvalidArgument, and as `ConfigPaxos.change` does."""
+    """Invites a region, and returns the token and its expiry in Unix ms.
+
+    Raises InvalidArgument and the errors of `ConfigPaxos.change`.
+    """
     paxos, now, minutes = context.regions.paxos, context.clock.unix_ms(), minutes or INVITATION_MINUTES_DEFAULT
     federation = await paxos.federation(deadline=context.deadline())
     invitation = Invitation(
@@ -74,7 +77,7 @@ async def invite(context: AdminContext, name: str, *, witness: bool, priority: i
 
 
 async def set_region(context: AdminContext, name: str, spec: RegionSpec) -> Region:
-    """Raises NotFound, InvalidArgument, Conflict, and as `ConfigPaxos.change` does."""
+    """Changes a region. Raises NotFound, InvalidArgument, Conflict and the errors of `ConfigPaxos.change`."""
 
     def amend(config: FederationConfig) -> FederationConfig:
         region = config.named(name)
@@ -84,7 +87,7 @@ async def set_region(context: AdminContext, name: str, spec: RegionSpec) -> Regi
             s3_url=region.s3_url if spec.s3_url is None else spec.s3_url.removesuffix("/"),
             labels=spec.labels or region.labels,
             priority=region.priority if spec.priority is None else spec.priority,
-            state=region.state if spec.paused is None else _paused(region, paused=spec.paused),
+            state=region.state if spec.paused is None else _pause_or_resume(region, paused=spec.paused),
         )
         return config_changes.with_region(config, changed)
 
@@ -92,18 +95,18 @@ async def set_region(context: AdminContext, name: str, spec: RegionSpec) -> Regi
 
 
 async def summary(context: AdminContext) -> str:
-    """Returns the line on regions for a cluster's status, or nothing outside of a federation. No region is asked."""
+    """Returns the regions line of the cluster status, or "" outside a federation. It contacts no other region."""
     federation, outlook = context.meta.view.federation(), Outlook()
     if federation is None:
         return ""
     own = federation.own
     if own.state is RegionState.REMOVED:
         return f"{own.name} (here) was removed and does not serve clients; see `dwctl region secede`"
-    with suppress(DwError):  # a status is wanted most where control has no quorum
+    with suppress(DwError):  # status must work when the control group has no quorum
         outlook = await context.regions.failover.prober.outlook(deadline=context.deadline(PEER_SECONDS))
     matrix = Matrix(federation, outlook)
 
-    def described(region: Region) -> str:
+    def describe(region: Region) -> str:
         marks = {
             "here": region == own,
             "witness": region.witness,
@@ -114,11 +117,11 @@ async def summary(context: AdminContext) -> str:
         text = ", ".join(mark for mark, holds in marks.items() if holds)
         return f"{region.name} {matrix.health(region)[0]}" + (f" ({text})" if text else "")
 
-    return ", ".join(map(described, federation.charter.members()))
+    return ", ".join(map(describe, federation.charter.members()))
 
 
 def why_unsettled(context: AdminContext, bucket: Account) -> str:
-    """Returns why a bucket is not here as its account says, and what to do."""
+    """Explains why a local bucket does not yet match its replicated definition, and what to do."""
     if not bucket.notes.values(LIVE):
         merged = bucket.notes.values(MERGED_INTO)
         return (
@@ -131,7 +134,7 @@ def why_unsettled(context: AdminContext, bucket: Account) -> str:
     return f"a different bucket has the same name here; run `dwctl region merge-bucket {bucket.name}` to merge them"
 
 
-def _paused(region: Region, *, paused: bool) -> RegionState:
+def _pause_or_resume(region: Region, *, paused: bool) -> RegionState:
     if region.state not in {RegionState.ACTIVE, RegionState.PAUSED}:
         raise Conflict(
             "federation.state",

@@ -27,7 +27,7 @@ _REGION = re.compile(r"[a-z0-9-]{1,32}")
 _BUCKET = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,254}")
 _KEY = re.compile(r"[!-~]{1,128}")
 _TOKEN = re.compile(r"[!-~]{1,4096}")
-"""Printable and without spaces: what stands in a header."""
+"""Matches printable ASCII without spaces, which is safe in an HTTP header."""
 _log = structlog.get_logger("dwd.admin")
 
 
@@ -48,13 +48,13 @@ class RemoteSpec:
 
 
 def parse_source(name: str) -> KeySource:
-    """Raises InvalidArgument."""
-    found = {source_name(source): source for source in KeySource}
-    if name not in found:
+    """Parses the name of a credential source. Raises InvalidArgument."""
+    sources = {source_name(source): source for source in KeySource}
+    if name not in sources:
         raise InvalidArgument(
-            "remote.source", f"the credential source must be one of {', '.join(found)}, not {name[:32]!r}"
+            "remote.source", f"the credential source must be one of {', '.join(sources)}, not {name[:32]!r}"
         )
-    return found[name]
+    return sources[name]
 
 
 def source_name(source: KeySource) -> str:
@@ -62,15 +62,16 @@ def source_name(source: KeySource) -> str:
 
 
 async def set_remote(context: AdminContext, spec: RemoteSpec, *, by: str) -> RemoteRow:
-    """Raises InvalidArgument, Busy, Conflict meta.version_needed, and meta.remote_in_use for another endpoint while
-    blocks are kept at the known one: the other server never had them.
+    """Creates or updates a remote. Raises InvalidArgument, Busy or Conflict meta.version_needed.
+
+    Raises Conflict meta.remote_in_use if the endpoint would change while the old server still stores blocks.
     """
     check_remote(spec)
     spec = replace(spec, endpoint=check_endpoint(spec.endpoint) if spec.endpoint else "")
-    known = next((row for row in await list_remotes(context) if row.name == spec.name), None)
-    if known is not None and not spec.endpoint:
-        spec = _stay(spec, known)
-    elif known is not None and spec.endpoint != known.endpoint:
+    existing = next((row for row in await list_remotes(context) if row.name == spec.name), None)
+    if existing is not None and not spec.endpoint:
+        spec = _merge_with_existing(spec, existing)
+    elif existing is not None and spec.endpoint != existing.endpoint:
         await require_unused_by_features(context, spec.name)
         _ = await check_unused(context, spec.name)
     sealed = b""
@@ -95,12 +96,12 @@ async def set_remote(context: AdminContext, spec: RemoteSpec, *, by: str) -> Rem
 
 
 async def list_remotes(context: AdminContext) -> tuple[RemoteRow, ...]:
-    """By name."""
+    """Returns all remotes, sorted by name."""
     return (await context.meta.read(ListRemotes(), deadline=context.deadline())).remotes
 
 
 async def find_remote(context: AdminContext, name: str) -> RemoteRow:
-    """Raises NotFound."""
+    """Returns the remote with this name. Raises NotFound."""
     for row in await list_remotes(context):
         if row.name == name:
             return row
@@ -124,7 +125,7 @@ async def fetch_policy(context: AdminContext, name: str, bucket: str) -> str:
 
 
 async def remove_remote(context: AdminContext, name: str, *, by: str) -> None:
-    """Raises NotFound, Conflict meta.remote_in_use, Busy."""
+    """Removes an unused remote and its settings. Raises NotFound, Conflict meta.remote_in_use or Busy."""
     await require_unused_by_features(context, name)
     remote_tiers = await check_unused(context, name)
     await propose(context, RemoveRemote(name=name), deadline=context.deadline())
@@ -134,14 +135,14 @@ async def remove_remote(context: AdminContext, name: str, *, by: str) -> None:
     _log.info("remote removed", remote=name, by=by)
 
 
-def _stay(spec: RemoteSpec, known: RemoteRow) -> RemoteSpec:
-    """The wish for the server that is known, reached as before but for what the wish says."""
+def _merge_with_existing(spec: RemoteSpec, existing: RemoteRow) -> RemoteSpec:
+    """Keeps the existing endpoint, and any connection settings that `spec` leaves empty."""
     return replace(
         spec,
-        endpoint=known.endpoint,
-        region=spec.region or known.region,
-        virtual_host=spec.virtual_host or known.virtual_host,
-        authority=spec.authority or known.authority,
+        endpoint=existing.endpoint,
+        region=spec.region or existing.region,
+        virtual_host=spec.virtual_host or existing.virtual_host,
+        authority=spec.authority or existing.authority,
     )
 
 

@@ -136,7 +136,7 @@ class Handler(ABC, Generic[E]):
         return self.role in METHODS[PREFIX + method].roles
 
     async def combine(self, calls: list[Call]) -> list[Call]:
-        """Takes all puts, or all removals, and joins those that are only valid together. Raises DwError."""
+        """Merges calls that are only valid together. It receives all puts or all removals. Raises DwError."""
         return calls
 
 

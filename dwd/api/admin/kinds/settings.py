@@ -33,17 +33,17 @@ _OWN_COMMANDS: dict[AnySetting, str] = {
     VERSION_MAX: "dwctl settings set",
     **dict.fromkeys(ENABLED.values(), "dwctl compliance enable"),
 }
-"""Files do not hold these, so pruning can neither activate a new version nor end a framework."""
+"""Settings that are excluded from files, so pruning cannot activate a new version or disable a compliance framework."""
 
 
-def _spell_scalar(value: object) -> object:
+def _format_scalar(value: object) -> object:
     if isinstance(value, bool):
         return "on" if value else "off"
     return str(value) if isinstance(value, int | float) else value
 
 
 class SettingHandler(Handler[str]):
-    model = Annotated[str, BeforeValidator(_spell_scalar, json_schema_input_type=str | bool | float)]
+    model = Annotated[str, BeforeValidator(_format_scalar, json_schema_input_type=str | bool | float)]
     read_method = "ClusterSettings/ListClusterSettings"
     of_buckets = False
 
@@ -58,13 +58,15 @@ class SettingHandler(Handler[str]):
             with suppress(InvalidArgument, NotFound):  # it is not for this section, or it counts as not set
                 setting, _ = self._resolve(name)
                 is_remote = setting in _CLASSES and is_remote_tier(row.value)
-                entries[name] = _REMOTE + topology.setting(row.value) if is_remote else _spell(setting, row.value)
+                entries[name] = (
+                    _REMOTE + topology.setting(row.value) if is_remote else _format_value(setting, row.value)
+                )
         return entries
 
     def normalize(self, name: str, wanted: str, _current: str | None) -> str:
         if tier := _find_remote_tier(name, wanted):
             return _REMOTE + tier
-        return _spell(self._resolve(name)[0], wanted)
+        return _format_value(self._resolve(name)[0], wanted)
 
     def list_references(self, name: str, entry: str) -> Iterable[Reference]:
         if bucket := name.partition("@bucket/")[2]:
@@ -82,7 +84,7 @@ class SettingHandler(Handler[str]):
         return self._plan(name, None)
 
     async def combine(self, calls: list[Call]) -> list[Call]:
-        """Settings constrain each other, so they are validated and changed together."""
+        """Merges the changes into batches, because settings constrain each other and must be validated together."""
         changes = [change for call in calls if call.method == _CHANGE for change in call.fields["wishes"]]
         if not changes:
             return calls
@@ -112,7 +114,7 @@ class SettingHandler(Handler[str]):
         return [Call(_CHANGE, {"wishes": [{"name": setting.name, "value": value, **_parse_owner(name)}]})]
 
     def _resolve(self, name: str) -> tuple[AnySetting, Scope]:
-        """Raises InvalidArgument, NotFound. A bucket need not exist yet."""
+        """Parses NAME@SCOPE. A named bucket need not exist yet. Raises InvalidArgument or NotFound."""
         setting, owner = setting_named(self.context, name.partition("@")[0]), _parse_owner(name)
         if setting in _OWN_COMMANDS:
             raise InvalidField("", f"a file cannot set {setting.name}", hint=f"use `{_OWN_COMMANDS[setting]}`")
@@ -144,7 +146,7 @@ def _find_remote_tier(name: str, value: str) -> str:
     return str(parse_remote_tier(value.removeprefix(_REMOTE))) if is_remote else ""
 
 
-def _spell(setting: AnySetting, text: str) -> str:
+def _format_value(setting: AnySetting, text: str) -> str:
     """Returns the value as people read it, unless that form is rounded. Raises InvalidArgument."""
     value = setting.parse(text)
     with suppress(InvalidArgument):

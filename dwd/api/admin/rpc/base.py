@@ -1,4 +1,4 @@
-"""What the servicers of the admin API share: their base class, and the way to ask other nodes."""
+"""The base class of the admin API's servicers, and a helper that calls other nodes."""
 
 from __future__ import annotations
 
@@ -33,14 +33,14 @@ async def ask_nodes(
 ) -> dict[NodeId, R]:
     """Calls a method on these nodes, or on all. Returns the replies that came in time, in the order of the nodes.
 
-    `local` is this node's reply, or makes it. Its errors are raised.
+    `local` is this node's reply, or a function that builds it. Its errors are raised.
     """
 
     async def ask(node: NodeId) -> R:
         return await call(method(context.channels.to(node)), request, seconds=PEER_SECONDS, mutation=False)
 
-    asked = [row.node for row in context.meta.view.topology().nodes] if nodes is None else list(nodes)
-    others = fan_out((node for node in asked if node != context.node), ask)
+    targets = [row.node for row in context.meta.view.topology().nodes] if nodes is None else list(nodes)
+    others = fan_out((node for node in targets if node != context.node), ask)
     own, replies = await asyncio.gather(local(), others) if callable(local) else (local, await others)
     replies[context.node] = own
-    return {node: replies[node] for node in asked if node in replies}
+    return {node: replies[node] for node in targets if node in replies}

@@ -40,7 +40,7 @@ from dwd.pb.admin.v1 import browsing_pb2 as pb
 from dwd.pb.admin.v1 import browsing_pb2_grpc
 
 LINK_SECONDS_MAX = 7 * DAY_SECONDS
-"""Signature Version 4 allows no more."""
+"""The longest lifetime that Signature Version 4 allows."""
 KEY_CHARACTERS_SHOWN = 200
 REVOKED_MAX = 900
 """All revocations, including concurrent ones, must fit in the one page of records that gateways read."""
@@ -66,7 +66,7 @@ class BrowsingServicer(Servicer, browsing_pb2_grpc.BrowsingServicer):
         self, request: pb.ListObjectVersionsRequest, context: Context
     ) -> pb.ListObjectVersionsReply:
         objects, deadline = self._context.objects, self._context.deadline()
-        wanted = VersionRequest(
+        query = VersionRequest(
             bucket=request.bucket,
             prefix=request.prefix,
             delimiter="" if request.exact else request.delimiter,
@@ -74,12 +74,12 @@ class BrowsingServicer(Servicer, browsing_pb2_grpc.BrowsingServicer):
             after_version=request.after_version,
             limit=min(request.limit or LIST_PAGE_MAX, LIST_PAGE_MAX),
         )
-        page = await objects.list_versions(OPERATOR, wanted, deadline=deadline)
+        page = await objects.list_versions(OPERATOR, query, deadline=deadline)
         bucket = await objects.bucket(OPERATOR, request.bucket, deadline=deadline)
         reply = pb.ListObjectVersionsReply(prefixes=page.prefixes, versioning=bucket.versioning.name.lower())
-        for one in page.versions:
-            if not request.exact or one.object.key == request.prefix:
-                reply.versions.append(_version(one.object, latest=one.latest, marker=one.marker))
+        for version in page.versions:
+            if not request.exact or version.object.key == request.prefix:
+                reply.versions.append(_describe_version(version.object, latest=version.latest, marker=version.marker))
         # A key comes before all others that begin with it, so its versions end where another key begins.
         if not request.exact or page.next_key == request.prefix:
             reply.next_key, reply.next_version = page.next_key, page.next_version
@@ -91,17 +91,17 @@ class BrowsingServicer(Servicer, browsing_pb2_grpc.BrowsingServicer):
             hint = "run `dwctl object versions` to list versions"
             raise InvalidArgument("objects.invalid_version", "no version to restore was specified", hint=hint)
         earlier = await objects.head(OPERATOR, bucket, key, version=request.version, deadline=self._context.deadline())
-        made = await objects.copy(
+        restored = await objects.copy(
             OPERATOR,
             CopySource(bucket=bucket, key=key, version=request.version),
             bucket,
             key,
-            precondition=_precondition(request),
-            # What was encrypted stays so, also in a bucket that does not encrypt by itself.
+            precondition=_build_precondition(request),
+            # An encrypted version stays encrypted, even if the bucket does not encrypt by default.
             encryption=None if earlier.encryption == NOT_ENCRYPTED else earlier.encryption,
             deadline=self._context.deadline(TRANSFER_SECONDS),
         )
-        return _version(made, latest=True, marker=False)
+        return _describe_version(restored, latest=True, marker=False)
 
     async def DeleteListedObject(
         self, request: pb.DeleteListedObjectRequest, context: Context
@@ -138,7 +138,7 @@ class BrowsingServicer(Servicer, browsing_pb2_grpc.BrowsingServicer):
         await revoke(self._context, request.link_id, by=str(peer_of(context)))
         federation = self._context.meta.view.federation()
         others = federation.others() if federation else ()
-        return pb.UnshareObjectReply(other_regions=[one.name for one in others if not one.witness])
+        return pb.UnshareObjectReply(other_regions=[region.name for region in others if not region.witness])
 
 
 async def share(
@@ -149,13 +149,13 @@ async def share(
         raise InvalidArgument(
             "share.lifetime", "the lifetime of a link must be between one second and seven days", hint="try 1h"
         )
-    place = ServerAddress(endpoint=check_endpoint(endpoint or _own_endpoint(context)), region=context.s3.region)
+    address = ServerAddress(endpoint=check_endpoint(endpoint or _get_local_endpoint(context)), region=context.s3.region)
     deadline = context.deadline()
     _ = await context.objects.head(OPERATOR, bucket, key, version=version, deadline=deadline)
     keys = await _keys_of(context, (await context.objects.bucket(OPERATOR, bucket, deadline=deadline)).owner)
     request = Request(method="GET", key=key, query=(("versionId", version),) if version else ())
     now = context.clock.unix_ms() // 1_000
-    url = Signer(bucket).presign(request, place, keys, unix_seconds=now, lasts_seconds=seconds)
+    url = Signer(bucket).presign(request, address, keys, unix_seconds=now, lasts_seconds=seconds)
     text = f"created a link to {f'{bucket}/{key}'[:KEY_CHARACTERS_SHOWN]!r}, valid for {format_duration(seconds)}"
     text += f", signed with key {keys.access_key}; its id is {id_of(url)}"
     event = RecordEvent(kind="object.shared", text=text, about=(subjects.bucket(bucket),), by=by)
@@ -183,8 +183,8 @@ async def revoke(context: AdminContext, link: str, *, by: str) -> None:
         Records(REVOKED_LINKS, Revocation, meta=context.meta, clock=context.clock),
         context.clock.unix_ms(),
     )
-    await records.trim(0, spare=lambda one: one.until_unix_ms > now_ms)
-    if len([one async for one in records.each() if one.name != link]) >= REVOKED_MAX:
+    await records.trim(0, spare=lambda revocation: revocation.until_unix_ms > now_ms)
+    if len([entry async for entry in records.each() if entry.name != link]) >= REVOKED_MAX:
         hint = "run `dwctl key disable` to disable the key that signed the links"
         raise Busy(
             "share.too_many_revoked",
@@ -198,7 +198,7 @@ async def revoke(context: AdminContext, link: str, *, by: str) -> None:
 async def _delete_null_version(
     context: AdminContext, request: pb.DeleteListedObjectRequest, deadline: float
 ) -> Deletion:
-    """The null version is the only one that a write can replace."""
+    """Deletes the null version if its ETag still matches. It is the only version that a write can replace."""
     query = HeadObject(bucket=request.bucket, key=request.key, version=NULL_VERSION)
     if (row := (await context.meta.read(query, deadline=deadline)).object) is None:
         return Deletion(existed=False)
@@ -210,13 +210,13 @@ async def _delete_null_version(
     )
 
 
-def _precondition(request: pb.RestoreObjectVersionRequest) -> Precondition:
+def _build_precondition(request: pb.RestoreObjectVersionRequest) -> Precondition:
     if not request.HasField("seen_etag"):
         return NO_CONDITION
     return Precondition(if_match=(request.seen_etag,)) if request.seen_etag else Precondition(if_none_match=("*",))
 
 
-def _version(info: ObjectInfo, *, latest: bool, marker: bool) -> pb.ObjectVersion:
+def _describe_version(info: ObjectInfo, *, latest: bool, marker: bool) -> pb.ObjectVersion:
     return pb.ObjectVersion(
         key=info.key,
         version=info.version,
@@ -230,21 +230,23 @@ def _version(info: ObjectInfo, *, latest: bool, marker: bool) -> pb.ObjectVersio
 
 async def _keys_of(context: AdminContext, owner: str) -> Keys:
     """Chooses the owner's newest key without limits, which a rotation of keys removes last."""
-    found = await user_view(context, owner)
+    account = await user_view(context, owner)
     await context.meta.refresh_view(deadline=context.deadline())
-    unlimited = (one for one in found.keys if context.meta.view.iam(Entity.KEY, one.access_key).keys() <= {GENERATION})
-    usable = [one for one in unlimited if Standing.DISABLED not in {one.standing, found.user.standing}]
+    unlimited = (
+        key for key in account.keys if context.meta.view.iam(Entity.KEY, key.access_key).keys() <= {GENERATION}
+    )
+    usable = [key for key in unlimited if Standing.DISABLED not in {key.standing, account.user.standing}]
     if not usable:
         message = f"bucket owner {owner} has no active, unlimited access key to sign a link with"
-        own = "a role has created this bucket: presign the link with an S3 client"
-        hint = own if owner == STS_USER else f"run `dwctl key create {owner}` to create one"
+        role_hint = "a role has created this bucket: presign the link with an S3 client"
+        hint = role_hint if owner == STS_USER else f"run `dwctl key create {owner}` to create one"
         raise Conflict("share.no_key", message, hint=hint)
-    row = max(usable, key=lambda one: one.created)
+    row = max(usable, key=lambda key: key.created)
     secret = decrypt_secret(context.keyring().for_purpose(PURPOSE), row.access_key, row.sealed_secret)
     return Keys(access_key=row.access_key, secret_key=secret)
 
 
-def _own_endpoint(context: AdminContext) -> str:
+def _get_local_endpoint(context: AdminContext) -> str:
     federation = context.meta.view.federation()
     if federation is not None and federation.own.s3_url:
         return federation.own.s3_url

@@ -1,4 +1,4 @@
-"""The BucketAccess service: who may do what with buckets and objects, and why; what new buckets are like."""
+"""The BucketAccess service, which shows and explains permissions and sets the access defaults of new buckets."""
 
 from __future__ import annotations
 
@@ -35,11 +35,11 @@ class BucketAccessServicer(Servicer, access_pb2_grpc.BucketAccessServicer):
         (action,) = actions
         if action.on_objects and not request.key:
             raise InvalidArgument("access.no_key", f"{action.label} requires an object key", hint="specify BUCKET/KEY")
-        given = {key.lower(): (value,) for key, value in request.conditions.items()}
-        for key in given:
+        conditions = {key.lower(): (value,) for key, value in request.conditions.items()}
+        for key in conditions:
             if not is_known_key(key):
                 raise InvalidArgument("access.no_such_condition", f"unknown condition key {key[:64]!r}")
-        caller, refusal = await self._caller(request.user, request.access_key)
+        caller, refusal = await self._resolve_caller(request.user, request.access_key)
         if refusal:
             return pb.ExplainAccessReply(allowed=False, reason=refusal)
         decision = await self._context.objects.access.explain(
@@ -47,7 +47,7 @@ class BucketAccessServicer(Servicer, access_pb2_grpc.BucketAccessServicer):
             action,
             request.bucket,
             request.key,
-            said=given,
+            said=conditions,
             deadline=self._context.deadline(),
         )
         return pb.ExplainAccessReply(
@@ -82,8 +82,8 @@ class BucketAccessServicer(Servicer, access_pb2_grpc.BucketAccessServicer):
         await change(self._context, [requested], by=str(peer_of(context)))
         return request
 
-    async def _caller(self, name: str, key: str) -> tuple[Caller, str]:
-        """Returns the caller, and why it could not even authenticate, if that is so. Raises NotFound."""
+    async def _resolve_caller(self, name: str, key: str) -> tuple[Caller, str]:
+        """Returns the caller, and the reason if it would fail to authenticate. Raises NotFound."""
         meta, policies = self._context.meta, PolicyReader(self._context.meta.view)
         await meta.refresh_view(deadline=self._context.deadline())
         row = meta.view.access_key(key).key
