@@ -1,4 +1,4 @@
-"""The BucketRegions service: shows and changes what a bucket asks of the federation."""
+"""The BucketRegions service, which shows and changes a bucket's multi-region settings."""
 
 from __future__ import annotations
 
@@ -29,24 +29,26 @@ from dwd.pb.admin.v1 import bucket_regions_pb2_grpc
 from dwd.regions.strong.core import bucket_config
 
 RPO_SECONDS_MIN = 5
-"""Lag is measured once a second, so a shorter RPO would slow a bucket that has none."""
+"""Lag is measured once a second, so a shorter RPO would slow a bucket that is not lagging."""
 SWITCH_SECONDS = 8.0
-"""How long a call waits for `strong` to be on or off. Workers go on with it after that."""
+"""How long a call waits for strong consistency to turn on or off. Background workers then finish the switch."""
 
 
 class BucketRegionsServicer(Servicer, bucket_regions_pb2_grpc.BucketRegionsServicer):
     async def GetBucketRegions(self, request: pb.GetBucketRegionsRequest, context: Context) -> pb.BucketRegionsInfo:
-        return await self._shown(request.bucket)
+        return await self._describe_bucket(request.bucket)
 
     async def SetBucketRegions(self, request: pb.SetBucketRegionsRequest, context: Context) -> pb.BucketRegionsInfo:
         federation, settings = await self._read(request.bucket)
-        await self._relearn(request)
+        await self._relearn_votes(request)
         if request.regions and request.everywhere:
             raise InvalidArgument("geo.invalid_region", "specify either a list of regions or all regions, not both")
         if request.regions or request.everywhere:
             after = replace(settings, regions=checked_regions(federation, request.regions), rules=())
-            settings = await self._moved(request, federation, settings, after)
-        if request.redirect and not any(one.s3_url for one in federation.charter.members() if settings.holds_all(one)):
+            settings = await self._change_regions(request, federation, settings, after)
+        if request.redirect and not any(
+            region.s3_url for region in federation.charter.members() if settings.holds_all(region)
+        ):
             raise InvalidArgument(
                 "geo.no_s3_url",
                 "none of the bucket's regions has an S3 URL configured",
@@ -61,35 +63,43 @@ class BucketRegionsServicer(Servicer, bucket_regions_pb2_grpc.BucketRegionsServi
             settings = replace(settings, consistency=level)
         if request.survive_region:
             self._require_survival(request.bucket, federation, settings, level)
-        settings = _with_rpo(settings, request)
+        settings = _apply_rpo(settings, request)
         document, deadline = encode_replication(settings), self._context.deadline()
         await self._context.objects.set_document(OPERATOR, request.bucket, REPLICATION, document, deadline=deadline)
-        return await self._shown(request.bucket, await self._switch(request.bucket, settings, level, deadline))
+        return await self._describe_bucket(
+            request.bucket, await self._switch_strong(request.bucket, settings, level, deadline)
+        )
 
-    async def _switch(self, bucket: str, settings: Replication, level: Consistency | None, deadline: float) -> str:
-        """Turns `strong` on or off, and returns what that still waits for."""
-        switch, pact = self._context.regions.strong, self._context.regions.objects.meta.view.pact(bucket)
+    async def _switch_strong(
+        self, bucket: str, settings: Replication, level: Consistency | None, deadline: float
+    ) -> str:
+        """Turns strong consistency on or off, and returns what the switch is still waiting for."""
+        switch, strong_config = self._context.regions.strong, self._context.regions.objects.meta.view.pact(bucket)
         if level is Consistency.STRONG:
             await switch.turn_on(bucket, settings, deadline=deadline)
-        elif level is not None and pact is not None:
-            await switch.turn_off(pact, deadline=deadline)
+        elif level is not None and strong_config is not None:
+            await switch.turn_off(strong_config, deadline=deadline)
         waits_for = await switch.finish(bucket, patience_seconds=SWITCH_SECONDS, deadline=deadline)
-        if level is Consistency.STRONG and not waits_for and (pact is None or pact.state is PactState.OPENING):
+        if (
+            level is Consistency.STRONG
+            and not waits_for
+            and (strong_config is None or strong_config.state is PactState.OPENING)
+        ):
             await asyncio.sleep(FRESHNESS_SECONDS)  # until then a node may not know it, and read at the earlier level
         return waits_for
 
-    async def _relearn(self, request: pb.SetBucketRegionsRequest) -> None:
+    async def _relearn_votes(self, request: pb.SetBucketRegionsRequest) -> None:
         if not request.relearn_without:
             return
         regions = self._context.regions
-        pact = regions.objects.meta.view.pact(request.bucket)
-        if pact is None:
+        strong_config = regions.objects.meta.view.pact(request.bucket)
+        if strong_config is None:
             raise InvalidArgument(
                 "geo.invalid_level", f"bucket {request.bucket} does not use strong consistency, so it has no voters"
             )
-        await regions.strong.absent(pact, relearn_without=request.relearn_without)
+        await regions.strong.absent(strong_config, relearn_without=request.relearn_without)
 
-    async def _moved(
+    async def _change_regions(
         self, request: pb.SetBucketRegionsRequest, federation: Federation, before: Replication, after: Replication
     ) -> Replication:
         objects, deadline = self._context.regions.objects, self._context.deadline()
@@ -101,34 +111,41 @@ class BucketRegionsServicer(Servicer, bucket_regions_pb2_grpc.BucketRegionsServi
     def _require_survival(
         self, bucket: str, federation: Federation, settings: Replication, level: Consistency | None
     ) -> None:
-        pact, why = self._context.regions.objects.meta.view.pact(bucket), "it does not use strong consistency"
-        if level is Consistency.STRONG or (level is None and pact is not None and pact.state is PactState.ACTIVE):
+        strong_config, reason = (
+            self._context.regions.objects.meta.view.pact(bucket),
+            "it does not use strong consistency",
+        )
+        if level is Consistency.STRONG or (
+            level is None and strong_config is not None and strong_config.state is PactState.ACTIVE
+        ):
             config = federation.charter
-            survives, why = bucket_config.survival(config, pact or bucket_config.drafted(config, bucket, 0, settings))
+            survives, reason = bucket_config.survival(
+                config, strong_config or bucket_config.drafted(config, bucket, 0, settings)
+            )
             if survives:
                 return
         raise SafetyRefused(
             "geo.no_survival",
-            f"bucket {bucket} does not meet the survival goal `region`: {why}",
+            f"bucket {bucket} does not meet the survival goal `region`: {reason}",
             hint="turn on --consistency strong with three regions, one of which can be a witness",
         )
 
-    async def _shown(self, bucket: str, waits_for: str = "") -> pb.BucketRegionsInfo:
+    async def _describe_bucket(self, bucket: str, waits_for: str = "") -> pb.BucketRegionsInfo:
         federation, settings = await self._read(bucket)
         regions, config = self._context.regions, federation.charter
-        info = _info(regions.objects.meta.view, bucket, federation, settings)
-        if pact := regions.objects.meta.view.pact(bucket):
-            if pact.state is not PactState.ACTIVE and not waits_for:
-                waits_for = await regions.strong.obstacle(pact, deadline=self._context.deadline())
-            survives, survival = bucket_config.survival(config, pact)
+        info = _build_info(regions.objects.meta.view, bucket, federation, settings)
+        if strong_config := regions.objects.meta.view.pact(bucket):
+            if strong_config.state is not PactState.ACTIVE and not waits_for:
+                waits_for = await regions.strong.obstacle(strong_config, deadline=self._context.deadline())
+            survives, survival = bucket_config.survival(config, strong_config)
             strong = pb.StrongBucketInfo(
-                state=pact.state.name.lower(),
+                state=strong_config.state.name.lower(),
                 waits_for=waits_for,
-                voters=[config.numbered(number).name for number in pact.voters],
-                majority=pact.majority,
+                voters=[config.numbered(number).name for number in strong_config.voters],
+                majority=strong_config.majority,
                 survives_region=survives,
                 survival=survival,
-                absent="" if pact.state is PactState.OPENING else await regions.strong.absent(pact),
+                absent="" if strong_config.state is PactState.OPENING else await regions.strong.absent(strong_config),
             )
             info.MergeFrom(pb.BucketRegionsInfo(consistency=Consistency.STRONG, strong=strong))
         return info
@@ -140,7 +157,7 @@ class BucketRegionsServicer(Servicer, bucket_regions_pb2_grpc.BucketRegionsServi
         return federation, decode_replication(document)
 
 
-def _with_rpo(settings: Replication, request: pb.SetBucketRegionsRequest) -> Replication:
+def _apply_rpo(settings: Replication, request: pb.SetBucketRegionsRequest) -> Replication:
     seconds = request.rpo_seconds if request.HasField("rpo_seconds") else settings.rpo_seconds
     guard = request.rpo_guard or (settings.rpo_guard if seconds else RpoGuard.OFF)
     if guard not in tuple(RpoGuard):
@@ -156,7 +173,7 @@ def _with_rpo(settings: Replication, request: pb.SetBucketRegionsRequest) -> Rep
     return replace(settings, rpo_seconds=seconds, rpo_guard=RpoGuard(guard))
 
 
-def _info(view: ControlView, bucket: str, federation: Federation, settings: Replication) -> pb.BucketRegionsInfo:
+def _build_info(view: ControlView, bucket: str, federation: Federation, settings: Replication) -> pb.BucketRegionsInfo:
     holders = [region.name for region in federation.charter.members() if settings.holds(region)]
     return pb.BucketRegionsInfo(
         bucket=bucket,
@@ -170,7 +187,7 @@ def _info(view: ControlView, bucket: str, federation: Federation, settings: Repl
         redirect=settings.redirect,
         seeding=bool(open_seeding(view, federation.own, settings, bucket)),
         rules=[
-            _in_words(rule)
+            _describe_rule(rule)
             for region in filter(settings.is_filtered, federation.charter.members())
             for rule in settings.rules
             if rule.region == region.name
@@ -178,6 +195,6 @@ def _info(view: ControlView, bucket: str, federation: Federation, settings: Repl
     )
 
 
-def _in_words(rule: Rule) -> str:
+def _describe_rule(rule: Rule) -> str:
     tags = "".join(f", tag {key!r} = {value!r}" for key, value in rule.tags)
     return f"{rule.region} receives prefix {rule.prefix!r}{tags}{'' if rule.enabled else ' (disabled)'}"

@@ -1,4 +1,4 @@
-"""The Bulk service: many small objects in one call, and large ones in parts that outlast a broken connection."""
+"""The Bulk service, which transfers small objects in batches and large ones in resumable parts."""
 
 from __future__ import annotations
 
@@ -28,47 +28,47 @@ from dwd.runtime.concurrency import map_concurrent
 V = TypeVar("V")
 
 AT_ONCE = 64
-"""Objects of one call that are under way together. They share commits and blocks."""
+"""How many objects of one call are processed concurrently. They share commits and blocks."""
 OWN_UPLOAD = "dwd-cp"
-"""User metadata that tells the uploads of this service from those of S3 clients, which it must not touch."""
+"""User metadata that distinguishes this service's uploads from those of S3 clients, which it must not touch."""
 
 
 class BulkServicer(Servicer, bulk_pb2_grpc.BulkServicer):
     async def PutObjects(self, request: pb.PutObjectsRequest, context: Context) -> pb.BulkReply:
-        _require_batch([len(one.data) for one in request.objects])
+        _require_batch([len(entry.data) for entry in request.objects])
         deadline = self._context.deadline()
 
-        async def put(one: pb.PutObjectsRequest.Small) -> pb.BulkResult:
-            headers = ObjectHeaders(content_type=one.content_type or CONTENT_TYPE_DEFAULT)
-            async with current.part(Effect.WRITE, request.bucket, one.key):
-                made = await self._context.objects.put(
-                    OPERATOR, request.bucket, one.key, GivenBody(one.data), headers=headers, deadline=deadline
+        async def put(entry: pb.PutObjectsRequest.Small) -> pb.BulkResult:
+            headers = ObjectHeaders(content_type=entry.content_type or CONTENT_TYPE_DEFAULT)
+            async with current.part(Effect.WRITE, request.bucket, entry.key):
+                stored = await self._context.objects.put(
+                    OPERATOR, request.bucket, entry.key, GivenBody(entry.data), headers=headers, deadline=deadline
                 )
-            return pb.BulkResult(etag=made.etag)
+            return pb.BulkResult(etag=stored.etag)
 
-        return await _each(request.objects, put)
+        return await _run_batch(request.objects, put)
 
     async def GetObjects(self, request: pb.GetObjectsRequest, context: Context) -> pb.BulkReply:
-        _require_batch([one.size for one in request.objects])
+        _require_batch([entry.size for entry in request.objects])
         deadline = self._context.deadline()
 
-        async def get(one: pb.GetObjectsRequest.Listed) -> pb.BulkResult:
-            async with current.part(Effect.READ, request.bucket, one.key):
-                reader = await self._context.objects.open(OPERATOR, request.bucket, one.key, deadline=deadline)
-            if (reader.info.etag, reader.info.size) != (one.etag, one.size):
-                raise _changed(one.key)
+        async def get(entry: pb.GetObjectsRequest.Listed) -> pb.BulkResult:
+            async with current.part(Effect.READ, request.bucket, entry.key):
+                reader = await self._context.objects.open(OPERATOR, request.bucket, entry.key, deadline=deadline)
+            if (reader.info.etag, reader.info.size) != (entry.etag, entry.size):
+                raise _make_changed_error(entry.key)
             async with aclosing(reader.chunks()) as chunks:
-                return pb.BulkResult(etag=one.etag, data=b"".join([chunk async for chunk in chunks]))
+                return pb.BulkResult(etag=entry.etag, data=b"".join([chunk async for chunk in chunks]))
 
-        return await _each(request.objects, get)
+        return await _run_batch(request.objects, get)
 
     async def ReadObject(self, request: pb.ReadObjectRequest, context: Context) -> AsyncIterator[pb.ObjectChunk]:
         if request.start >= request.end:
             raise InvalidArgument(
                 "admin.empty_range", "the range is empty", hint="specify an end that is greater than the start"
             )
-        wanted = ByteRange(start=request.start, end=request.end)
-        reader = await self._bucket(request.bucket).open(request.key, etag=request.etag, wanted=wanted)
+        byte_range = ByteRange(start=request.start, end=request.end)
+        reader = await self._bucket(request.bucket).open(request.key, etag=request.etag, wanted=byte_range)
         async with aclosing(in_chunks(reader.chunks())) as chunks:
             async for chunk in chunks:
                 yield pb.ObjectChunk(data=chunk)
@@ -77,14 +77,14 @@ class BulkServicer(Servicer, bulk_pb2_grpc.BulkServicer):
         sizes: list[int] = []
         deadline = self._context.deadline()
         while True:
-            found = await self._context.objects.attributes(
+            attributes = await self._context.objects.attributes(
                 OPERATOR, request.bucket, request.key, after=len(sizes), deadline=deadline
             )
-            if found.object.etag != request.etag:
-                raise _changed(request.key)
-            sizes += (part.size for part in found.parts)
-            if not found.parts or len(sizes) >= found.object.part_count:
-                return pb.GetPartSizesReply(sizes=sizes if sum(sizes) == found.object.size else ())
+            if attributes.object.etag != request.etag:
+                raise _make_changed_error(request.key)
+            sizes += (part.size for part in attributes.parts)
+            if not attributes.parts or len(sizes) >= attributes.object.part_count:
+                return pb.GetPartSizesReply(sizes=sizes if sum(sizes) == attributes.object.size else ())
 
     async def OpenUpload(self, request: pb.OpenUploadRequest, context: Context) -> pb.OpenUploadReply:
         bucket, deadline = self._bucket(request.bucket), self._context.deadline()
@@ -93,7 +93,7 @@ class BulkServicer(Servicer, bulk_pb2_grpc.BulkServicer):
         for row in (await self._context.meta.list_uploads(query, deadline=deadline)).uploads:
             if row.key == request.key and OWN_UPLOAD in decode_headers(row.headers).user:
                 parts = await bucket.parts(row.key, row.upload)
-                return pb.OpenUploadReply(upload=row.upload, parts=[_uploaded(part) for part in parts])
+                return pb.OpenUploadReply(upload=row.upload, parts=[_describe_part(part) for part in parts])
         headers = ObjectHeaders(content_type=request.content_type or CONTENT_TYPE_DEFAULT, user={OWN_UPLOAD: "parts"})
         return pb.OpenUploadReply(upload=await bucket.begin_upload(request.key, headers=headers))
 
@@ -102,7 +102,7 @@ class BulkServicer(Servicer, bulk_pb2_grpc.BulkServicer):
         if head is None or head.chunk:
             raise InvalidArgument("admin.put_malformed", "the first message of a part must be its header")
         body = StreamedBody((request.chunk async for request in request_iterator), head.size)
-        return _uploaded(await self._bucket(head.bucket).put_part(head.key, head.upload, head.number, body))
+        return _describe_part(await self._bucket(head.bucket).put_part(head.key, head.upload, head.number, body))
 
     async def CompleteUpload(self, request: pb.CompleteUploadRequest, context: Context) -> pb.BulkResult:
         parts = [CompletedPart(number=part.number, etag=part.etag) for part in request.parts]
@@ -123,12 +123,12 @@ def _require_batch(sizes: Sequence[int]) -> None:
         )
 
 
-async def _each(objects: Sequence[V], act: Callable[[V], Awaitable[pb.BulkResult]]) -> pb.BulkReply:
-    """Raises what concerns the whole bucket. Any other error becomes the result of its object."""
+async def _run_batch(objects: Sequence[V], act: Callable[[V], Awaitable[pb.BulkResult]]) -> pb.BulkReply:
+    """Runs `act` on each object. Errors that affect the whole bucket are raised; others become that object's result."""
 
-    async def attempt(one: V) -> pb.BulkResult:
+    async def attempt(entry: V) -> pb.BulkResult:
         try:
-            return await act(one)
+            return await act(entry)
         except DwError as error:
             if isinstance(error, InvariantViolation) or error.code == "objects.no_such_bucket":
                 raise
@@ -137,9 +137,9 @@ async def _each(objects: Sequence[V], act: Callable[[V], Awaitable[pb.BulkResult
     return pb.BulkReply(results=await map_concurrent(objects, attempt, at_once=AT_ONCE))
 
 
-def _uploaded(part: CompletedPart) -> pb.UploadedPart:
+def _describe_part(part: CompletedPart) -> pb.UploadedPart:
     return pb.UploadedPart(number=part.number, etag=part.etag)
 
 
-def _changed(key: str) -> Conflict:
+def _make_changed_error(key: str) -> Conflict:
     return Conflict("remote.changed", f"{key!r} has changed since it was listed", hint="copy it again")

@@ -12,13 +12,15 @@ from dwd.pb.admin.v1 import admin_pb2 as pb
 
 def assess_health(reply: pb.ClusterStatusReply) -> None:
     """Fills in the health, its reasons, and `fully_redundant`, which stays unset if unknown."""
-    unled = [group.group for group in reply.groups if not group.leader]
-    leaderless = [f"group {group} ({group_kind(group)}) has no leader" for group in unled if group != AUDIT_GROUP]
+    leaderless_groups = [group.group for group in reply.groups if not group.leader]
+    leaderless = [
+        f"group {group} ({group_kind(group)}) has no leader" for group in leaderless_groups if group != AUDIT_GROUP
+    ]
     if not reply.layout_epoch:
         leaderless.append("no layout: no device has been added")
-    reasons = [*_of_nodes(reply), *leaderless, *_of_groups(reply), *_of_devices(reply), *_of_blocks(reply)]
-    reasons += _of_audit_log(reply, led=AUDIT_GROUP not in unled)
-    if unled:
+    reasons = [*_check_nodes(reply), *leaderless, *_check_groups(reply), *_check_devices(reply), *_check_blocks(reply)]
+    reasons += _check_audit_log(reply, led=AUDIT_GROUP not in leaderless_groups)
+    if leaderless_groups:
         reasons.append(RECOVER)
     reply.reasons.extend(reasons)
     if reply.redundancy.HasField("blocks_degraded"):
@@ -34,7 +36,7 @@ def assess_health(reply: pb.ClusterStatusReply) -> None:
         for n in reply.nodes
         if n.maintenance_until_unix_ms
     )
-    # A slow disk costs neither service nor redundancy: it is said, and the cluster is as healthy as without it.
+    # A slow disk costs neither service nor redundancy, so it is reported without changing the health.
     reply.reasons.extend(
         f"node {n.name or n.id}: log disk is slow (p99 {n.sync_seconds * 1000:.0f} ms); it transfers leadership away"
         for n in reply.nodes
@@ -55,7 +57,7 @@ def shards_named(groups: Iterable[int]) -> str:
     return f"shard{'s' if len(numbers) > 1 else ''} {', '.join(numbers)}"
 
 
-def _of_nodes(reply: pb.ClusterStatusReply) -> Iterator[str]:
+def _check_nodes(reply: pb.ClusterStatusReply) -> Iterator[str]:
     for node in reply.nodes:
         name = node.name or node.id
         if node.state != "up":
@@ -68,13 +70,13 @@ def _of_nodes(reply: pb.ClusterStatusReply) -> Iterator[str]:
             yield f"node {name}: data disk is full ({node.full}); shards that need its vote reject new objects"
 
 
-def _of_groups(reply: pb.ClusterStatusReply) -> Iterator[str]:
+def _check_groups(reply: pb.ClusterStatusReply) -> Iterator[str]:
     names = {node.id: node.name or node.id for node in reply.nodes}
     up = {node.id for node in reply.nodes if node.state == "up"}
     for group in reply.groups:
         if group.leader and names and group.leader not in up:
-            who = names.get(group.leader, group.leader)
-            yield f"group {group.group} ({group_kind(group.group)}): leader {who} is not responding"
+            leader = names.get(group.leader, group.leader)
+            yield f"group {group.group} ({group_kind(group.group)}): leader {leader} is not responding"
         for member in group.members:
             if member.state in {"missing", "failed"}:
                 yield f"group {group.group}: the replica on node {member.node} is {member.state}"
@@ -85,8 +87,8 @@ def _of_groups(reply: pb.ClusterStatusReply) -> Iterator[str]:
             yield f"group {group.group}: {group.alarm}"
 
 
-def _of_audit_log(reply: pb.ClusterStatusReply, *, led: bool) -> Iterator[str]:
-    """The cluster keeps running without its audit log, so it counts as degraded and not as unavailable."""
+def _check_audit_log(reply: pb.ClusterStatusReply, *, led: bool) -> Iterator[str]:
+    """Yields problems with the audit log. The cluster runs without it, so they only count as degraded."""
     if not led:
         yield f"group {AUDIT_GROUP} (audit) has no leader: requests that must be audited first are rejected"
     for node in reply.nodes:
@@ -95,13 +97,13 @@ def _of_audit_log(reply: pb.ClusterStatusReply, *, led: bool) -> Iterator[str]:
             yield f"node {node.name or node.id} cannot reach the audit log; its spool contains {spooled}"
 
 
-def _of_devices(reply: pb.ClusterStatusReply) -> Iterator[str]:
+def _check_devices(reply: pb.ClusterStatusReply) -> Iterator[str]:
     for device in reply.devices:
         if device.state not in {"active", "retired", "lost"}:
             yield f"device {device.id} is {device.state}{': ' + device.reason if device.reason else ''}"
 
 
-def _of_blocks(reply: pb.ClusterStatusReply) -> Iterator[str]:
+def _check_blocks(reply: pb.ClusterStatusReply) -> Iterator[str]:
     if reply.unknown_shards:
         yield f"usage of {shards_named(reply.unknown_shards)} is unknown: no leader responded in time"
     if reply.redundancy.blocks_degraded:

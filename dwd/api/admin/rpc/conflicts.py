@@ -1,4 +1,4 @@
-"""The Conflicts service: what operators decide about conflicts, one by one or by a bucket's strategy."""
+"""The Conflicts service, which resolves cross-region write conflicts individually or by a bucket's strategy."""
 
 from __future__ import annotations
 
@@ -46,9 +46,9 @@ class ConflictsServicer(Servicer, conflicts_pb2_grpc.ConflictsServicer):
         meta, deadline = self._context.meta, self._context.deadline()
         await self._context.regions.paxos.federation(deadline=deadline)
         reply = pb.CountConflictsReply()
-        for one in await inbox.counts(meta, deadline=deadline):
-            strategy = meta.view.replication(one.bucket).strategy
-            reply.buckets.add(bucket=one.bucket, open=one.records, bytes=one.bytes, strategy=strategy.value)
+        for count in await inbox.counts(meta, deadline=deadline):
+            strategy = meta.view.replication(count.bucket).strategy
+            reply.buckets.add(bucket=count.bucket, open=count.records, bytes=count.bytes, strategy=strategy.value)
         return reply
 
     async def ListConflicts(self, request: pb.ListConflictsRequest, context: Context) -> pb.ListConflictsReply:
@@ -60,7 +60,7 @@ class ConflictsServicer(Servicer, conflicts_pb2_grpc.ConflictsServicer):
             bucket=row.name, prefix=request.prefix, after_key=after_key, after_dot=inbox.dot_of(after_id or "0")
         )
         page = await inbox.page(self._context.meta, query, deadline=self._context.deadline())
-        infos = await converted(self._info(row, record, config) for record in page.records)
+        infos = await converted(self._describe_conflict(row, record, config) for record in page.records)
         return pb.ListConflictsReply(
             conflicts=[info for info in infos if request.region in {"", info.loser.region}],
             next_after=f"{infos[-1].id}:{infos[-1].key}" if page.more else "",
@@ -69,7 +69,7 @@ class ConflictsServicer(Servicer, conflicts_pb2_grpc.ConflictsServicer):
     async def ShowConflict(self, request: pb.ShowConflictRequest, context: Context) -> pb.ConflictInfo:
         federation, row = await self._bucket(request.bucket)
         record = await self._find(row, request.key, request.id)
-        info = self._info(row, record, federation.charter)
+        info = self._describe_conflict(row, record, federation.charter)
         for described, side in ((info.current, record.current_object), (info.loser, record.loser_row)):
             if self._context.role_of(peer_of(context)) not in CONTENTS:
                 described.no_preview = "your role is not allowed to read objects"
@@ -115,23 +115,23 @@ class ConflictsServicer(Servicer, conflicts_pb2_grpc.ConflictsServicer):
         federation, row = await self._bucket(request.bucket)
         names = {region.number: region.name for region in federation.charter.regions}
         reply = pb.ListConflictDecisionsReply()
-        for one in await inbox.decisions(self._context.meta, row.name, deadline=self._context.deadline()):
+        for decision in await inbox.decisions(self._context.meta, row.name, deadline=self._context.deadline()):
             reply.decisions.add(
-                key=one.key,
-                id=inbox.id_of(one.dot),
-                kept=one.keep.name.lower(),
-                new_key=one.key + one.suffix if one.suffix else "",
-                who=one.who,
-                decided_unix_ms=stamp_ms(one.decided),
-                loser_region=names.get(one.loser_region, ""),
-                current_region=names.get(one.current_region, ""),
+                key=decision.key,
+                id=inbox.id_of(decision.dot),
+                kept=decision.keep.name.lower(),
+                new_key=decision.key + decision.suffix if decision.suffix else "",
+                who=decision.who,
+                decided_unix_ms=stamp_ms(decision.decided),
+                loser_region=names.get(decision.loser_region, ""),
+                current_region=names.get(decision.current_region, ""),
             )
         return reply
 
     async def GetConflictStrategy(
         self, request: pb.GetConflictStrategyRequest, context: Context
     ) -> pb.ConflictStrategy:
-        return self._strategy(*await self._bucket(request.bucket))
+        return self._describe_strategy(*await self._bucket(request.bucket))
 
     async def SetConflictStrategy(
         self, request: pb.SetConflictStrategyRequest, context: Context
@@ -140,20 +140,20 @@ class ConflictsServicer(Servicer, conflicts_pb2_grpc.ConflictsServicer):
         await set_strategy(
             self._context, row.name, name=request.strategy, hook=request.hook, keep_days=request.keep_days
         )
-        return self._strategy(federation, row)
+        return self._describe_strategy(federation, row)
 
     async def _bucket(self, name: str) -> tuple[Federation, BucketRow]:
-        parts, deadline = self._context.regions, self._context.deadline()
-        federation = await parts.paxos.federation(deadline=deadline)
-        return federation, await fresh_bucket(parts.objects, name, deadline=deadline)
+        regions, deadline = self._context.regions, self._context.deadline()
+        federation = await regions.paxos.federation(deadline=deadline)
+        return federation, await fresh_bucket(regions.objects, name, deadline=deadline)
 
-    async def _find(self, row: BucketRow, key: str, named: str) -> ConflictRecord:
+    async def _find(self, row: BucketRow, key: str, conflict_id: str) -> ConflictRecord:
         KEY.check(key)
-        dot = inbox.dot_of(named) if named else None
+        dot = inbox.dot_of(conflict_id) if conflict_id else None
         return await inbox.find(self._context.meta, row.name, key, dot, deadline=self._context.deadline())
 
     async def _preview(self, row: BucketRow, side: ObjectRow) -> tuple[bytes, str]:
-        """Returns the first bytes of a side, or why they cannot be read."""
+        """Returns the first bytes of a version in the conflict, or why they cannot be read."""
         objects, deadline = self._context.regions.objects, self._context.deadline()
         try:
             return await inbox.read_side(objects, row, side, PREVIEW_BYTES, deadline=deadline), ""
@@ -162,7 +162,7 @@ class ConflictsServicer(Servicer, conflicts_pb2_grpc.ConflictsServicer):
         except DwError as error:
             return b"", error.message
 
-    def _strategy(self, federation: Federation, row: BucketRow) -> pb.ConflictStrategy:
+    def _describe_strategy(self, federation: Federation, row: BucketRow) -> pb.ConflictStrategy:
         settings = self._context.meta.view.replication(row.name)
         arbiter = resolver_region(federation.charter, settings)
         return pb.ConflictStrategy(
@@ -173,10 +173,10 @@ class ConflictsServicer(Servicer, conflicts_pb2_grpc.ConflictsServicer):
             arbiter="" if arbiter is None else arbiter.name,
         )
 
-    def _info(self, row: BucketRow, record: ConflictRecord, config: FederationConfig) -> pb.ConflictInfo:
+    def _describe_conflict(self, row: BucketRow, record: ConflictRecord, config: FederationConfig) -> pb.ConflictInfo:
         plan = plan_for(record, self._context.meta.view.replication(row.name), config, row.versioning)
-        current = _side(record.current, record.current_object, config)
-        conflicting = _side(record.loser, record.loser_row, config)
+        current = _describe_side(record.current, record.current_object, config)
+        conflicting = _describe_side(record.loser, record.loser_row, config)
         return pb.ConflictInfo(
             key=record.key,
             id=inbox.id_of(record.loser.dot),
@@ -198,7 +198,10 @@ async def resolve(
     *,
     deadline: float,
 ) -> str:
-    """Returns the loser's new key, if it got one. Raises InvalidArgument, Unavailable, and as `OpenConflict` does."""
+    """Resolves a conflict as chosen. Returns the conflicting version's new key if both versions are kept.
+
+    Raises InvalidArgument, Unavailable and the errors of `OpenConflict`.
+    """
     keep = _CHOICES.get(choice.keep)
     if keep is None or (choice.suffix and keep is not Keep.BOTH):
         raise InvalidArgument(
@@ -229,7 +232,10 @@ async def resolve(
 
 
 async def set_strategy(context: AdminContext, bucket: str, *, name: str, hook: str, keep_days: int) -> None:
-    """Changes what is given. Raises InvalidArgument; NotFound geo.hook_missing."""
+    """Updates a bucket's conflict strategy with the non-empty arguments.
+
+    Raises InvalidArgument or NotFound geo.hook_missing.
+    """
     before = context.meta.view.replication(bucket)
     if name and name not in tuple(Strategy):
         raise InvalidArgument("geo.strategy", f"the strategy must be one of {', '.join(Strategy)}")
@@ -251,16 +257,18 @@ async def set_strategy(context: AdminContext, bucket: str, *, name: str, hook: s
     )
 
 
-def _side(register: Register | None, row: ObjectRow | None, config: FederationConfig) -> pb.ConflictSide:
+def _describe_side(register: Register | None, row: ObjectRow | None, config: FederationConfig) -> pb.ConflictSide:
     side = pb.ConflictSide(deleted=True)
     if row is not None:
-        side = pb.ConflictSide(size=row.size, etag=row.etag, checksum=unwrapped(row.checksum), metadata=_metadata(row))
+        side = pb.ConflictSide(
+            size=row.size, etag=row.etag, checksum=unwrapped(row.checksum), metadata=_collect_metadata(row)
+        )
     if register is not None:
         side.region, side.written_unix_ms = writer_of(register, config).name, stamp_ms(origin_of(register))
     return side
 
 
-def _metadata(row: ObjectRow) -> dict[str, str]:
+def _collect_metadata(row: ObjectRow) -> dict[str, str]:
     headers, encryption = decode_headers(row.headers), object_encryption(row.sealing)
     unusual = {"storage-class": headers.storage_class, "access": headers.access, "named-key": encryption.named_key}
     return {

@@ -1,4 +1,4 @@
-"""The Consensus service. Status, changes of members and recovery stand in modules of their own."""
+"""The Consensus service. Raft status, membership changes and quorum recovery have their own modules."""
 
 from __future__ import annotations
 
@@ -47,8 +47,8 @@ class ConsensusServicer(Servicer, consensus_pb2_grpc.ConsensusServicer):
         self, request: pb.ApplyRecoveryRequest, context: Context
     ) -> AsyncIterator[pb.RecoveryProgress]:
         ordered_by = str(peer_of(context))
-        asked = recovery.apply_recovery(self._context, request.hash, request.places, ordered_by=ordered_by)
-        async for progress in asked:
+        updates = recovery.apply_recovery(self._context, request.hash, request.places, ordered_by=ordered_by)
+        async for progress in updates:
             yield progress
 
     async def ListRecoveries(self, request: pb.ListRecoveriesRequest, context: Context) -> pb.ListRecoveriesReply:
@@ -77,7 +77,10 @@ class ConsensusServicer(Servicer, consensus_pb2_grpc.ConsensusServicer):
 async def transfer_leadership(
     context: AdminContext, request: pb.TransferLeadershipRequest, *, forwarded: bool
 ) -> pb.TransferLeadershipReply:
-    """Returns once the new leader leads. Raises NotFound, SafetyRefused, DeadlineExceeded, Unavailable."""
+    """Transfers a group's leadership and waits for the new leader.
+
+    Raises NotFound, SafetyRefused, DeadlineExceeded or Unavailable.
+    """
     return await at_leader(
         context,
         GroupId(request.group),
@@ -103,14 +106,15 @@ async def _transfer(context: AdminContext, request: pb.TransferLeadershipRequest
 async def compact_group(
     context: AdminContext, request: pb.CompactGroupRequest, *, forwarded: bool
 ) -> pb.CompactGroupReply:
-    """On the node named, or on every node that holds a replica; a node where it fails says why.
-    Raises NotFound (no such group, node, or no replica there).
+    """Compacts a group's log on the named node, or on all replicas. Failures are reported per node.
+
+    Raises NotFound if the group, node or replica does not exist.
     """
     group = GroupId(request.group)
     if forwarded:
         return pb.CompactGroupReply(nodes=[await _compact_here(context, group)])
-    (found,) = (await raft_status(context, frozenset({group}), local=False)).groups
-    holders = [NodeId(parse_hex_id(member.node)) for member in found.members]
+    (status,) = (await raft_status(context, frozenset({group}), local=False)).groups
+    holders = [NodeId(parse_hex_id(member.node)) for member in status.members]
     if request.node:
         node = node_named(context.meta.view.topology(), request.node).node
         if node not in holders:
@@ -128,10 +132,10 @@ async def _compact(context: AdminContext, node: NodeId, request: pb.CompactGroup
         return await _compact_here(context, GroupId(request.group))
     try:
         stub = stub_of(context, node)
-        (done,) = (await call(stub.CompactGroup, request, seconds=OPERATION_SECONDS, mutation=True)).nodes
+        (compacted,) = (await call(stub.CompactGroup, request, seconds=OPERATION_SECONDS, mutation=True)).nodes
     except DwError as error:
         return pb.Compacted(node=hex_id(node), group=request.group, error=str(error))
-    return done
+    return compacted
 
 
 async def _compact_here(context: AdminContext, group: GroupId) -> pb.Compacted:

@@ -1,4 +1,4 @@
-"""What a device is called by its own node, and why, for every page alike."""
+"""Derives a device's displayed state from its node's report, so that all views agree."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from dwd.base.units import format_bytes
 
 
 def state_of(report: DeviceReport) -> tuple[str, str]:
-    """A word and the reason, which is empty where nothing is wrong."""
+    """Returns the device's state and the reason for it. The reason is empty for a healthy device."""
     if report.failed:
         return ("rebuilding" if report.rebuilding else "failed"), report.failed
     if report.read_only:
@@ -23,5 +23,5 @@ def state_of(report: DeviceReport) -> tuple[str, str]:
 
 
 def full_since_unix_ms(report: DeviceReport, now_unix_ms: int) -> int:
-    """0 for a device that is not full."""
+    """Returns when the device became full, or 0 if it is not full."""
     return 0 if report.full_seconds is None else now_unix_ms - int(report.full_seconds * 1000)

@@ -1,4 +1,4 @@
-"""The Devices service: every node tells of its own devices, control of those whose nodes do not answer."""
+"""The Devices service. Each node reports its own devices, and the control group fills in for unreachable nodes."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from dwd.pb.admin.v1 import devices_pb2_grpc
 class DevicesServicer(Servicer, devices_pb2_grpc.DevicesServicer):
     async def ListDevices(self, request: pb.ListDevicesRequest, context: Context) -> pb.ListDevicesReply:
         if request.local:
-            return await _here(self._context)
+            return await _list_local_devices(self._context)
         return await list_devices(self._context)
 
     async def SetScrubPeriod(self, request: pb.SetScrubPeriodRequest, context: Context) -> pb.SetScrubPeriodReply:
@@ -37,10 +37,10 @@ class DevicesServicer(Servicer, devices_pb2_grpc.DevicesServicer):
         else:
             devices = [DeviceId(parse_hex_id(text)) for text in request.devices]
             await scrub.order(request.order, devices, full_speed=request.full_speed)
-        return await _here(self._context)
+        return await _list_local_devices(self._context)
 
 
-async def _here(context: AdminContext) -> pb.ListDevicesReply:
+async def _list_local_devices(context: AdminContext) -> pb.ListDevicesReply:
     topology, period = context.meta.view.topology(), context.scrub.period_days
     reply = pb.ListDevicesReply(scrub_period_days=period)
     states, now_ms = context.scrub.states(), context.clock.unix_ms()
@@ -49,10 +49,10 @@ async def _here(context: AdminContext) -> pb.ListDevicesReply:
         if row is not None and row.node == context.node:
             info = _describe(topology, row, report, now_ms)
             if report.device in states:
-                info.scrub.CopyFrom(_scrub(*states[report.device], period, now_ms))
+                info.scrub.CopyFrom(_describe_scrub(*states[report.device], period, now_ms))
             reply.devices.append(info)
-    me = topology.node(context.node)
-    name = me.name if me is not None else hex_id(context.node)
+    local_node = topology.node(context.node)
+    name = local_node.name if local_node is not None else hex_id(context.node)
     for path, reason in context.blocks.list_unused_directories().items():
         reply.unused.append(pb.UnusedDirectory(node_name=name, path=path, reason=reason))
     for row in topology.devices:
@@ -65,19 +65,19 @@ async def _here(context: AdminContext) -> pb.ListDevicesReply:
 
 
 async def list_devices(context: AdminContext) -> pb.ListDevicesReply:
-    """In order of the nodes' names and the devices' paths."""
+    """Lists the cluster's devices, sorted by node name and path."""
     topology, request = context.meta.view.topology(), pb.ListDevicesRequest(local=True)
     replies: dict[NodeId, pb.ListDevicesReply] = await ask_nodes(
-        context, lambda to: devices_pb2_grpc.DevicesStub(to).ListDevices, request, partial(_here, context)
+        context, lambda to: devices_pb2_grpc.DevicesStub(to).ListDevices, request, partial(_list_local_devices, context)
     )
     reported = {device.id: device for reply in replies.values() for device in reply.devices}
-    found = [reported.get(hex_id(row.device)) or _describe(topology, row, None) for row in topology.devices]
-    for device in found:
+    devices = [reported.get(hex_id(row.device)) or _describe(topology, row, None) for row in topology.devices]
+    for device in devices:
         for reply in replies.values():
-            device.avoided.extend(one for one in reply.avoided if one.device == device.id)
-    found.sort(key=lambda device: (device.node_name, device.path, device.id))
+            device.avoided.extend(avoidance for avoidance in reply.avoided if avoidance.device == device.id)
+    devices.sort(key=lambda device: (device.node_name, device.path, device.id))
     unused = [directory for reply in replies.values() for directory in reply.unused]
-    return pb.ListDevicesReply(devices=found, unused=unused, scrub_period_days=context.scrub.period_days)
+    return pb.ListDevicesReply(devices=devices, unused=unused, scrub_period_days=context.scrub.period_days)
 
 
 def _describe(topology: Topology, row: DeviceRow, report: DeviceReport | None, now_ms: int = 0) -> pb.Device:
@@ -108,7 +108,7 @@ def _describe(topology: Topology, row: DeviceRow, report: DeviceReport | None, n
     return info
 
 
-def _scrub(state: ScrubState, rate: float, days: float, now_ms: int) -> pb.Scrub:
+def _describe_scrub(state: ScrubState, rate: float, days: float, now_ms: int) -> pb.Scrub:
     current, last = state.current, state.last
     info = pb.Scrub(number=current.number, running=current.running, began_unix_ms=current.began_ms)
     info.done_bytes, info.total_bytes = current.done_bytes, current.total_bytes

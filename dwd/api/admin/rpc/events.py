@@ -1,4 +1,4 @@
-"""The Events service. A misspelt name in a filter is an error, not an empty page."""
+"""The Events service. A misspelled name in a filter is an error, not an empty page."""
 
 from __future__ import annotations
 
@@ -64,34 +64,34 @@ class EventsServicer(Servicer, events_pb2_grpc.EventsServicer):
             after=parse_event_name(request.after) if request.after else 0,
             before=parse_event_name(request.before) if request.before else 0,
             since_unix_ms=request.since_unix_ms,
-            about=tuple(_subjects(request, self._context.meta.view.topology())),
+            about=tuple(_list_subjects(request, self._context.meta.view.topology())),
             kinds=checked_kinds([kind.lower() for kind in request.kinds]),
             severity=Severity.WARNING if request.warnings else Severity.INFO,
             latest=request.latest,
             limit=request.limit or LIST_DEFAULT,
         )
         for kind in sorted(set(query.kinds) - KINDS):
-            held, _ = await read_history(self._context, ListEvents(kinds=(kind,), latest=True, limit=1))
-            if not held.events:
+            sample, _ = await read_history(self._context, ListEvents(kinds=(kind,), latest=True, limit=1))
+            if not sample.events:
                 raise unknown("event kind", kind, KINDS, "run `dwctl events` to see the kind of each event")
         page, stale = await read_history(self._context, query)
         return pb.ListEventsReply(
             events=map(event_message, page.events),
             more=page.more,
-            oldest=_name(page.oldest),
-            newest=_name(page.newest),
+            oldest=_format_event_id(page.oldest),
+            newest=_format_event_id(page.newest),
             stale=stale,
         )
 
     async def GetEvent(self, request: pb.GetEventRequest, context: Context) -> pb.GetEventReply:
-        found, stale = await read_history(self._context, GetEvent(event=parse_event_name(request.id)))
-        if found.event is None:
+        answer, stale = await read_history(self._context, GetEvent(event=parse_event_name(request.id)))
+        if answer.event is None:
             raise NotFound("event.not_found", f"event {request.id} not found", hint="run `dwctl events` to list events")
         return pb.GetEventReply(
-            event=event_message(found.event),
-            causes=map(event_message, found.causes),
-            effects=map(event_message, found.effects),
-            more_effects=found.more_effects,
+            event=event_message(answer.event),
+            causes=map(event_message, answer.causes),
+            effects=map(event_message, answer.effects),
+            more_effects=answer.more_effects,
             stale=stale,
         )
 
@@ -104,7 +104,7 @@ def event_message(row: EventRow) -> pb.Event:
         text=row.text,
         about=row.about,
         severity=row.severity.name.lower(),
-        cause=_name(row.cause),
+        cause=_format_event_id(row.cause),
         by=row.by,
     )
 
@@ -119,7 +119,7 @@ def node_subject(topology: Topology, wanted: str) -> str:
 
 
 def device_subject(topology: Topology, wanted: str) -> str:
-    """A device that went with its node is found by its whole id. Raises NotFound, InvalidArgument."""
+    """Returns a device's event subject. A removed node's device needs its full id. Raises NotFound, InvalidArgument."""
     if _WHOLE_ID.fullmatch(wanted) is None:
         known = {hex_id(row.device): "" for row in topology.devices}
         wanted = chosen_id(wanted, known, what="device", see="dwctl device list")
@@ -127,7 +127,7 @@ def device_subject(topology: Topology, wanted: str) -> str:
 
 
 def checked_kinds(kinds: Sequence[str]) -> tuple[str, ...]:
-    """Raises InvalidArgument."""
+    """Validates the number and syntax of event kinds. Raises InvalidArgument."""
     if len(kinds) > table.KINDS_MAX or not all(table.is_kind(kind) for kind in kinds):
         raise InvalidArgument(
             "event.kind",
@@ -137,8 +137,8 @@ def checked_kinds(kinds: Sequence[str]) -> tuple[str, ...]:
     return tuple(kinds)
 
 
-def _subjects(request: pb.ListEventsRequest, topology: Topology) -> Iterator[str]:
-    """Yields the rarest first: the history is searched by the first one."""
+def _list_subjects(request: pb.ListEventsRequest, topology: Topology) -> Iterator[str]:
+    """Yields the subjects to filter by, most selective first, because the search uses the first one."""
     if request.job:
         yield subjects.job(parse_job_name(request.job))
     if request.device:
@@ -151,5 +151,5 @@ def _subjects(request: pb.ListEventsRequest, topology: Topology) -> Iterator[str
         yield node_subject(topology, request.node)
 
 
-def _name(number: int) -> str:
+def _format_event_id(number: int) -> str:
     return event_name(number) if number else ""

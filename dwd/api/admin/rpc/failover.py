@@ -1,4 +1,4 @@
-"""The Failovers service: messages in, messages out; the work stands in `dwd.regions.failover`."""
+"""The Failovers service, which converts messages and delegates to `dwd.regions.failover`."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ class FailoversServicer(Servicer, failover_pb2_grpc.FailoversServicer):
             seen_from=matrix.federation.own.name,
             partition=matrix.partition().value,
             out_of_reach=matrix.out_of_reach(),
-            regions=[_health(matrix, region) for region in matrix.federation.charter.members()],
+            regions=[_describe_health(matrix, region) for region in matrix.federation.charter.members()],
         )
 
     async def ShowReadiness(self, request: pb.ShowReadinessRequest, context: Context) -> pb.ShowReadinessReply:
@@ -47,35 +47,37 @@ class FailoversServicer(Servicer, failover_pb2_grpc.FailoversServicer):
         return reply
 
     async def ListFailovers(self, request: pb.ListFailoversRequest, context: Context) -> pb.ListFailoversReply:
-        inside = [_local_info(entry) for entry in reversed(await self._context.survival.failovers.entries())]
+        local = [
+            _describe_local_failover(entry) for entry in reversed(await self._context.survival.failovers.entries())
+        ]
         if federation_of(await self._context.meta.read(GetCharter(), deadline=self._context.deadline())) is None:
-            return pb.ListFailoversReply(failovers=inside)
+            return pb.ListFailoversReply(failovers=local)
         config = await self._context.regions.failover.charter()
-        between = [_info(config, record) for record in reversed(config.failovers)]
+        cross_region = [_describe_failover(config, record) for record in reversed(config.failovers)]
         return pb.ListFailoversReply(
-            failovers=merge(between, inside, key=lambda one: -one.began_unix_ms),
+            failovers=merge(cross_region, local, key=lambda failover: -failover.began_unix_ms),
             automatic=self._describe_automatic(config),
         )
 
     async def SetAutoFailover(self, request: pb.AutoFailover, context: Context) -> pb.AutoFailover:
-        parts = self._context.regions.failover
-        config = await parts.change(lambda config: transitions.automate(config, request.after_seconds))
+        failover = self._context.regions.failover
+        config = await failover.change(lambda config: transitions.automate(config, request.after_seconds))
         return self._describe_automatic(config)
 
     async def UndrainRegion(self, request: pb.UndrainRegionRequest, context: Context) -> pb.RegionHealth:
-        parts = self._context.regions.failover
-        if request.force and (region := (await parts.charter()).named(request.name)).state is RegionState.FENCED:
-            await waive_refused_changes(parts, region)
-            return _health(await parts.matrix(), region)
-        config = await parts.change(lambda config: transitions.reopen(config, request.name))
-        return _health(await parts.matrix(), config.named(request.name))
+        failover = self._context.regions.failover
+        if request.force and (region := (await failover.charter()).named(request.name)).state is RegionState.FENCED:
+            await waive_refused_changes(failover, region)
+            return _describe_health(await failover.matrix(), region)
+        config = await failover.change(lambda config: transitions.reopen(config, request.name))
+        return _describe_health(await failover.matrix(), config.named(request.name))
 
     def _describe_automatic(self, config: FederationConfig) -> pb.AutoFailover:
         hold_ms = transitions.compute_hold_ms(config, self._context.clock.unix_ms())
         return pb.AutoFailover(after_seconds=config.auto_failover_seconds, held_seconds=hold_ms / 1000 or None)
 
 
-def _health(matrix: Matrix, region: Region) -> pb.RegionHealth:
+def _describe_health(matrix: Matrix, region: Region) -> pb.RegionHealth:
     health, evidence = matrix.health(region)
     return pb.RegionHealth(
         name=region.name,
@@ -88,19 +90,19 @@ def _health(matrix: Matrix, region: Region) -> pb.RegionHealth:
         evidence=evidence,
         observations=[
             pb.RegionObservation(
-                by=matrix.names[by],
-                hears=one.hears,
-                phi=one.phi,
-                round_trip_seconds=None if one.trouble else one.round_trip_ms / 1000,
-                lag_seconds=None if one.arrears is None else one.arrears.age_ms / 1000,
-                age_seconds=matrix.age_ms(matrix.reports[by]) / 1000,
+                by=matrix.names[observer],
+                hears=observation.hears,
+                phi=observation.phi,
+                round_trip_seconds=None if observation.trouble else observation.round_trip_ms / 1000,
+                lag_seconds=None if observation.arrears is None else observation.arrears.age_ms / 1000,
+                age_seconds=matrix.age_ms(matrix.reports[observer]) / 1000,
             )
-            for by, one in sorted(matrix.observations(region).items())
+            for observer, observation in sorted(matrix.observations(region).items())
         ],
     )
 
 
-def _info(config: FederationConfig, record: Failover) -> pb.FailoverInfo:
+def _describe_failover(config: FederationConfig, record: Failover) -> pb.FailoverInfo:
     risk = record.risk
     return pb.FailoverInfo(
         name=record.name,
@@ -120,8 +122,8 @@ def _info(config: FederationConfig, record: Failover) -> pb.FailoverInfo:
     )
 
 
-def _local_info(entry: Entry) -> pb.FailoverInfo:
-    """Nothing is ever at risk inside a region: every write was acknowledged by a quorum."""
+def _describe_local_failover(entry: Entry) -> pb.FailoverInfo:
+    """Describes a failover within a region. No data is at risk, because a quorum acknowledged every write."""
     return pb.FailoverInfo(
         name=job_name(JobId(entry.job)),
         manner=entry.manner,

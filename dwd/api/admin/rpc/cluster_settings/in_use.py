@@ -1,7 +1,7 @@
-"""Proves that settings took effect, by asking every node which values it works with.
+"""Verifies that settings took effect by asking every node which values it uses.
 
-Most code resolves a setting from its node's copy of control at each use, so that copy is the proof. Where a part of
-the node holds a value of its own, the part is asked.
+Most code reads a setting from the local replica of the control group on each use, so checking that replica is enough. A
+component that caches a value is asked directly.
 """
 
 from __future__ import annotations
@@ -27,55 +27,61 @@ from dwd.runtime.concurrency import map_concurrent
 
 CURRENT = "current"
 CATCH_UP_SECONDS = PEER_SECONDS / 2
-_HELD: Mapping[AnySetting, Callable[[AdminContext], object]] = {
+_CACHED_VALUES: Mapping[AnySetting, Callable[[AdminContext], object]] = {
     PACE: lambda context: context.healing.pacing.fixed,
     PERIOD_DAYS: lambda context: context.scrub.period_days,
 }
 
 
 async def in_use_here(context: AdminContext, request: pb.SettingsInUseRequest) -> pb.SettingsInUse:
-    """Raises Unavailable while this node has no copy of control."""
+    """Reports the values that this node uses. Raises Unavailable without a replica of the control group."""
     meta, query = context.meta, GetSettingsHistory(version_only=True)
     if request.catch_up:
         with suppress(DwError):  # the answer then shows that this node lags
             await meta.read(query, deadline=context.deadline(CATCH_UP_SECONDS))
     history = await meta.read_nearby(CONTROL_GROUP, query, deadline=context.deadline(CATCH_UP_SECONDS))
-    values = _resolved(request.keys, meta.view.topology(), context.node)
+    values = _resolve_values(request.keys, meta.view.topology(), context.node)
     for key in values:
         setting = CATALOGUE[split_key(key)[0]]
-        if setting in _HELD:
-            values[key] = setting.kind.show(_HELD[setting](context))
+        if setting in _CACHED_VALUES:
+            values[key] = setting.kind.show(_CACHED_VALUES[setting](context))
     return pb.SettingsInUse(version=history.version, values=values)
 
 
 async def on_nodes(
     context: AdminContext, keys: Sequence[str], stored: Stored, version: int, *, catch_up: bool = False
 ) -> list[pb.SettingOnNode]:
-    """Compares what each node uses with what `stored` gives it. A node's own key concerns that node alone."""
+    """Compares the values that each node uses with `stored`. A node-scoped key is checked only on that node."""
 
-    async def one(row: NodeRow, own: Sequence[str]) -> pb.SettingOnNode:
-        wanted = _resolved(own, stored, row.node)
-        found = pb.SettingOnNode(node=row.name, should_use=", ".join(wanted.values()))
+    async def check_node(row: NodeRow, node_keys: Sequence[str]) -> pb.SettingOnNode:
+        expected = _resolve_values(node_keys, stored, row.node)
+        status = pb.SettingOnNode(node=row.name, should_use=", ".join(expected.values()))
         try:
-            reported = await _ask(context, row.node, pb.SettingsInUseRequest(keys=own, catch_up=catch_up))
+            reported = await _fetch_in_use(
+                context, row.node, pb.SettingsInUseRequest(keys=node_keys, catch_up=catch_up)
+            )
         except VersionRefused:
-            found.state, found.why = "unaware", "the node's release is too old to report settings"
+            status.state, status.why = "unaware", "the node's release is too old to report settings"
         except DwError as error:
-            found.state, found.why = "unreachable", f"the node did not respond ({error.code})"
+            status.state, status.why = "unreachable", f"the node did not respond ({error.code})"
         else:
-            found.uses = ", ".join(reported.values[key] for key in wanted if key in reported.values)
-            found.behind.extend(split_key(key)[0] for key, value in wanted.items() if reported.values.get(key) != value)
-            found.state, found.why = _state(wanted, reported, version)
-        return found
+            status.uses = ", ".join(reported.values[key] for key in expected if key in reported.values)
+            status.behind.extend(
+                split_key(key)[0] for key, value in expected.items() if reported.values.get(key) != value
+            )
+            status.state, status.why = _classify_node(expected, reported, version)
+        return status
 
     owners = {key: split_key(key)[1].node for key in keys}
     rows = sorted(context.meta.view.topology().nodes, key=lambda row: row.name)
-    asked = ((row, [key for key, owner in owners.items() if owner in {None, row.node}]) for row in rows)
-    return await map_concurrent(((row, own) for row, own in asked if own), lambda pair: one(*pair))
+    keys_by_node = ((row, [key for key, owner in owners.items() if owner in {None, row.node}]) for row in rows)
+    return await map_concurrent(
+        ((row, node_keys) for row, node_keys in keys_by_node if node_keys), lambda pair: check_node(*pair)
+    )
 
 
 async def all_on_nodes(context: AdminContext) -> list[pb.SettingOnNode]:
-    """Does `on_nodes` for all that operators have set, by this node's copy of control: it needs no quorum."""
+    """Runs `on_nodes` for the settings that operators have set. It uses the local replica, so it needs no quorum."""
     stored, query = context.meta.view.topology(), GetSettingsHistory(version_only=True)
     history = await context.meta.read_nearby(CONTROL_GROUP, query, deadline=context.deadline(CATCH_UP_SECONDS))
     named = {row.name: split_key(row.name) for row in stored.settings}
@@ -83,15 +89,15 @@ async def all_on_nodes(context: AdminContext) -> list[pb.SettingOnNode]:
     return await on_nodes(context, keys, stored, history.version)
 
 
-async def _ask(context: AdminContext, node: NodeId, request: pb.SettingsInUseRequest) -> pb.SettingsInUse:
+async def _fetch_in_use(context: AdminContext, node: NodeId, request: pb.SettingsInUseRequest) -> pb.SettingsInUse:
     if node == context.node:
         return await in_use_here(context, request)
     stub = settings_pb2_grpc.ClusterSettingsStub(context.channels.to(node))
     return await call(stub.TellSettingsInUse, request, seconds=PEER_SECONDS, mutation=False)
 
 
-def _resolved(keys: Iterable[str], stored: Stored, node: NodeId) -> dict[str, str]:
-    """Returns the values that hold on a node, as people read them."""
+def _resolve_values(keys: Iterable[str], stored: Stored, node: NodeId) -> dict[str, str]:
+    """Returns the effective values on a node, formatted for display."""
     values = {}
     for key in keys:
         name, scope = split_key(key)
@@ -100,7 +106,7 @@ def _resolved(keys: Iterable[str], stored: Stored, node: NodeId) -> dict[str, st
     return values
 
 
-def _state(wanted: Mapping[str, str], reported: pb.SettingsInUse, version: int) -> tuple[str, str]:
+def _classify_node(wanted: Mapping[str, str], reported: pb.SettingsInUse, version: int) -> tuple[str, str]:
     if unknown := [key for key in wanted if key not in reported.values]:
         return "unaware", f"the node's release does not support {split_key(unknown[0])[0]}"
     if all(reported.values[key] == value for key, value in wanted.items()):

@@ -19,7 +19,7 @@ from dwd.pb.admin.v1 import settings_pb2 as pb
 
 
 async def list_values(context: AdminContext, request: pb.ListClusterSettingsRequest) -> pb.ListClusterSettingsReply:
-    """Raises NotFound, InvalidArgument."""
+    """Lists the effective values of settings in the requested scope. Raises NotFound or InvalidArgument."""
     snapshot = await read_snapshot(context)
     stored = Texts(snapshot.texts())
     scope = scope_named(context, node=request.node, bucket=request.bucket, region=request.region)
@@ -30,43 +30,43 @@ async def list_values(context: AdminContext, request: pb.ListClusterSettingsRequ
         settings = [setting for setting in CATALOGUE.values() if scope == CLUSTER or setting.per is scope.level]
     reply = pb.ListClusterSettingsReply(version=snapshot.version)
     for setting in settings:
-        reply.settings.append(_value(context, setting, scope, setting.resolve(stored, scope)))
+        reply.settings.append(_describe_value(context, setting, scope, setting.resolve(stored, scope)))
         if scope == CLUSTER:
-            reply.settings.extend(_own_values(context, setting, stored))
+            reply.settings.extend(_list_overrides(context, setting, stored))
     return reply
 
 
 async def explain(context: AdminContext, request: pb.ExplainSettingRequest) -> pb.SettingExplanation:
-    """Raises NotFound, InvalidArgument."""
+    """Explains where a value comes from and which nodes use it. Raises NotFound or InvalidArgument."""
     setting, snapshot = setting_named(context, request.name), await read_snapshot(context)
     stored = Texts(snapshot.texts())
     scope = scope_named(context, node=request.node, bucket=request.bucket, region=request.region)
     require_scope(setting, scope)
-    holding, *beneath = setting.layers(stored, scope)
+    effective, *overridden = setting.layers(stored, scope)
     nodes = await on_nodes(context, [setting.key_in(scope)], stored, snapshot.version)
     reply = pb.SettingExplanation(
-        setting=_value(context, setting, scope, holding),
+        setting=_describe_value(context, setting, scope, effective),
         affects=setting.affects,
         allowed=setting.kind.allowed,
         per=setting.per or "",
-        overridden=[_value(context, setting, CLUSTER, layer) for layer in beneath],
-        own_values=_own_values(context, setting, stored) if scope == CLUSTER else (),
+        overridden=[_describe_value(context, setting, CLUSTER, layer) for layer in overridden],
+        own_values=_list_overrides(context, setting, stored) if scope == CLUSTER else (),
         ineffective=setting.ineffective(Values(stored, scope)) if setting.ineffective else "",
         in_effect=all(node.state == CURRENT for node in nodes),
         nodes=nodes,
         tier=tier_name(TIER.of(stored)),
     )
-    if moved := snapshot.last_moved(setting, scope):
-        reply.since_unix_ms, reply.since_version = stamp_ms(moved.changed), moved.version
-        reply.since_by, reply.since_reason = moved.by, moved.reason
-    elif holding.key:
-        reply.since_unix_ms = stamp_ms(snapshot.rows[holding.key].changed)
+    if last_change := snapshot.last_moved(setting, scope):
+        reply.since_unix_ms, reply.since_version = stamp_ms(last_change.changed), last_change.version
+        reply.since_by, reply.since_reason = last_change.by, last_change.reason
+    elif effective.key:
+        reply.since_unix_ms = stamp_ms(snapshot.rows[effective.key].changed)
     return reply
 
 
 async def list_versions(context: AdminContext, request: pb.ListSettingVersionsRequest) -> pb.ListSettingVersionsReply:
-    """Raises NotFound."""
-    wanted = request.name and setting_named(context, request.name).name
+    """Lists the history of setting changes. Raises NotFound for an unknown setting."""
+    name_filter = request.name and setting_named(context, request.name).name
     snapshot = await read_snapshot(context)
     reply = pb.ListSettingVersionsReply(version=snapshot.version, oldest=snapshot.oldest)
     for rows in snapshot.versions():
@@ -79,7 +79,7 @@ async def list_versions(context: AdminContext, request: pb.ListSettingVersionsRe
             )
             for row in rows
             for name, scope in (split_key(row.key),)
-            if wanted in {"", name}
+            if name_filter in {"", name}
         ]
         if not moves:
             continue
@@ -97,14 +97,14 @@ async def list_versions(context: AdminContext, request: pb.ListSettingVersionsRe
     return reply
 
 
-def _own_values(context: AdminContext, setting: AnySetting, stored: Texts) -> Iterator[pb.SettingValue]:
+def _list_overrides(context: AdminContext, setting: AnySetting, stored: Texts) -> Iterator[pb.SettingValue]:
     for key in stored.by_key if setting.per else ():
         name, scope = split_key(key)
         if name == setting.name and scope != CLUSTER:
-            yield _value(context, setting, scope, setting.resolve(stored, scope))
+            yield _describe_value(context, setting, scope, setting.resolve(stored, scope))
 
 
-def _value(context: AdminContext, setting: AnySetting, scope: Scope, layer: Layer[Any]) -> pb.SettingValue:
+def _describe_value(context: AdminContext, setting: AnySetting, scope: Scope, layer: Layer[Any]) -> pb.SettingValue:
     return pb.SettingValue(
         name=setting.name, scope=scope_words(context, scope), value=setting.kind.show(layer.value), source=layer.level
     )

@@ -1,4 +1,4 @@
-"""The ClusterSettings service: messages in, messages out; the verbs stand in `dwd.api.admin.settings`."""
+"""The ClusterSettings service, which converts messages and delegates to `dwd.api.admin.settings`."""
 
 from __future__ import annotations
 
@@ -46,19 +46,25 @@ class ClusterSettingsServicer(Servicer, settings_pb2_grpc.ClusterSettingsService
         return await queries.list_versions(self._context, request)
 
     async def PlanSettings(self, request: pb.SettingsChangeRequest, context: Context) -> pb.SettingsChange:
-        return self._describe(await make_plan(self._context, partial(self._plan, request), expected=_expected(request)))
+        return self._describe(
+            await make_plan(self._context, partial(self._plan, request), expected=_get_expected_version(request))
+        )
 
     async def ChangeSettings(self, request: pb.SettingsChangeRequest, context: Context) -> pb.SettingsChange:
         peer = peer_of(context)
 
-        def allowed(snapshot: Snapshot) -> Plan:
-            """Only its plan tells which settings a rollback changes."""
+        def plan_and_authorize(snapshot: Snapshot) -> Plan:
+            """Checks permissions after planning, because only the plan shows which settings a rollback changes."""
             plan = self._plan(request, snapshot)
             require_admin_for(self._context, peer, "change", plan.proposal.edits)
             return plan
 
         plan, version = await apply_plan(
-            self._context, allowed, by=str(peer), reason=request.reason, expected=_expected(request)
+            self._context,
+            plan_and_authorize,
+            by=str(peer),
+            reason=request.reason,
+            expected=_get_expected_version(request),
         )
         reply = self._describe(plan)
         keys = [effect.setting.key_in(effect.scope) for effect in plan.proposal.effects()]
@@ -78,13 +84,13 @@ class ClusterSettingsServicer(Servicer, settings_pb2_grpc.ClusterSettingsService
                 hint="specify exactly one of them",
             )
         if request.wishes:
-            return plan_edits(self._context, [self._edit(one) for one in request.wishes], snapshot)
-        back = request.rollback
-        name = back.name and setting_named(self._context, back.name).name
-        skip = {setting_named(self._context, one).name for one in back.skip}
-        return plan_rollback(self._context, back.to if back.HasField("to") else None, name, skip, snapshot)
+            return plan_edits(self._context, [self._parse_edit(requested) for requested in request.wishes], snapshot)
+        rollback = request.rollback
+        name = rollback.name and setting_named(self._context, rollback.name).name
+        skip = {setting_named(self._context, skipped).name for skipped in rollback.skip}
+        return plan_rollback(self._context, rollback.to if rollback.HasField("to") else None, name, skip, snapshot)
 
-    def _edit(self, requested: pb.SettingWish) -> SettingEdit:
+    def _parse_edit(self, requested: pb.SettingWish) -> SettingEdit:
         setting = setting_named(self._context, requested.name)
         scope = scope_named(self._context, node=requested.node, bucket=requested.bucket, region=requested.region)
         require_scope(setting, scope)
@@ -113,7 +119,7 @@ class ClusterSettingsServicer(Servicer, settings_pb2_grpc.ClusterSettingsService
 
 
 def consequences(context: AdminContext, proposal: Proposal) -> Iterator[str]:
-    """Yields whole sentences."""
+    """Yields sentences that describe the side effects of a proposed change."""
     tier = TIER.of(proposal.after)
     for setting, wanted in proposal.unmoved():
         show = setting.kind.show
@@ -124,31 +130,34 @@ def consequences(context: AdminContext, proposal: Proposal) -> Iterator[str]:
     for setting, why in proposal.silenced():
         yield f"{setting.name} is set but will have no effect: {why}."
     if tier is not TIER.of(proposal.before):
-        yield from _storage(context, proposal)
+        yield from _describe_profile_changes(context, proposal)
 
 
-def _expected(request: pb.SettingsChangeRequest) -> int | None:
+def _get_expected_version(request: pb.SettingsChangeRequest) -> int | None:
     return request.if_version if request.HasField("if_version") else None
 
 
-def _storage(context: AdminContext, proposal: Proposal) -> Iterator[str]:
+def _describe_profile_changes(context: AdminContext, proposal: Proposal) -> Iterator[str]:
     try:
         domains = profiles.domains(context)
     except Unavailable:
         return
 
-    def moved(policy: Policy) -> tuple[str, str]:
-        before, after = (_words(choose(policy, domains, TIER.of(one))) for one in (proposal.before, proposal.after))
+    def compare_profiles(policy: Policy) -> tuple[str, str]:
+        before, after = (
+            _describe_choice(choose(policy, domains, TIER.of(settings)))
+            for settings in (proposal.before, proposal.after)
+        )
         return before, after
 
     buckets: defaultdict[tuple[str, str], list[str]] = defaultdict(list)
     for row in context.meta.view.buckets():
-        buckets[moved(policy_of(row, proposal.after))].append(row.name)
+        buckets[compare_profiles(policy_of(row, proposal.after))].append(row.name)
     described = {first_few(names, BUCKETS_NAMED): move for move, names in buckets.items()}
-    described["new buckets"] = moved(Policy(profile=DEFAULT_PROFILE.of(proposal.after)))
+    described["new buckets"] = compare_profiles(Policy(profile=DEFAULT_PROFILE.of(proposal.after)))
     lines = [
-        f"New objects in {whose} will be stored as {new} instead of {old}."
-        for whose, (old, new) in described.items()
+        f"New objects in {bucket_names} will be stored as {new} instead of {old}."
+        for bucket_names, (old, new) in described.items()
         if old != new
     ]
     if lines:
@@ -158,7 +167,7 @@ def _storage(context: AdminContext, proposal: Proposal) -> Iterator[str]:
         yield f"With {domains}, every bucket keeps its profile."
 
 
-def _words(choice: Choice) -> str:
+def _describe_choice(choice: Choice) -> str:
     profile = choice.meanwhile or choice.profile
     return (
         f"{profile.scheme} (survives {counted(profile.losses_survived, 'lost device')}, costs {profile.overhead:.2f}x)"
