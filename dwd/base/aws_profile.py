@@ -1,6 +1,6 @@
 """Reads AWS credentials from environment variables or from a named profile.
 
-The text of the files is handed in: an operator's machine and a node each have their own.
+Callers pass in the files' text, because an operator's machine and a node each have their own.
 Source: AWS SDKs and Tools Reference, "Shared config and credentials files", "Environment variables".
 """
 

@@ -1,7 +1,7 @@
 """Converts protobuf messages to the JSON values that `dwctl --json` and the REST API return.
 
 It is the JSON mapping of protobuf with the names of the `.proto` files. 64-bit integers are numbers, which every parser
-of the mapping takes. Empty fields are shown; what is not there (a message, an optional value, which is not known then)
+of the mapping takes. Empty fields are shown; an unset message or optional value
 is null.
 
 Source: protobuf.dev, "ProtoJSON Format".

@@ -3,7 +3,7 @@
     [1 format = 1][JSON array: content type, {system}, {user}]
     [1 format = 2][JSON array: content type, {system}, {user}, {more}]
 
-Format 2 is written only where there is more, so daemons that know format 1 go on reading what it can say.
+Format 2 is written only if `more` is not empty, so daemons that know only format 1 can read all other objects.
 `dwd.objects.core.headers` says what the parts mean.
 """
 

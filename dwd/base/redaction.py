@@ -1,7 +1,7 @@
 """Redacts secrets in text, recognizing them by field name or format.
 
-Invariant: no pattern takes a quotation mark or half an escape with it, so JSON stays JSON.
-Hazard: a secret of no known shape, under no telling name, passes.
+Invariant: no pattern removes a quotation mark or part of an escape, so JSON stays valid.
+Hazard: a secret with an unknown format and an unrecognized name is not redacted.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Builds the only non-literal text allowed in SQL statements: quoted identifiers and placeholders.
 
-Values never do: they are bound as parameters. A name cannot be bound, so it is checked and quoted here. SQLite, DuckDB
-and PostgreSQL read the result alike. `tools/sql_rule` holds the whole source to this.
+Values are always bound as parameters. A name cannot be bound, so it is checked and quoted here. SQLite, DuckDB
+and PostgreSQL read the result alike. `tools/sql_rule` enforces this in all source files.
 
 Source: SQL:2016, 5.2, "delimited identifier".
 Hazard: quoting makes a name harmless, but not permitted. Check a caller's name against the catalogue first.

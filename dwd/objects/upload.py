@@ -3,11 +3,11 @@
 Time spent waiting for the body is added to the deadline. A partial block never waits for memory: where there is none,
 it is written as a shorter block. So slow uploads cannot block each other, and need no temporary files.
 
-Invariants: at most WRITES_AHEAD blocks are being written while one is being filled, so a request holds a few blocks
-whatever the object's size; a block is taken from the body only when the one before it is being written, so a request
-that waits for the node's limit on such writes holds one; a body that fails leaves nothing that is not collected
-(blocks named in a staged list come back through metadata, the others are discarded here, and should this node die, by
-the devices' orphan sweep).
+Invariants: at most WRITES_AHEAD blocks are in flight while one is being filled, whatever the object's size.
+A block is read only once the previous write has started, so a request that waits for the write budget holds one.
+A failed upload leaks nothing. Staged blocks, which are already recorded in the shard, are freed through metadata.
+The other blocks are discarded here. If this node dies before it can discard them, they are later collected by
+the devices' orphan sweep.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Implements `Files` with system calls: pwritev, fdatasync, posix_fallocate, rename and directory fsync.
 
 Hazard: after a failed fsync Linux may mark the lost pages clean, so a second fsync reports success over lost bytes.
-Whoever sees `sync` raise must stop believing the file (Rebello et al. 2020, "Can Applications Recover from fsync
+After `sync` raises, the caller must not trust the file (Rebello et al. 2020, "Can Applications Recover from fsync
 Failures?").
 """
 

@@ -5,7 +5,7 @@
     READ_ONLY  EROFS                                    StorageFailed with errno EROFS
     MEDIUM     all others                               StorageFailed: a fact about the medium
 
-A shortage says nothing about the medium, and nothing was done: whoever asked may ask again. That does not hold for a
+A shortage says nothing about the medium, and nothing was done: the caller may retry. That does not hold for a
 sync: after a failed one, whatever its reason, nobody knows what the device holds (`StorageFailed`, always).
 
 Hazard: SQLite says only that it could not open a file, not why. `is_short` then looks whether descriptors are scarce.

@@ -1,6 +1,6 @@
 """Supervises background tasks: each has a name and an owner, which receives its failure and stops it.
 
-For work whose life is a scope, use `asyncio.TaskGroup`. `Tasks` is for work that outlives the call which starts it
+For work that ends with a block, use `asyncio.TaskGroup`. `Tasks` is for work that outlives the call which starts it
 (a stream per peer, a repair, a loop): its owner keeps one and closes it.
 
 Invariants:

@@ -1,7 +1,7 @@
 """Reads an HTTP request body as a BodySource, with an idle timeout. It sends `100 Continue` on the first read.
 
 Hazard: botocore misreads every later answer on a connection on which it was given a final status without the 100 it
-waited for, even where the body is empty. So a wanted body always gets its 100; an unwanted one costs the connection.
+waited for, even where the body is empty. So reading a body always sends the 100; not reading closes the connection.
 """
 
 from __future__ import annotations

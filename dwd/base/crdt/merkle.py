@@ -4,7 +4,7 @@ A key belongs to one of `LEAVES` leaves by its hash, so regions agree on leaves 
 digest is the sum of those of its versions: a write changes it without reading the others, and shards add theirs up.
 Tombstones count for nothing, because regions collect them at different times.
 
-Hazard: sums find accidents. They are no defence against a region that lies.
+Hazard: sums detect accidental differences, but not a malicious region.
 Source: Bellare and Micciancio 1997, "A new paradigm for collision-free hashing" (AdHash).
 """
 

@@ -1,6 +1,6 @@
 """The settings that enable compliance frameworks for the cluster and for each bucket.
 
-They stand this low because the doors, the audit trail and the classes of data all read them.
+They are in `dwd.base` because the APIs, the audit log and data classification all read them.
 
 Invariants: a bucket cannot opt out of a framework that the cluster has enabled.
 """

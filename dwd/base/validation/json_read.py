@@ -1,8 +1,8 @@
 """Parses untrusted JSON within strict limits, and rejects input that parsers could interpret differently.
 
-A document is read as work in pieces, so that a large one holds no event loop.
+Parsing yields periodically, so a large document does not block the event loop.
 
-Invariants: names in an object are unique; texts are Unicode without halves of surrogate pairs; numbers are finite.
+Invariants: names in an object are unique; strings have no lone surrogates; numbers are finite.
 Source: RFC 8259; RFC 7493 (I-JSON), sections 2.1 to 2.3.
 """
 

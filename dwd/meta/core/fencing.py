@@ -1,6 +1,6 @@
 """Fencing tokens for jobs. Each command that a job sends carries the job's ID and lease epoch.
 
-A runner that slept past its lease may wake and go on where it was, while another runs the job. Control knows each
+A runner that paused beyond its lease may resume while another runs the job. The control group knows each
 job's lease and refuses any other; a shard keeps the highest epoch that it saw of each job, and refuses lower ones.
 
 Source: Kleppmann, "How to do distributed locking" (fencing tokens).

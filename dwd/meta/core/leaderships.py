@@ -3,10 +3,10 @@
 Invariants:
 * a move goes to a voter that is as fit to lead as the present leader, of the same priority and never a witness: the
   leader itself says which those are;
-* nothing moves unless it brings two nodes nearer to each other that are at least GAP apart, so what was evened out
-  stays where it is, and a leadership more or less moves nothing;
+* nothing moves unless it narrows a difference of at least GAP groups between two nodes, so a balanced
+  cluster stays as it is;
 * a node that should not lead (drained, slow disk, wrong clock) gives away what others can take, and is given nothing.
-* once the numbers are even, a busy shard goes to a calmer node, where need be in exchange for a calm group. That leaves
+* once the numbers are even, a busy shard goes to a quieter node, if needed in exchange for a quiet group. That leaves
   the numbers as even as they were.
 
 The greatest surplus goes first, along a shortest chain of groups where no single one spans it: n1 can relieve n3 only

@@ -1,13 +1,13 @@
 """Pins: Raft memberships that an operator chose. A pin overrides automatic placement until it is removed.
 
-A pin names the nodes of one group with what each is to be there. It is a setting of the control group: it outlives
-whoever leads, is changed by compare-and-swap, and is what the membership worker works towards. Operators and worker
-never pull in two directions, since operators change the aim and the worker alone takes the steps.
+A pin lists the nodes of one group with their roles. It is a setting of the control group: it outlives
+any leader, is changed by compare-and-swap, and is the membership worker's target. Operators and worker
+never conflict, since operators change the target and the worker alone takes the steps.
 
     raft.members.GROUP = "voter=ID,ID learner=ID witness=ID"      ids of nodes, 16 hex digits
 
 A member whose log is gone is still replaced under a new id on its node; a node that left the cluster is no longer
-meant. Every other node is a learner of the control group, pinned or not.
+included. Every other node is a learner of the control group, pinned or not.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """Guards outgoing connections to user-supplied addresses, such as webhooks and remote servers, against SSRF.
 
 Invariants:
-* A name is resolved once for a request, and only addresses that passed the check are dialled. So a name that answers
-  otherwise the second time gains nothing.
+* A name is resolved once for a request, and only addresses that passed the check are dialed. DNS rebinding
+  therefore has no effect.
 * No redirect is followed, no proxy of the environment is used, and no answer is decompressed.
 * No error quotes a URL, because its path or query may be a secret.
 

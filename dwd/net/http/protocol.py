@@ -1,8 +1,8 @@
 """Extends aiohttp's HTTP protocol to report each connection's state and buffered bytes to the limiter.
 
-Hazard: aiohttp has no hook for a head that is begun; it is seen from outside, between two calls into its parser. Its
-parser limits lines and their number, not the whole; and it would take 32 requests in advance. It also keeps what a
-request was answered with until the next one comes: a client that lists a bucket and rests would hold megabytes.
+Hazard: aiohttp has no hook for a partial head, so one is detected between two calls into its parser. Its
+parser limits lines and their number, but not their total size, and would queue 32 pipelined requests. It also keeps
+each response until the next request, so a client that lists a bucket and goes idle would hold megabytes.
 
 Hazard: six private members of `RequestHandler` are used here, and nowhere else. pyproject.toml caps aiohttp for them.
 * `_handle_request` is the only call that spans a request, whether it is answered, fails or is cancelled.

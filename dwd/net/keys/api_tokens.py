@@ -2,8 +2,8 @@
 
     dwt_<id, 16 of a-z2-7>_<secret, 43 of A-Za-z0-9>
 
-The id names the token in the open; of the word only a digest is kept. The secret has 256 bits, so that the digest needs
-no salt and no slow hash. Scanners for leaked secrets find the word by its beginning.
+The ID is public. Only a digest of the full token is stored. The secret has 256 bits, so that the digest needs
+no salt and no slow hash. Scanners for leaked secrets recognize the token by its prefix.
 """
 
 from __future__ import annotations

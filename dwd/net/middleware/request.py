@@ -64,7 +64,7 @@ class Audit(IntEnum):
 class Request:
     """A request, filled in gradually by its API. Checks may set only `purpose`, `notes` and `canary`.
 
-    Hazard: `headers` and `query` hold secrets. A stranger chooses every text but `who`, `role` and `certificate`.
+    Hazard: `headers` and `query` hold secrets. The client controls every string except `who`, `role` and `certificate`.
     """
 
     door: Interface

@@ -5,9 +5,9 @@
     node.pem        the node's private key and certificate, in one file so that a renewal replaces both at once (0600)
     sealing.key     X25519 private key, 64 hex digits; what the cluster sends this node is encrypted for it (0600)
 
-Invariants: `load` answers only with an identity that can be used: complete, private, of the expected cluster, key
+Invariants: `load` returns only a usable identity: complete, private, of the expected cluster, key
 and certificate belonging together, certificate naming this node, signed by an authority, valid now.
-Hazard: dwd 1.0 knows no window, but it refuses any other format than 1 and prints that. So in a cluster that is too new
+Hazard: dwd 1.0 has no version check, but it rejects and prints any format other than 1. So in a cluster that is too new
 for it the format reads "2 (finalised at dwd 1.1)". The files are the same, and a supervisor reads them at any series.
 """
 

@@ -1,6 +1,6 @@
 """Pools HTTP connections to one S3 server, and translates connection failures into dwd errors.
 
-Hazard: aiohttp would unpack a body with Content-Encoding: gzip, follow redirects unsigned, and normalise paths: all
+Hazard: aiohttp would unpack a body with Content-Encoding: gzip, follow redirects unsigned, and normalize paths: all
 three are turned off.
 """
 

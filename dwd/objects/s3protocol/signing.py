@@ -1,7 +1,7 @@
 """Computes AWS Signature Version 4, for both signing and verification.
 
 Invariants: nothing here ever puts a secret, a signing key or a signature into an error.
-Source: AWS "Signature Version 4 signing process"; for S3 the path is encoded once and never normalised.
+Source: AWS "Signature Version 4 signing process"; for S3 the path is encoded once and never normalized.
 """
 
 from __future__ import annotations

@@ -1,11 +1,11 @@
 """Copies one object between buckets, and verifies the copy before it becomes visible.
 
-    etag is an MD5, or there is a checksum     the bytes are held to it while they pass
+    etag is an MD5, or there is a checksum     verified against it while streaming
     made of parts of one size                  copied in the same parts: the copy has the same etag, or is not completed
-    neither                                    copied in parts, read once more, and completed if both times were alike
+    neither                                    copied in parts, read once more, and completed if both reads match
 
-Invariants: what the target has is replaced only while it is what was looked at, so a copy that comes late changes
-nothing. Uploads under way stand in `uploads`, so that another runner goes on with them or gives them up.
+Invariants: the target is replaced only if it is unchanged since the comparison, so a delayed copy overwrites
+nothing. Open uploads are recorded in `uploads`, so that another runner can resume or abort them.
 """
 
 from __future__ import annotations

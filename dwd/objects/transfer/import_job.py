@@ -1,14 +1,14 @@
 """The job `bucket.import` copies a remote bucket's objects into a local bucket.
 
-    count    only where planning could not: how much there is
-    copy     one sweep: every object that is missing, or older here
+    count    measures the source, if it was too large to count while planning
+    copy     copies every object that is missing, or older here
     verify   sweeps until one finds both sides the same
 
 The source may be written to meanwhile: what changed is copied by the next sweep. Objects that cannot be copied do not
-stop the rest, and fail the job at its end by name.
+stop the rest, but the job fails at the end and lists them.
 
 With `versions`, the sweeps copy every version, and those that verify also compare tags and locks. With `delete` too,
-the job succeeds only if a whole sweep finds no difference. So it does with `in_use`, which replaces nothing that
+the job succeeds only if a whole sweep finds no difference. The same holds for `in_use`, which replaces nothing that
 clients have written here. With `best_effort`, it names the differences and succeeds.
 """
 

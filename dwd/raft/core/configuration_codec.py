@@ -4,7 +4,7 @@ only one entry. All numbers are big-endian.
     version u8 = 1 | count u16 | count x (node u64 | replica u64 | role u8 | priority u32)
     version u8 = 2 | as version 1 | outgoing u16 | that many replica u64 | leaving u16 | that many replica u64
 
-Version 2 is written only for what version 1 cannot say, joint configurations and witnesses: so a group that uses
+Version 2 is written only for joint configurations and witnesses, which version 1 cannot express. A group that uses
 neither can still be read by a daemon that knows neither.
 """
 

@@ -87,12 +87,12 @@ class Effects:
        `Node.snapshot_fetched(meta)` once the whole file is here and verified, or `Node.snapshot_abandoned()`.
        A newer `offer` replaces one that is still under way. A witness gets no `offer`, only a `snapshot` that is a
        position without a file.
-    6. `tail_confirmed`: the unverified log tail that the node was started with is now verified; until the shell saw
+    6. `tail_confirmed`: the unverified log tail that the node was started with is now verified; until the host sees
        this it must keep the tail unverified across restarts.
-    7. Count `dropped`, and log now and then what they were.
+    7. Count `dropped`, and log them periodically.
 
     Steps 2-3 of later effects may be queued behind earlier ones; 4 may run beside them.
-    Invariant: nothing of a term leaves before that term and vote are durable, vote requests included.
+    Invariant: no message is sent before its term and vote are durable, vote requests included.
     """
 
     write: WriteId

@@ -1,7 +1,7 @@
 """Runs elections and the transitions between follower, candidate and leader.
 
 Source: Ongaro & Ousterhout 2014, 5.2 and figure 2; thesis 9.6 (pre-vote), 6.2 (a leader without a quorum steps down).
-Priority orders candidates in time only; safety never depends on it.
+Priority affects only when candidates start; safety never depends on it.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """The core's view of the log: cached recent entries, the term of every index since compaction, and the durable index.
 
-The newest entries stand in a list; those that are durable and applied leave it past a byte bound and are fetched from
-the log store when a slow follower needs them. Terms are kept as runs (first index, term): a run an election, so every
-index since compaction has its term at the price of a bisection.
+The newest entries are cached. Durable, applied ones are evicted above a byte limit and are fetched from
+the log store when a slow follower needs them. Terms are kept as runs (first index, term), one per election. Any
+index's term is found by binary search.
 
 Invariants: base.index <= stable <= last_index (after a reset once it is durable); cache_first <= last_index + 1;
 entries not yet durable are always in memory.

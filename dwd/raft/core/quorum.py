@@ -1,6 +1,6 @@
 """Pure functions for quorum arithmetic.
 
-A joint configuration has two halves, the voters of the new and of the old configuration; what is decided needs a
+A joint configuration has two halves, the voters of the new and of the old configuration; a decision needs a
 majority of each. An ordinary one has a single half.
 
 Source: Ongaro & Ousterhout 2014, 5.3 and figure 2 ("a majority of matchIndex[i] >= N"), 6 (joint consensus); Ongaro's

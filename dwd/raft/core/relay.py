@@ -1,9 +1,9 @@
 """Decides which peers a replica replicates to. In a large group, the leader serves only the voters and the top of a
 tree of learners.
 
-A relay is a learner with children in that tree (`tree.py`). It feeds them by the rules of a leader (`replicate.py`,
-`snapshot.py`), in its leader's name, and gathers their reads into its own (`read.py`). It reports upwards who answers
-below it. A learner that nobody reports is fed from further up, at last by the leader, until it is reported again. So a
+A relay is a learner with children in that tree (`tree.py`). It replicates to them like a leader (`replicate.py`,
+`snapshot.py`), and batches their reads with its own (`read.py`). It reports upstream which learners respond
+below it. An unreported learner is served by an ancestor, ultimately the leader, until it is reported again. So a
 relay that is dead, cut off, out of space or unverified is bypassed, and nobody has to agree on that.
 
 Invariants:

@@ -1,7 +1,7 @@
 """Sends entries, commit index updates and heartbeats to peers, within the flow control limits.
 
 Source: Ongaro & Ousterhout 2014, 5.3; thesis 10.2.1 (Appends go out in parallel with the leader's own write, and are
-pipelined). A leader's term is always durable, so all of this leaves at once. A relay feeds by the same rules.
+pipelined). A leader's term is always durable, so these are sent immediately. A relay follows the same rules.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Checks an incoming message's sender and term, then dispatches it to its handler.
 
 Source: Ongaro & Ousterhout 2014, 5.1 and figure 2 (Rules for servers: a later term makes a follower; a stale one is
-refused). Replies of strangers are dropped, so a removed replica's later term deposes nobody (thesis 4.2.3).
+refused). Replies from non-members are dropped, so a removed replica's later term deposes nobody (thesis 4.2.3).
 """
 
 from __future__ import annotations

@@ -1,23 +1,23 @@
 """Hibernates idle groups: no ticks, no heartbeats, and a closed state machine. Per-node Beats replace their heartbeats.
 
     leader                      members                       every node that has a member of a resting group
-      │── Nap(term, index) ──────►│  stands exactly there?        │── Beat(boot, digest) ──► the others,
-      │◄── NapReply(agreed) ──────│  rests from now on            │   every heartbeat interval, unless all are quiet
-      rests once all have agreed
+      │── Nap(term, index) ──────►│  at the same position?        │── Beat(boot, digest) ──► the others,
+      │◄── NapReply(agreed) ──────│  starts to quiesce            │   every heartbeat interval, unless all are quiet
+      hibernates once all have agreed
 
-A member rests only where it lacks nothing, and the leader only when everybody agreed who is not known to be dead; while
-it asks, its heartbeats are held back, so that none wakes those who agreed. A group is awake as soon as its core has
-anything to say or anything waits for it, whoever caused it: a proposal, a read, a message. A member that wakes tells
-its leader (a NapReply that does not agree), whose heartbeats wake the others. What nobody would say:
-* the leader's node falls silent, or its streams break: those behind it wake, and the silence counts as theirs;
-* a node that was dead when its members were left out is heard again: the leader wakes and feeds them;
+A member hibernates only if it is caught up. The leader does so once all members not known to be dead agree. While
+it asks, its heartbeats are held back, since they would wake those members. A group wakes as soon as its core has
+output or pending work, such as a proposal, a read or a message. A member that wakes tells
+its leader (a NapReply that does not agree), whose heartbeats wake the others. These events also wake a group:
+* the leader's node falls silent, or its streams break: followers wake, and the silence counts toward their timeouts;
+* a node that was dead when its members were left out is heard again: the leader wakes and catches them up;
 * a member's node falls silent: the leader wakes, and check-quorum decides whether it still leads;
-* a node began a new run (`Beat.boot`): whatever it led, it does not any more; what it held, it may have lost;
-* the leader woke and its words were lost, or its replica is gone while its node lives: its digest of resting groups no
-  longer is what the receiver thinks, for `DIGESTS_MAX` beats on end: those behind it wake.
+* a node restarted (`Beat.boot`): it no longer leads anything, and may have lost data;
+* the leader woke and its messages were lost, or its replica is gone from a live node: followers wake once its digest
+  of hibernating groups differs from theirs for `DIGESTS_MAX` consecutive Beats.
 Waking is always safe: it costs an interval of heartbeats.
 
-Silence is counted in ticks of this loop, not in seconds: a pause of this process must not make its groups stand.
+Silence is counted in ticks of this loop, not in seconds: a pause of this process must not trigger elections.
 
 Source: CockroachDB, "quiescent ranges" (pkg/kv/kvserver/replica_raft_quiesce.go) and its store liveness; TiKV,
 "Hibernate Region" (RFC 2019-05, components/raftstore: the leader asks, PreVote of a waking peer wakes the rest).

@@ -8,14 +8,14 @@
                              28 payload length u32 | 32 crc32c u32 of bytes 0-31 and payload | 36 payload
     COMPACTED  position: all up to there is durable elsewhere
     DROPPED    nothing: the group left this node
-    OPENED     0 groups u32: first frame of every segment; as many GROUP frames follow, all groups there are
+    OPENED     0 groups u32: first frame of every segment; one GROUP frame follows for every group
                as the last frame of a batch, it is the journal's padding
     GROUP      0 doubt u8 | 1 witness u8 | 2 zeros (6) | hard state | last index u64 | last term u64
                position (of compaction)
 
     position   index u64 | term u64 | stamp u64 | configuration length u32 | configuration
 
-An entry carries its own checksum so that a few of a long frame can be read and verified.
+An entry carries its own checksum so that part of a long frame can be read and verified.
 """
 
 from __future__ import annotations

@@ -1,13 +1,13 @@
 """Tracks this node's recovery epoch, which counts and identifies the cluster's recoveries from quorum loss.
 
-Every frame between nodes carries it. An older one is refused; a later one means that the cluster went on without this
-node, unless the node holds nothing yet (then it is new, or was wiped, and takes the epoch over), or was told beforehand
-that it is among the survivors (then it carries that order out).
+Every frame between nodes carries it. An older one is refused. A later one fences this node, since the cluster was
+recovered without it. There are two exceptions. A new or wiped node with no replicas adopts the epoch.
+A survivor that has stored the matching `RecoveryOrder` executes it.
 
     data_dir/recovery.json   {"format": 1, "epoch": N, "fenced_by": N, "order": {...} or null, "done": {...} or null}
 
-It lies with the data it speaks of: who empties the data directory ends the fence with it.
-Invariant: the epoch never falls; it is durable before anything is said under it.
+The file is stored with the data, so emptying the data directory also lifts the fence.
+Invariant: the epoch never decreases, and is durable before any message carries it.
 """
 
 from __future__ import annotations

@@ -2,13 +2,13 @@
 
 identity_dir/  identity.json, certificates, keys (dwd.net.pki.identity)
                keyring.sealed      the cluster keys, sealed to this node
-               bootstrap.sealed    what a first node must still propose; gone once it has
+               bootstrap.sealed    the first node's pending bootstrap commands; deleted once proposed
                restore.sealed      the backup that a first node must still restore; gone once that job has begun
-               joining.json        a join under way: kept so that repeating it is the same node
+               joining.json        a join in progress, so that a retry keeps the same identity
                devices.json        which device ids this node's directories have held
-               peers.json          addresses of the other nodes, for the time before control is there: a node whose
+               peers.json          addresses of the other nodes, until the control group is reachable: a node whose
                                    data is gone must still be able to say so
-               addresses.json      what this node told of its address, and what others told that control does not
+               addresses.json      this node's announced address, and those of others that control does not
                                    confirm (dwd.net.discovery)
                removed.json        the cluster removed this node (dwd.node.membership.removal)
                recovered.json      what `dwd recover-identity` did (dwd.node.identity.recoveries)
@@ -18,19 +18,19 @@ data_dir/      node.json           whose data this is, and its active version (d
                lock                flocked by the running daemon
                started             the token of the last start
                downtimes.json      starts without the metadata copy (dwd.node.metadata_copy.downtimes)
-               recovery.json       which recovery epoch the data is of (dwd.raft.quorum_loss.epochs)
+               recovery.json       the data's recovery epoch (dwd.raft.quorum_loss.epochs)
                outage.json         this node has sent the alert that control has no quorum (dwd.features.alerting)
                migrations/         the offline migrations that were applied here (dwd.features.upgrade.offline.history)
-               images/             what a trial or a dry run works on (dwd.features.upgrade.offline.images)
+               images/             working copies for trials and dry runs (dwd.features.upgrade.offline.images)
                ballast             space that is released when the disk is full (dwd.meta.disk.ballast)
                log/ groups/ snapshots/
                metrics.sqlite      the history of this node's metrics (dwd.features.metrics)
                last-scan.json      this node's last scan for vulnerabilities (dwd.features.vulnerabilities.watch)
-               passes/             how far the background passes over stored data are (dwd.runtime.passes)
+               passes/             the progress of background scans (dwd.runtime.passes)
                slo/                counts of SLOs that control does not have yet (dwd.features.slo.spool)
-               audit/              acts that the audit trail does not have yet (dwd.features.audit.recording.spool)
-               scratch/            what backups, drills and rehearsals of migrations need for a while
-               sql/                what queries put aside when their memory is full (dwd.features.sql.engine)
+               audit/              events that are not yet in the audit log (dwd.features.audit.recording.spool)
+               scratch/            temporary files of backups, drills and migration rehearsals
+               sql/                spill files of queries that exceed their memory (dwd.features.sql.engine)
 """
 
 from __future__ import annotations

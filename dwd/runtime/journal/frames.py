@@ -11,12 +11,12 @@ multiple of SECTOR_BYTES, so that an append never touches a sector that holds an
     header   0 kind u8 | 1 zeros (3) | 4 crc32c u32 of the payload | 8 group u64 | 16 replica u64
             24 payload length u32 | 28 zeros (4)
 
-`length` counts batch header, frame headers and payloads. The batch's crc32c goes over bytes 0-15 and the frame headers,
-so through their crc32c values over all of it; it starts from a seed of journal id, segment number and offset, so a
-copy of a batch somewhere else - misdirected, left over from another life, or stored as somebody's data - is not one.
+`length` counts batch header, frame headers and payloads. The batch's crc32c covers bytes 0-15 and the frame headers,
+whose checksums cover the payloads. It is seeded with the journal id, segment number and offset. Therefore, a
+copy of a batch at another location is invalid, whether it is misdirected, stale or part of user data.
 Two levels tell a torn head (nothing is known) from a damaged payload (which groups it hit is known), and let one frame
-be read and verified without its batch. The head's own crc32c (bytes 0-19, same seed) makes looking for a batch cost one
-small checksum a place, whatever the bytes there claim.
+be read and verified without its batch. The head's own crc32c (bytes 0-19, same seed) limits a search for a batch to one
+small checksum per offset, whatever length the bytes there claim.
 """
 
 from __future__ import annotations

@@ -2,7 +2,7 @@
 
 Invariants:
 * at most NAMED_MAX values have series, and at most CANDIDATES_MAX are remembered;
-* no series ever falls. That of a value which loses its name ends, and cannot begin again for ABSENT_SECONDS.
+* no series ever decreases. An evicted value's series ends and cannot restart for ABSENT_SECONDS.
 
 Source: Misra and Gries, "Finding repeated elements" (1982), with the decrements done in batches.
 """

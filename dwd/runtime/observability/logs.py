@@ -1,6 +1,6 @@
 """Configures logging to stderr, one event per line: colored text on a terminal, otherwise JSON.
 
-Shells call `structlog.get_logger("dwd.<package>")` and log events with fields: `log.info("elected", group=1, term=4)`.
+Modules call `structlog.get_logger("dwd.<package>")` and log events with fields: `log.info("elected", group=1, term=4)`.
 `node` always is this node, by its configured name: another node is `peer=hex_id(node)`, or is called by its role.
 Context that many lines share (request_id, group, term) is bound with `structlog.contextvars.bound_contextvars`.
 Lines of libraries that use the standard library's logging come out in the same form.

@@ -2,7 +2,7 @@
 
 SSE-KMS uses the cluster's named keys.
 
-Invariants: a customer's key stands in no error, no log and no repr; a header that would not be obeyed is refused.
+Invariants: a customer's key never appears in an error, log or repr; a header that would be ignored is rejected.
 Source: AWS PutObject, "Using server-side encryption with customer-provided keys", PutBucketEncryption.
 """
 

@@ -1,6 +1,6 @@
 """Maps a request to an operation by its method, target (service, bucket or object) and sub-resource.
 
-Invariants: a sub-resource that is not offered is refused (s3.not_implemented), whatever stands beside it. Other
+Invariants: an unsupported sub-resource is always rejected (s3.not_implemented), even next to a valid one. Other
 parameters are ignored, as AWS does, unless a plain PUT or DELETE has one that looks like a sub-resource.
 Hazard: a sub-resource that is missing here is taken for the plain operation. A test compares them with botocore's.
 """

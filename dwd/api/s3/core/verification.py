@@ -1,7 +1,7 @@
 """Verifies a streaming body's payload hash, chunk signatures, Content-MD5 and checksums.
 
 Work is given as a list of events over large buffers so that a caller may run `update` on a worker thread; calls must
-follow one another. Nothing is believed before `finish`.
+not overlap. The body is unverified until `finish` returns.
 
 Source: AWS "Signature calculations: transferring payload in multiple chunks (chunked upload)" for the chunk and
 trailer strings to sign.

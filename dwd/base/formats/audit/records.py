@@ -1,6 +1,6 @@
 """Defines audit records. A record is an audit event with its position in the hash chain.
 
-    u8 version = 1 | u64 sequence | u64 stamp | u64 node | 32 bytes previous | the act      numbers are big-endian
+    u8 version = 1 | u64 sequence | u64 stamp | u64 node | 32 bytes previous | the event    numbers are big-endian
 
 A record's hash is the SHA-256 of a zero byte and these bytes. So it covers every field, and it is the record's leaf in
 the Merkle tree as well.

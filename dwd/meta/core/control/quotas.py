@@ -2,7 +2,7 @@
 
     quotas   holder, name | bytes, objects
 
-They go with their bucket or user. A quota over all regions is a note in the account of its holder.
+A quota is deleted with its bucket or user. A quota over all regions is stored in the holder's replicated account.
 """
 
 from __future__ import annotations

@@ -2,7 +2,7 @@
 
     remotes   name | endpoint, region, virtual_host, authority, source, profile, access_key, sealed_keys, changed, by
 
-Version 7 of the control group.
+The table exists from control group version 7 on.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Tracks the shard splits and merges in progress. Only BeginResharding has an effect without a running one.
 
-Invariants: a shard is part of at most one; a group id is given once, and names one range of keys for ever.
+Invariants: a shard is part of at most one resharding. A group ID is never reused, and its key range is fixed.
 """
 
 from __future__ import annotations

@@ -4,11 +4,11 @@ A row is added with its object, shared by copies, and queued for garbage collect
 
 Invariants:
 * a block id is in `blocks` or in `gc` or in neither, never in both, and never comes back;
-* a block older than half the orphan grace cannot be named for the first time: the orphan collector may already
+* a block older than half the orphan grace cannot be referenced for the first time: the orphan collector may already
   have taken its fragments. Blocks leased by a list are rows already;
-* all who name a block are objects and lists of one bucket: the one beside its fragments;
+* only objects and lists of one bucket reference a block: the bucket that its fragments record;
 * a re-encoded block has a new id, so fragments of two profiles never share one. Objects and lists are not rewritten:
-  they go on naming the first id, and `renamed` says which block that is now;
+  they keep the original id (the block's "name"), and `renamed` says which block that is now;
 * a name may also be that of a member of a bundle (`bundles.members`), which counts its own references.
 """
 

@@ -2,7 +2,7 @@
 
     cursors   bucket, name | value
 
-Whoever leads the shard next goes on from there. What a value means is its walker's affair. They go with their bucket.
+The shard's next leader resumes from them. Values are opaque here, and are deleted with their bucket.
 """
 
 from __future__ import annotations

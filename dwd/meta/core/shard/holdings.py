@@ -2,8 +2,8 @@
 
     bucket_blocks   bucket, profile, missing, lent | blocks
 
-`profile` is the scheme a block has, `missing` how many of its fragments are nowhere, `lent` 1 while one lies on another
-device than its own. So what a bucket's blocks survive by their rows is known without a walk over them. A row that would
+`profile` is the scheme a block has, `missing` how many of its fragments are missing, `lent` 1 while one lies on another
+device than its own. So a bucket's recorded loss tolerance is known without scanning its blocks. A row that would
 count nothing does not exist.
 """
 

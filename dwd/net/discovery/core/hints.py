@@ -1,13 +1,13 @@
 """Chooses between a node's committed and announced addresses, and selects the addresses to probe.
 
-A *hint* is a node's own word, proven by its certificate: it is used at once, and the higher incarnation wins. A *lead*
-is what somebody else says of a node: it is never used, only asked at, and becomes a hint when the node answers there.
-So a member that lies misleads about itself alone.
+A *hint* is an address that a node announces under its own certificate. It applies at once; the higher incarnation
+wins. A *lead* is an address reported by a third party. It is only probed, and becomes a hint if the node answers.
+So a malicious member can falsify only its own address.
 
 Invariants:
-* at most one hint and LEADS_MAX leads a known node, none of unknown nodes, none of this node;
+* at most one hint and LEADS_MAX leads per known node, none of unknown nodes, none of this node;
 * a node's incarnation here never falls while its hint is kept;
-* a hint that the control group has caught up with gives way to any later address there.
+* once the control group has committed a hint, any address that it commits later replaces the hint.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Serves bulk sockets: a gRPC method issues tickets, and a port accepts the connections that present them.
 
-Strangers get little: the port closes every connection at once unless a ticket is out, and handshakes are bounded in
-number and time. At worst they make a stream run over gRPC.
+To limit abuse, the port closes every connection at once unless a ticket is outstanding, and handshakes are bounded in
+number and time. At worst an attacker makes a stream run over gRPC.
 """
 
 from __future__ import annotations

@@ -3,7 +3,7 @@
 Invariant: at most QUEUE_BYTES_MAX of traces and one reading of the metrics wait. What cannot be sent is dropped.
 A collector may also reject data in a call that succeeds, so the exporters read its answer.
 Source: opentelemetry-proto, `ExportTracePartialSuccess` and `ExportMetricsPartialSuccess`.
-Hazard: the library offers no public way to the answer, so a private method is overridden. A test fails if it goes.
+Hazard: the library does not expose the response, so a private method is overridden. A test detects its removal.
 """
 
 from __future__ import annotations

@@ -6,10 +6,10 @@ Each bucket name has an account (a CRDT map), with one note (an entry) for each 
     exception:CLASS                                  the seconds of the cluster's retention that the bucket stays below
     framework:NAME                                   "on"
 
-An edit removes only the notes that it has seen, and of concurrent retentions the longest holds.
+An edit removes only the notes that it has seen, and the longest of concurrent retentions wins.
 
 The account has the kind of a user, and a name that no user can have. So a region below version 19 passes it on, and
-its digest stays equal. Such a region goes by the whole document in the bucket's own account. Here that document counts
+its digest stays equal. Such a region uses the whole document in the bucket's own account. Here that document counts
 too, unless the note `itemised` beside it names an edit of the name's account that has arrived.
 """
 

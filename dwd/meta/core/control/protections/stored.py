@@ -4,7 +4,7 @@
     a bucket that was deleted   the record classes/NAME
     all buckets                 the record classes/*
 
-Hazard: replicas must write the same bytes. A field that a classification gains needs a version of the control group.
+Hazard: replicas must write the same bytes. A new classification field needs a new control group version.
 """
 
 from __future__ import annotations

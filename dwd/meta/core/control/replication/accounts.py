@@ -9,7 +9,7 @@ An account is a CRDT map (`dwd.base.crdt.notes`) whose entries are called notes:
 Users and buckets may have quota = "BYTES OBJECTS".
 
 Setting a note wins over removing it, so a revocation wins over a concurrent enabling. Only a creation sets `born` or
-`user`, so no concurrent change undoes a deletion. Accounts of what was deleted stay: they are its tombstones.
+`user`, so no concurrent change undoes a deletion. The account of a deleted resource stays as its tombstone.
 """
 
 from __future__ import annotations

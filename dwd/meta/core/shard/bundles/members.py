@@ -4,7 +4,7 @@ Invariants:
 * extents name a member as they name a block, and its name and bytes never change: moving it rewrites no object;
 * `live` of a bundle is the sum of its members' lengths. While that is above 0 it holds the one reference to its block;
 * a bundle that was given up is remembered until it is too old to be named, so that no late put brings it back;
-* a bucket's usage counts members and not their bundles: dead neighbours use up no quota.
+* a bucket's usage counts members and not their bundles: deleted members use no quota.
 """
 
 from __future__ import annotations

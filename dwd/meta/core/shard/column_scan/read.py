@@ -1,6 +1,6 @@
 """Scans objects into columns that SQLite concatenates itself, so that no row becomes a Python object.
 
-The bytes FD, FE and FF never occur in UTF-8, and so they can part the cells (`dwd.features.sql.core.pages`).
+The bytes FD, FE and FF never occur in UTF-8, and so they can separate the cells (`dwd.features.sql.core.pages`).
 """
 
 from __future__ import annotations

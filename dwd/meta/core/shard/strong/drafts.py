@@ -3,7 +3,7 @@
 Invariants:
 * a draft has no entry, so no feed carries it, and no client can name it;
 * only `show` makes an object of it, and only for a decree that was chosen;
-* a draft that was put to the vote goes only once a chosen decree is done with it, or its strong config has ended.
+* a proposed draft is deleted only once a chosen Paxos value has decided it, or its strong config has ended.
 """
 
 from __future__ import annotations
