@@ -51,7 +51,7 @@ _BY_SUBJECT = {
 KINDS = frozenset(
     {*_BY_SUBJECT, *(f"{subject}.{word}" for subject, words in _BY_SUBJECT.items() for word in words.split())}
 )
-"""The kinds that this release records, and their beginnings. Another is refused, unless the history holds one."""
+"""The event kinds of this release, and their prefixes. Others are refused unless they occur in the history."""
 LIST_DEFAULT = 100
 _WHOLE_ID = re.compile(r"[0-9a-f]{16}")
 

@@ -1,4 +1,4 @@
-"""The Geo service: lag, dead letters, comparisons and bandwidth, as messages."""
+"""The Geo service, which covers replication lag, dead letters, region comparison and bandwidth limits."""
 
 from __future__ import annotations
 
@@ -34,12 +34,12 @@ from dwd.runtime.concurrency import map_concurrent
 
 LISTED_MAX = 1_000
 _NEXT = re.compile(r"([0-9]{1,3}):([0-9]{1,4}):(.*)")
-"""The number of a region, a leaf and a bucket."""
+"""Matches a continuation token: a region number, a hash tree leaf and a bucket."""
 _STATES = {Delivery.ACKNOWLEDGED: "arrived", Delivery.UNDER_WAY: Cause.UNDER_WAY, Delivery.PARKED: Cause.REFUSED}
 
 
 class LinkState(StrEnum):
-    """Where several are true, the last one is told."""
+    """The state of replication to one region. If several apply, the last one listed is reported."""
 
     CURRENT = "current"
     SENDING = "sending"
@@ -53,12 +53,12 @@ class LinkState(StrEnum):
 class GeoServicer(Servicer, geo_pb2_grpc.GeoServicer):
     async def GeoStatus(self, request: pb.GeoStatusRequest, context: Context) -> pb.GeoStatusReply:
         federation, peers = await chosen(self._context)
-        found = await backlogs(self._context.meta, deadline=self._context.deadline())
+        all_backlogs = await backlogs(self._context.meta, deadline=self._context.deadline())
 
         async def link_to(region: Region) -> pb.GeoLink:
-            its = [one for one in found if one.region == region.number]
-            link = pb.GeoLink(region=region.name, lag=self._figures(its))
-            link.state, link.why = await link_state(self._context, federation, region, its)
+            region_backlogs = [backlog for backlog in all_backlogs if backlog.region == region.number]
+            link = pb.GeoLink(region=region.name, lag=self._summarize_lag(region_backlogs))
+            link.state, link.why = await link_state(self._context, federation, region, region_backlogs)
             return link
 
         return pb.GeoStatusReply(region=federation.own.name, links=await map_concurrent(peers, link_to))
@@ -66,16 +66,18 @@ class GeoServicer(Servicer, geo_pb2_grpc.GeoServicer):
     async def GeoLag(self, request: pb.GeoLagRequest, context: Context) -> pb.GeoLagReply:
         meta, bucket, deadline = self._context.meta, request.bucket, self._context.deadline()
         config = (await chosen(self._context, bucket))[0].charter
-        found: list[tuple[GroupId | None, Backlog]] = []
+        entries: list[tuple[GroupId | None, Backlog]] = []
         if request.by_shard:
             for group in meta.holders(bucket) if bucket else meta.shards():
-                found += [(group, one) for one in await shard_backlogs(meta, group, bucket=bucket, deadline=deadline)]
+                entries += [
+                    (group, backlog) for backlog in await shard_backlogs(meta, group, bucket=bucket, deadline=deadline)
+                ]
         else:
-            found += [(None, one) for one in await backlogs(meta, bucket=bucket, deadline=deadline)]
-        reply = pb.GeoLagReply(more=len(found) > LISTED_MAX)
-        for shard, one in sorted(found, key=lambda pair: pair[1].oldest)[:LISTED_MAX]:
-            region = config.numbered(one.region).name
-            reply.backlogs.add(bucket=one.bucket, region=region, shard=shard, lag=self._figures([one]))
+            entries += [(None, backlog) for backlog in await backlogs(meta, bucket=bucket, deadline=deadline)]
+        reply = pb.GeoLagReply(more=len(entries) > LISTED_MAX)
+        for shard, backlog in sorted(entries, key=lambda pair: pair[1].oldest)[:LISTED_MAX]:
+            region = config.numbered(backlog.region).name
+            reply.backlogs.add(bucket=backlog.bucket, region=region, shard=shard, lag=self._summarize_lag([backlog]))
         return reply
 
     async def KeyLag(self, request: pb.GeoSelection, context: Context) -> pb.GeoChanges:
@@ -94,23 +96,25 @@ class GeoServicer(Servicer, geo_pb2_grpc.GeoServicer):
                     hint="run the command in the region where the key was written",
                 )
             shown = page.sightings[: LISTED_MAX // len(peers)]
-            reply.changes.extend(self._change(bucket, region, one, _state(one)) for one in shown)
+            reply.changes.extend(
+                self._change(bucket, region, version, _describe_delivery(version)) for version in shown
+            )
             reply.more |= page.more or len(shown) < len(page.sightings)
         return reply
 
     async def ListDeadLetters(self, request: pb.GeoSelection, context: Context) -> pb.GeoChanges:
         meta, deadline = self._context.meta, self._context.deadline()
         changes: list[pb.GeoChange] = []
-        for bucket, region in await self._refusing(request):
+        for bucket, region in await self._find_dead_letters(request):
             async for page in dead_letters.pages(meta, bucket, region.number, key=request.key, deadline=deadline):
-                changes += [self._change(bucket, region, one, Cause.REFUSED) for one in page]
+                changes += [self._change(bucket, region, letter, Cause.REFUSED) for letter in page]
                 if len(changes) > LISTED_MAX:
                     return pb.GeoChanges(changes=changes[:LISTED_MAX], more=True)
         return pb.GeoChanges(changes=changes)
 
     async def RetryDeadLetters(self, request: pb.RetryDeadLettersRequest, context: Context) -> pb.RetryDeadLettersReply:
         meta, deadline, reply = self._context.meta, self._context.deadline(), pb.RetryDeadLettersReply()
-        for bucket, region in await self._refusing(request.which):
+        for bucket, region in await self._find_dead_letters(request.which):
             reply.retried += await dead_letters.retry(
                 meta, bucket, region.number, key=request.which.key, force=request.force, deadline=deadline
             )
@@ -125,27 +129,32 @@ class GeoServicer(Servicer, geo_pb2_grpc.GeoServicer):
     async def GetBandwidth(self, request: pb.GetBandwidthRequest, context: Context) -> pb.BandwidthReply:
         _, peers = await chosen(self._context, region=request.region)
         topology = await self._context.meta.read(GetTopology(), deadline=self._context.deadline())
-        return pb.BandwidthReply(limits=[self._limit(one, topology) for one in peers])
+        return pb.BandwidthReply(limits=[self._describe_limit(peer, topology) for peer in peers])
 
     async def SetBandwidth(self, request: pb.SetBandwidthRequest, context: Context) -> pb.BandwidthReply:
         federation, _ = await chosen(self._context, region=request.region)
         region = federation.charter.named(request.region)
         requested = parse_edit(BANDWIDTH, request.schedule.strip() or None, region=region.number)
         await change(self._context, [requested], by=str(peer_of(context)))
-        return pb.BandwidthReply(limits=[self._limit(region, self._context.meta.view.topology())])
+        return pb.BandwidthReply(limits=[self._describe_limit(region, self._context.meta.view.topology())])
 
-    async def _refusing(self, which: pb.GeoSelection) -> list[tuple[str, Region]]:
-        if which.key and not which.bucket:
+    async def _find_dead_letters(self, selection: pb.GeoSelection) -> list[tuple[str, Region]]:
+        if selection.key and not selection.bucket:
             raise InvalidArgument("geo.selection", "a key requires a bucket")
-        _, peers = await chosen(self._context, which.bucket, which.region)
-        found = await backlogs(self._context.meta, bucket=which.bucket, deadline=self._context.deadline())
-        return [(one.bucket, peer) for one in found for peer in peers if one.parked and one.region == peer.number]
+        _, peers = await chosen(self._context, selection.bucket, selection.region)
+        all_backlogs = await backlogs(self._context.meta, bucket=selection.bucket, deadline=self._context.deadline())
+        return [
+            (backlog.bucket, peer)
+            for backlog in all_backlogs
+            for peer in peers
+            if backlog.parked and backlog.region == peer.number
+        ]
 
     async def _compare(self, request: pb.CompareRegionsRequest, *, mend: bool) -> pb.CompareRegionsReply:
         """Takes the next slice of the first region that is not done."""
         reply = pb.CompareRegionsReply(began_unix_ms=self._context.clock.unix_ms() + SKEW_MS_MAX)
-        mark = _NEXT.fullmatch(request.next or "0:0:")
-        if mark is None:
+        token = _NEXT.fullmatch(request.next or "0:0:")
+        if token is None:
             raise InvalidArgument("geo.selection", "`next` is not a value from an earlier response")
         federation, peers = await chosen(self._context, request.bucket, request.region)
         if not peers:
@@ -154,23 +163,23 @@ class GeoServicer(Servicer, geo_pb2_grpc.GeoServicer):
             raise InvalidArgument(
                 "geo.no_peer", message, hint="run `dwctl region list` to see which regions store objects"
             )
-        left = [peer for peer in peers if peer.number >= int(mark[1])]
-        if not left:
+        remaining = [peer for peer in peers if peer.number >= int(token[1])]
+        if not remaining:
             return reply
-        region, reply.next = left[0], f"{left[1].number}:0:" if left[1:] else ""
-        start = Bookmark(mark[3], int(mark[2])) if region.number == int(mark[1]) else Bookmark()
+        region, reply.next = remaining[0], f"{remaining[1].number}:0:" if remaining[1:] else ""
+        start = Bookmark(token[3], int(token[2])) if region.number == int(token[1]) else Bookmark()
         if not request.bucket and start == Bookmark() and not await self._compare_accounts(region, reply):
             return reply
-        results, following = await self._context.regions.anti_entropy.compare(
+        results, bookmark = await self._context.regions.anti_entropy.compare(
             federation.own, region, start, bucket=request.bucket, mend=mend
         )
-        reply.comparisons.extend(self._comparison(federation.own, found) for found in results)
-        if following is not None:
-            reply.next = f"{region.number}:{following.leaf}:{following.bucket}"
+        reply.comparisons.extend(self._describe_diff(federation.own, diff) for diff in results)
+        if bookmark is not None:
+            reply.next = f"{region.number}:{bookmark.leaf}:{bookmark.bucket}"
         return reply
 
     async def _compare_accounts(self, region: Region, reply: pb.CompareRegionsReply) -> bool:
-        """Notices buckets that only the other region has. Returns whether it answers."""
+        """Compares users, keys and buckets, to detect those that only the peer has. Returns whether it responded."""
         try:
             if not await self._context.regions.accounts.is_equal(region, deadline=self._context.deadline(STEP_SECONDS)):
                 reply.comparisons.add(region=region.name, trouble="users, keys or buckets are still being replicated")
@@ -179,26 +188,26 @@ class GeoServicer(Servicer, geo_pb2_grpc.GeoServicer):
             return False
         return True
 
-    def _comparison(self, own: Region, found: BucketDiff) -> pb.BucketComparison:
+    def _describe_diff(self, own: Region, diff: BucketDiff) -> pb.BucketComparison:
         info = pb.BucketComparison(
-            bucket=found.bucket,
-            region=found.region.name,
-            under_way=found.counts[Cause.UNDER_WAY],
-            missing=found.counts[Cause.MISSING],
-            refused=found.counts[Cause.REFUSED],
-            damaged=found.counts[Cause.DAMAGED],
+            bucket=diff.bucket,
+            region=diff.region.name,
+            under_way=diff.counts[Cause.UNDER_WAY],
+            missing=diff.counts[Cause.MISSING],
+            refused=diff.counts[Cause.REFUSED],
+            damaged=diff.counts[Cause.DAMAGED],
             differences=[
-                self._change(found.bucket, own if one.lacked_here else found.region, one.newer, one.cause)
-                for one in found.examples
+                self._change(diff.bucket, own if example.lacked_here else diff.region, example.newer, example.cause)
+                for example in diff.examples
             ],
-            oldest_unix_ms=stamp_ms(Stamp(found.oldest)),
-            trouble="" if found.trouble is None else found.trouble.message,
+            oldest_unix_ms=stamp_ms(Stamp(diff.oldest)),
+            trouble="" if diff.trouble is None else diff.trouble.message,
         )
-        if found.here is not None and found.there is not None:
-            info.by_rules = found.by_rules and found.here != found.there
-            info.equal = not (found.counts.total() or found.trouble) if info.by_rules else found.here == found.there
-            info.root_here, info.versions_here = found.here.digest.hex(), found.here.versions
-            info.root_there, info.versions_there = found.there.digest.hex(), found.there.versions
+        if diff.here is not None and diff.there is not None:
+            info.by_rules = diff.by_rules and diff.here != diff.there
+            info.equal = not (diff.counts.total() or diff.trouble) if info.by_rules else diff.here == diff.there
+            info.root_here, info.versions_here = diff.here.digest.hex(), diff.here.versions
+            info.root_there, info.versions_there = diff.there.digest.hex(), diff.there.versions
         return info
 
     def _change(self, bucket: str, region: Region, one: Sighting, state: str) -> pb.GeoChange:
@@ -214,21 +223,21 @@ class GeoServicer(Servicer, geo_pb2_grpc.GeoServicer):
             why=one.reason,
         )
 
-    def _figures(self, found: Sequence[Backlog]) -> pb.GeoLagFigures:
-        lag = lag_of(found, self._context.clock.unix_ms())
+    def _summarize_lag(self, entries: Sequence[Backlog]) -> pb.GeoLagFigures:
+        lag = lag_of(entries, self._context.clock.unix_ms())
         return pb.GeoLagFigures(
             seconds=lag.seconds, operations=lag.operations, bytes=lag.bytes, dead_letters=lag.parked
         )
 
-    def _limit(self, region: Region, stored: Stored) -> pb.BandwidthLimit:
-        found = BANDWIDTH.resolve(stored, Scope(region=region.number))
-        schedule = found.value if found.key else ""
+    def _describe_limit(self, region: Region, stored: Stored) -> pb.BandwidthLimit:
+        layer = BANDWIDTH.resolve(stored, Scope(region=region.number))
+        schedule = layer.value if layer.key else ""
         rate = rate_at(parse_schedule(schedule), self._context.clock.unix_ms())
         return pb.BandwidthLimit(region=region.name, schedule=schedule, bytes_per_second=rate)
 
 
 async def chosen(context: AdminContext, bucket: str = "", region: str = "") -> tuple[Federation, tuple[Region, ...]]:
-    """Returns the federation with all peers, or the named one. Raises NotFound, InvalidArgument."""
+    """Returns the federation and its peer regions, or only the named peer. Raises NotFound or InvalidArgument."""
     federation = await context.regions.paxos.federation(deadline=context.deadline())
     if bucket and (await context.meta.read(GetBucket(name=bucket), deadline=context.deadline())).bucket is None:
         raise NotFound("objects.no_such_bucket", f"bucket {bucket[:64]!r} not found", hint="see `dwctl bucket list`")
@@ -248,34 +257,38 @@ async def link_state(
     """Returns the state of the link that has these backlogs, and its reason."""
     if federation.own.state is RegionState.REMOVED:
         return LinkState.UNREACHABLE, f"region {federation.own.name} was removed from the federation"
-    for one in (federation.own, region):
-        if one.state is RegionState.PAUSED:
-            return LinkState.PAUSED, f"until `dwctl region resume {one.name}`"
+    for end in (federation.own, region):
+        if end.state is RegionState.PAUSED:
+            return LinkState.PAUSED, f"until `dwctl region resume {end.name}`"
     try:
         await context.regions.paxos.greet(region, federation.charter, deadline=context.deadline(STEP_SECONDS))
     except DwError as error:
         return LinkState.UNREACHABLE, error.message
-    return await _open_link_state(context, region, backlogs)
+    return await _classify_reachable_link(context, region, backlogs)
 
 
-def _state(one: Sighting) -> str:
-    return "in no rule" if one.left_out and one.delivery is Delivery.ACKNOWLEDGED else _STATES[one.delivery]
+def _describe_delivery(version: Sighting) -> str:
+    return "in no rule" if version.left_out and version.delivery is Delivery.ACKNOWLEDGED else _STATES[version.delivery]
 
 
-async def _open_link_state(context: AdminContext, region: Region, backlogs: Sequence[Backlog]) -> tuple[LinkState, str]:
+async def _classify_reachable_link(
+    context: AdminContext, region: Region, backlogs: Sequence[Backlog]
+) -> tuple[LinkState, str]:
     if not backlogs:
         return LinkState.CURRENT, ""
-    if any(one.parked for one in backlogs):
+    if any(backlog.parked for backlog in backlogs):
         return LinkState.REFUSED, "see `dwctl geo dead-letters list`"
-    oldest = min(backlogs, key=lambda one: one.oldest)
-    if why := await _hindrance(context, oldest):
+    oldest = min(backlogs, key=lambda backlog: backlog.oldest)
+    if why := await _find_blocker(context, oldest):
         return LinkState.WAITING, f"{oldest.bucket}: {why}"
     limit = context.regions.throttle.limit(region.number)
     return (LinkState.THROTTLED, f"limited to {format_bytes(limit)}/s") if limit else (LinkState.SENDING, "")
 
 
-async def _hindrance(context: AdminContext, backlog: Backlog) -> str:
-    """Failures of single versions stand in the shards. Those of whole turns are known to the node that sends."""
+async def _find_blocker(context: AdminContext, backlog: Backlog) -> str:
+    """Returns why a backlog is stuck, or "". Shards store per-version failures; only the sender knows of failed
+    batches.
+    """
     meta, bucket = context.meta, backlog.bucket
     if not meta.view.shared_bucket(bucket):
         return "the bucket is not shared; run `dwctl region accounts` to see why"
@@ -284,6 +297,6 @@ async def _hindrance(context: AdminContext, backlog: Backlog) -> str:
             return error.message
     query, deadline = SurveyFailures(bucket=bucket, region=backlog.region, parked=False), context.deadline()
     for group in meta.holders(bucket):
-        for one in (await meta.read_group(group, query, deadline=deadline)).sightings:
-            return one.reason
+        for failure in (await meta.read_group(group, query, deadline=deadline)).sightings:
+            return failure.reason
     return ""

@@ -35,20 +35,20 @@ class AdminHandlers(grpc.GenericRpcHandler):
         if handler_call_details.method not in METHODS:
             return None
         method = handler_call_details.method.removeprefix(PREFIX)
-        described = method_descriptor(method)
+        descriptor = method_descriptor(method)
 
         async def reply(request: Any, context: Any) -> Any:
             return await (await implementation(self._servicers, method))(request, context)
 
         async def replies(request: Any, context: Any) -> AsyncGenerator[Any, None]:
             async with aclosing((await implementation(self._servicers, method))(request, context)) as source:
-                async for one in source:
-                    yield one
+                async for message in source:
+                    yield message
 
-        return _HANDLERS[described.client_streaming, described.server_streaming](
-            replies if described.server_streaming else reply,
-            message_factory.GetMessageClass(described.input_type).FromString,
-            message_factory.GetMessageClass(described.output_type).SerializeToString,
+        return _HANDLERS[descriptor.client_streaming, descriptor.server_streaming](
+            replies if descriptor.server_streaming else reply,
+            message_factory.GetMessageClass(descriptor.input_type).FromString,
+            message_factory.GetMessageClass(descriptor.output_type).SerializeToString,
         )
 
 

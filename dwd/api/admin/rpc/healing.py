@@ -1,4 +1,4 @@
-"""The Healing service: every leader tells of its shards, sums are made where it was asked."""
+"""The Healing service. Each leader reports on its shards, and the node that received the call sums the reports."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ from dwd.pb.admin.v1 import heal_pb2_grpc
 
 Reply = TypeVar("Reply")
 PARKED_SHOWN_MAX = 20
-"""Of each node, and of all."""
+"""The most deferred repairs listed, both per node and in total."""
 AUTO = "auto"
 
 
@@ -45,34 +45,35 @@ class HealingServicer(Servicer, heal_pb2_grpc.HealingServicer):
         own = local_redundancy(self._context, request.bucket)
         if request.local:
             return own
-        asked = pb.BucketHoldingRequest(bucket=request.bucket, local=True)
-        answers = await everywhere(self._context, "BucketHolding", asked, own)
+        local_request = pb.BucketHoldingRequest(bucket=request.bucket, local=True)
+        answers = await everywhere(self._context, "BucketHolding", local_request, own)
         shards = [survival(shard) for _, answer in answers if answer is not None for shard in answer.shards]
-        found = await bucket_redundancy(self._context, request.bucket, shards, silent=_silent(answers))
-        return encode_redundancy(request.bucket, found)
+        redundancy = await bucket_redundancy(self._context, request.bucket, shards, silent=_list_unreachable(answers))
+        return encode_redundancy(request.bucket, redundancy)
 
     async def ListRepairs(self, request: pb.ListRepairsRequest, context: Context) -> pb.ListRepairsReply:
-        wanted = wanted_repairs(request)
-        mine = await repairs_here(self._context, wanted)
+        criteria = wanted_repairs(request)
+        local = await repairs_here(self._context, criteria)
         if request.local:
-            return mine
-        asked = pb.ListRepairsRequest()
-        asked.CopyFrom(request)
-        asked.local = True
-        answers = await everywhere(self._context, "ListRepairs", asked, mine)
-        found = [repair for _, answer in answers if answer is not None for repair in answer.repairs]
-        found.sort(key=lambda repair: -repair.at_ms)
-        return pb.ListRepairsReply(repairs=found[: wanted.limit], unreachable=_silent(answers))
+            return local
+        local_request = pb.ListRepairsRequest()
+        local_request.CopyFrom(request)
+        local_request.local = True
+        answers = await everywhere(self._context, "ListRepairs", local_request, local)
+        repairs = [repair for _, answer in answers if answer is not None for repair in answer.repairs]
+        repairs.sort(key=lambda repair: -repair.at_ms)
+        return pb.ListRepairsReply(repairs=repairs[: criteria.limit], unreachable=_list_unreachable(answers))
 
     async def RetryRepairs(self, request: pb.RetryRepairsRequest, context: Context) -> pb.RetryRepairsReply:
-        block = _block(request.block) if request.block else None
+        block = _parse_block_id(request.block) if request.block else None
         own = pb.RetryRepairsReply(retried=self._context.healing.queue.unpark(block))
         if request.local:
             return own
-        asked = pb.RetryRepairsRequest(local=True, block=request.block)
-        answers = await everywhere(self._context, "RetryRepairs", asked, own)
+        local_request = pb.RetryRepairsRequest(local=True, block=request.block)
+        answers = await everywhere(self._context, "RetryRepairs", local_request, own)
         reply = pb.RetryRepairsReply(
-            retried=sum(answer.retried for _, answer in answers if answer is not None), unreachable=_silent(answers)
+            retried=sum(answer.retried for _, answer in answers if answer is not None),
+            unreachable=_list_unreachable(answers),
         )
         if block is not None and not reply.retried:
             raise NotFound("heal.not_parked", f"block {request.block} has no deferred repair on any reachable node")
@@ -92,9 +93,9 @@ class HealingServicer(Servicer, heal_pb2_grpc.HealingServicer):
 
 
 async def cluster_healing(context: AdminContext) -> pb.HealStatusReply:
-    """Asks every node at once how healing stands, and adds up what they tell."""
-    asked = pb.HealStatusRequest(local=True)
-    answers = await everywhere(context, "HealStatus", asked, status_here(context))
+    """Fetches the repair status of all nodes concurrently and sums it."""
+    request = pb.HealStatusRequest(local=True)
+    answers = await everywhere(context, "HealStatus", request, status_here(context))
     total = whole_status(context, answers)
     total.single_copy_buckets = single_copy_buckets(context.meta.view, context.topology)
     replies = [answer for _, answer in answers if answer is not None]
@@ -104,11 +105,11 @@ async def cluster_healing(context: AdminContext) -> pb.HealStatusReply:
 
 
 def status_here(context: AdminContext) -> pb.HealStatusReply:
-    """Of the shards this node leads, from memory."""
-    parts, now = context.healing, context.clock.monotonic()
-    counting, healed = parts.walker.counting(), parts.worker.healed
+    """Returns the cached repair status of the shards that this node leads."""
+    healing, now = context.healing, context.clock.monotonic()
+    counting, healed = healing.walker.counting(), healing.worker.healed
     rate_bytes, rate_blocks = healed.rate(now)
-    walks, rows = parts.walker.walking()
+    walks, rows = healing.walker.walking()
     led = [group for group in context.meta.shards() if context.meta.leads(group)]
     reply = pb.HealStatusReply(
         blocks=counting.blocks,
@@ -120,8 +121,8 @@ def status_here(context: AdminContext) -> pb.HealStatusReply:
         oldest_exposed_ms=min(counting.exposed.values(), default=0),
         rate_bytes=rate_bytes,
         rate_blocks=rate_blocks,
-        parked_count=len(parts.queue.parked),
-        moves_held=parts.queue.moves_held,
+        parked_count=len(healing.queue.parked),
+        moves_held=healing.queue.moves_held,
         healed_blocks=healed.blocks,
         written_bytes=healed.written_bytes,
         read_bytes=healed.read_bytes,
@@ -132,15 +133,15 @@ def status_here(context: AdminContext) -> pb.HealStatusReply:
         id=hex_id(context.node),
         state="up",
         shards_led=len(led),
-        queued=len(parts.queue),
-        parked=len(parts.queue.parked),
+        queued=len(healing.queue),
+        parked=len(healing.queue.parked),
         walks=walks,
         rows_walked=rows,
         rate_bytes=rate_bytes,
         rate_blocks=rate_blocks,
         shards=led,
     )
-    reply.uncounted_shards.extend(parts.walker.uncounted())
+    reply.uncounted_shards.extend(healing.walker.uncounted())
     for urgency, amount in sorted(counting.todo.items()):
         reply.classes.add(name=urgency.name.lower(), blocks=amount.blocks, bytes=amount.bytes)
     local = {view.device for view in context.topology.devices().values() if view.node == context.node}
@@ -148,22 +149,22 @@ def status_here(context: AdminContext) -> pb.HealStatusReply:
         out, into = counting.outgoing.get(device), counting.incoming.get(device)
         reply.devices.add(
             device=hex_id(device),
-            node=_node_of(context, device),
+            node=_find_device_node(context, device),
             out_fragments=out.blocks if out else 0,
             out_bytes=out.bytes if out else 0,
             in_fragments=into.blocks if into else 0,
             in_bytes=into.bytes if into else 0,
-            pace_bytes=parts.pacing.rate_of(device) if device in local else 0.0,
+            pace_bytes=healing.pacing.rate_of(device) if device in local else 0.0,
         )
-    longest = sorted(parts.queue.parked.values(), key=lambda parked: parked.since_ms)
-    reply.parked.extend(_parked(context, parked, now) for parked in longest[:PARKED_SHOWN_MAX])
+    longest = sorted(healing.queue.parked.values(), key=lambda parked: parked.since_ms)
+    reply.parked.extend(_describe_deferred(context, parked, now) for parked in longest[:PARKED_SHOWN_MAX])
     return reply
 
 
 def whole_status(
     context: AdminContext, answers: Iterable[tuple[NodeRow, pb.HealStatusReply | None]]
 ) -> pb.HealStatusReply:
-    """The sum over the nodes that answered."""
+    """Sums the repair status of the nodes that responded."""
     topology = context.meta.view.topology()
     total = pb.HealStatusReply(
         answered_by=hex_id(context.node),
@@ -182,15 +183,15 @@ def whole_status(
         total.nodes.extend(answer.nodes)
         for name in _SUMMED:
             setattr(total, name, getattr(total, name) + getattr(answer, name))
-        since = [at for at in (total.oldest_exposed_ms, answer.oldest_exposed_ms) if at]
+        since = [time_ms for time_ms in (total.oldest_exposed_ms, answer.oldest_exposed_ms) if time_ms]
         total.oldest_exposed_ms = min(since, default=0)
-        for found in answer.classes:
-            classes[found.name].blocks += found.blocks
-            classes[found.name].bytes += found.bytes
+        for summary in answer.classes:
+            classes[summary.name].blocks += summary.blocks
+            classes[summary.name].bytes += summary.bytes
         for device in answer.devices:
-            known = devices.setdefault(device.device, pb.HealDevice(device=device.device, node=device.node))
+            device_total = devices.setdefault(device.device, pb.HealDevice(device=device.device, node=device.node))
             for name in _DEVICE_SUMMED:
-                setattr(known, name, getattr(known, name) + getattr(device, name))
+                setattr(device_total, name, getattr(device_total, name) + getattr(device, name))
         total.parked.extend(answer.parked)
         total.uncounted_shards.extend(answer.uncounted_shards)
     shards = context.meta.shards()
@@ -199,11 +200,11 @@ def whole_status(
     total.classes.extend(classes.values())
     total.devices.extend(devices[name] for name in sorted(devices))
     if total.unknown_shards or total.uncounted_shards or not shards:
-        _forget_sums(total)
+        _clear_totals(total)
     else:
-        total.todo_bytes = sum(found.bytes for found in total.classes)
-        total.eta_seconds = _eta(total)
-    _alarm(context, total)
+        total.todo_bytes = sum(summary.bytes for summary in total.classes)
+        total.eta_seconds = _estimate_seconds(total)
+    _add_alarms(context, total)
     return total
 
 
@@ -226,7 +227,7 @@ _DEVICE_SUMMED = ("out_fragments", "out_bytes", "in_fragments", "in_bytes", "pac
 
 
 def _unknown(shards: Iterable[GroupId], nodes: Iterable[pb.HealNode]) -> list[GroupId]:
-    """The shards that nobody told of. An earlier daemon tells how many it leads, not which."""
+    """Returns the shards that no node reported. An older release reports only how many shards it leads."""
     nodes = list(nodes)
     led = {group for node in nodes for group in node.shards}
     unknown = [group for group in shards if group not in led]
@@ -234,8 +235,8 @@ def _unknown(shards: Iterable[GroupId], nodes: Iterable[pb.HealNode]) -> list[Gr
     return unknown if len(unknown) > unnamed else []
 
 
-def _forget_sums(total: pb.HealStatusReply) -> None:
-    """A sum over some of the shards would look like one over all."""
+def _clear_totals(total: pb.HealStatusReply) -> None:
+    """Clears the totals, because a partial sum would be mistaken for a complete one."""
     total.ClearField("blocks")
     total.ClearField("degraded")
     total.ClearField("at_risk")
@@ -244,13 +245,13 @@ def _forget_sums(total: pb.HealStatusReply) -> None:
     total.ClearField("exposed")
 
 
-def _eta(total: pb.HealStatusReply) -> float:
+def _estimate_seconds(total: pb.HealStatusReply) -> float:
     if not total.todo_bytes:
         return 0.0
     return total.todo_bytes / total.rate_bytes if total.rate_bytes else -1.0
 
 
-def _alarm(context: AdminContext, total: pb.HealStatusReply) -> None:
+def _add_alarms(context: AdminContext, total: pb.HealStatusReply) -> None:
     age_ms = context.clock.unix_ms() - total.oldest_exposed_ms if total.oldest_exposed_ms else 0
     total.violated = age_ms > total.objective_minutes * 60_000
     if total.violated:
@@ -270,18 +271,18 @@ async def repairs_here(context: AdminContext, wanted: RepairFilter) -> pb.ListRe
     repairs = context.healing.ledger
     entries, now_ms = repairs.take(), context.clock.unix_ms()
 
-    def work() -> list[Entry]:
+    def flush_and_search() -> list[Entry]:
         repairs.flush(entries, now_ms)
         return repairs.find(wanted)
 
-    found = await asyncio.to_thread(work)
-    return pb.ListRepairsReply(repairs=[_repair(context, entry) for entry in found])
+    matches = await asyncio.to_thread(flush_and_search)
+    return pb.ListRepairsReply(repairs=[_repair(context, entry) for entry in matches])
 
 
 async def everywhere(
     context: AdminContext, method: str, request: object, own: Reply
 ) -> list[tuple[NodeRow, Reply | None]]:
-    """Returns each node's reply, or None where none came in time."""
+    """Calls a Healing method on all nodes. Returns each node's reply, or None if it did not respond in time."""
     rows = context.meta.view.topology().nodes
     replies = await ask_nodes(context, lambda to: getattr(heal_pb2_grpc.HealingStub(to), method), request, own)
     return [(row, replies.get(row.node)) for row in rows]
@@ -291,12 +292,12 @@ async def call_quickly(method: Any, request: Any) -> Any:
     return await call(method, request, seconds=PEER_SECONDS, mutation=False)
 
 
-def _silent(answers: Iterable[tuple[NodeRow, object | None]]) -> list[str]:
+def _list_unreachable(answers: Iterable[tuple[NodeRow, object | None]]) -> list[str]:
     return [row.name or hex_id(row.node) for row, answer in answers if answer is None]
 
 
 def wanted_repairs(request: pb.ListRepairsRequest) -> RepairFilter:
-    """Raises InvalidArgument."""
+    """Builds a repair filter from the request. Raises InvalidArgument."""
     states, causes = {state.value for state in RepairState}, {cause.value for cause in Cause}
     if request.state and request.state not in states:
         raise InvalidArgument(
@@ -319,19 +320,19 @@ def wanted_repairs(request: pb.ListRepairsRequest) -> RepairFilter:
     )
 
 
-def _block(text: str) -> BlockId:
+def _parse_block_id(text: str) -> BlockId:
     try:
         return BlockId(bytes.fromhex(text))
     except ValueError:
         raise InvalidArgument("heal.bad_block", f"a block id must be 32 hex digits, not {text[:80]!r}") from None
 
 
-def _node_of(context: AdminContext, device: DeviceId) -> str:
+def _find_device_node(context: AdminContext, device: DeviceId) -> str:
     view = context.topology.devices().get(device)
     return hex_id(view.node) if view is not None else ""
 
 
-def _parked(context: AdminContext, parked: DeferredRepair, now: float) -> pb.ParkedBlock:
+def _describe_deferred(context: AdminContext, parked: DeferredRepair, now: float) -> pb.ParkedBlock:
     item = parked.item
     return pb.ParkedBlock(
         block=item.block.hex(),

@@ -40,19 +40,19 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
     async def PutIamPolicy(self, request: pb.PutIamPolicyRequest, context: Context) -> pb.IamPolicy:
         document = await iam.checked_policy(request.document, self._context)
         await iam.put(self._context, Entity.POLICY, request.name, {DOCUMENT: document})
-        reply = self._policy(request.name)
+        reply = self._describe_policy(request.name)
         reply.absent_keys.extend(list_absent_keys((await in_turns(read_policy(document.encode(), None))).keys))
         return reply
 
     async def GetIamPolicy(self, request: pb.IamName, context: Context) -> pb.IamPolicy:
         await (self._refresh() if request.name in BUILT_IN else iam.current(self._context, Entity.POLICY, request.name))
-        policy = self._policy(request.name)
+        policy = self._describe_policy(request.name)
         policy.document = document_of(self._context.meta.view, request.name)
         return policy
 
     async def ListIamPolicies(self, request: pb.ListIamRequest, context: Context) -> pb.ListIamPoliciesReply:
-        own = await self._all(Entity.POLICY, self._policy)
-        return pb.ListIamPoliciesReply(policies=[*map(self._policy, BUILT_IN), *own])
+        own = await self._describe_all(Entity.POLICY, self._describe_policy)
+        return pb.ListIamPoliciesReply(policies=[*map(self._describe_policy, BUILT_IN), *own])
 
     async def DeleteIamPolicy(self, request: pb.IamName, context: Context) -> pb.DeleteIamReply:
         if request.name in BUILT_IN:
@@ -72,7 +72,7 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
         return self._group(request.name)
 
     async def ListIamGroups(self, request: pb.ListIamRequest, context: Context) -> pb.ListIamGroupsReply:
-        return pb.ListIamGroupsReply(groups=await self._all(Entity.GROUP, self._group))
+        return pb.ListIamGroupsReply(groups=await self._describe_all(Entity.GROUP, self._group))
 
     async def SetIamGroup(self, request: pb.SetIamGroupRequest, context: Context) -> pb.IamGroup:
         reference = Entity.GROUP.reference(request.name)
@@ -98,14 +98,14 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
         trusted = await self._links(Entity.USER, Entity.ROLE.reference(request.name), request.users)
         await iam.change(self._context, role, *trusted)
         _ = await sealing_key(self._context.meta, self._context.keyring(), self._context.deadline())
-        return self._role(request.name)
+        return self._describe_role(request.name)
 
     async def GetIamRole(self, request: pb.IamName, context: Context) -> pb.IamRole:
         await iam.current(self._context, Entity.ROLE, request.name)
-        return self._role(request.name)
+        return self._describe_role(request.name)
 
     async def ListIamRoles(self, request: pb.ListIamRequest, context: Context) -> pb.ListIamRolesReply:
-        return pb.ListIamRolesReply(roles=await self._all(Entity.ROLE, self._role))
+        return pb.ListIamRolesReply(roles=await self._describe_all(Entity.ROLE, self._describe_role))
 
     async def SetIamRole(self, request: pb.SetIamRoleRequest, context: Context) -> pb.IamRole:
         if not Entity.PROVIDER.among(await iam.current(self._context, Entity.ROLE, request.name)) and request.claims:
@@ -119,12 +119,12 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
         reference = Entity.ROLE.reference(request.name)
         trusted = await self._links(Entity.USER, reference, request.add_users, request.remove_users)
         await iam.change(self._context, edit_of(Entity.ROLE, request.name, changes), *trusted)
-        return self._role(request.name)
+        return self._describe_role(request.name)
 
     async def DeleteIamRole(self, request: pb.IamName, context: Context) -> pb.DeleteIamReply:
         await self._refresh()
         reference = Entity.ROLE.reference(request.name)
-        trusted = iam.links(Entity.USER, self._holders(Entity.USER, reference), reference, present=False)
+        trusted = iam.links(Entity.USER, self._list_holders(Entity.USER, reference), reference, present=False)
         return await self._delete(Entity.ROLE, request.name, *trusted)
 
     async def PutOidcProvider(self, request: pb.OidcProvider, context: Context) -> pb.OidcProvider:
@@ -137,10 +137,10 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
         }
         await require_usable_provider(oidc.Provider.of(attributes))
         await iam.put(self._context, Entity.PROVIDER, request.name, attributes)
-        return self._provider(request.name)
+        return self._describe_provider(request.name)
 
     async def ListOidcProviders(self, request: pb.ListIamRequest, context: Context) -> pb.ListOidcProvidersReply:
-        return pb.ListOidcProvidersReply(providers=await self._all(Entity.PROVIDER, self._provider))
+        return pb.ListOidcProvidersReply(providers=await self._describe_all(Entity.PROVIDER, self._describe_provider))
 
     async def DeleteOidcProvider(self, request: pb.IamName, context: Context) -> pb.DeleteIamReply:
         return await self._delete(Entity.PROVIDER, request.name)
@@ -160,7 +160,7 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
             _ = await iam.current(self._context, Entity.PROVIDER, name)
             await sign_on.disable(name, by=by)
             await self._refresh()
-        return self._provider(name)
+        return self._describe_provider(name)
 
     async def GetAccessKey(self, request: pb.GetAccessKeyRequest, context: Context) -> admin_pb2.AccessKey:
         row, meta = await users.set_access_key(self._context, request.id, enabled=None), self._context.meta
@@ -180,12 +180,15 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
         if not edits:
             raise InvalidArgument("iam.nobody", "a user, a group or a role is required", hint="name at least one")
         await iam.change(self._context, *edits)
-        return self._policy(request.name)
+        return self._describe_policy(request.name)
 
     async def _links(
         self, kind: Entity, reference: str, added: Sequence[str], removed: Sequence[str] = ()
     ) -> list[entities.IamEdit]:
-        """Raises NotFound if a reference to remove is absent, so that a typo does not pass for a revocation."""
+        """Returns the edits that add and remove a reference.
+
+        Raises NotFound if a reference to remove is absent, so that a typo is not mistaken for a revocation.
+        """
         if removed:
             await self._refresh()
         for name in removed:
@@ -198,30 +201,32 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
         await iam.change(self._context, *before, edit_of(kind, name, {}, Verb.DELETE))
         return pb.DeleteIamReply()
 
-    async def _all(self, kind: Entity, message: Callable[[str], M]) -> list[M]:
+    async def _describe_all(self, kind: Entity, message: Callable[[str], M]) -> list[M]:
         await self._refresh()
-        found = []
+        messages = []
         for name in self._context.meta.view.iam_names(kind):
-            found.append(message(name))
+            messages.append(message(name))
             await asyncio.sleep(0)
-        return found
+        return messages
 
     async def _refresh(self) -> None:
         await self._context.meta.refresh_view(deadline=self._context.deadline())
 
-    def _holders(self, kind: Entity, reference: str) -> list[str]:
+    def _list_holders(self, kind: Entity, reference: str) -> list[str]:
         return self._context.meta.view.iam_names(kind, reference)
 
-    def _policy(self, name: str) -> pb.IamPolicy:
+    def _describe_policy(self, name: str) -> pb.IamPolicy:
         kinds = Entity.USER, Entity.GROUP, Entity.ROLE
-        held = [self._holders(kind, Entity.POLICY.reference(name)) for kind in kinds]
-        return pb.IamPolicy(name=name, built_in=name in BUILT_IN, users=held[0], groups=held[1], roles=held[2])
+        holders = [self._list_holders(kind, Entity.POLICY.reference(name)) for kind in kinds]
+        return pb.IamPolicy(name=name, built_in=name in BUILT_IN, users=holders[0], groups=holders[1], roles=holders[2])
 
     def _group(self, name: str) -> pb.IamGroup:
         policies = Entity.POLICY.among(self._context.meta.view.iam(Entity.GROUP, name))
-        return pb.IamGroup(name=name, users=self._holders(Entity.USER, Entity.GROUP.reference(name)), policies=policies)
+        return pb.IamGroup(
+            name=name, users=self._list_holders(Entity.USER, Entity.GROUP.reference(name)), policies=policies
+        )
 
-    def _role(self, name: str) -> pb.IamRole:
+    def _describe_role(self, name: str) -> pb.IamRole:
         role = self._context.meta.view.iam(Entity.ROLE, name)
         claims = json.loads(role.get(entities.CLAIMS, "{}"))
         return pb.IamRole(
@@ -229,26 +234,26 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
             arn=user_arn(ROLE + name),
             enabled=entities.DISABLED not in role,
             policies=Entity.POLICY.among(role),
-            users=self._holders(Entity.USER, Entity.ROLE.reference(name)),
+            users=self._list_holders(Entity.USER, Entity.ROLE.reference(name)),
             provider="".join(Entity.PROVIDER.among(role)[-1:]),
             claims=[f"{claim}={pattern}" for claim, patterns in claims.items() for pattern in patterns],
             seconds_max=int(role.get(entities.SECONDS_MAX, 0)),
         )
 
-    def _provider(self, name: str) -> pb.OidcProvider:
-        found = self._context.meta.view.iam(Entity.PROVIDER, name)
-        audiences = json.loads(found.get(entities.AUDIENCES, "[]"))
-        provider = pb.OidcProvider(name=name, issuer=found.get(entities.ISSUER, ""), audiences=audiences)
-        if through := SingleSignOn(self._context).providers().get(name):
-            kept = through.settings
+    def _describe_provider(self, name: str) -> pb.OidcProvider:
+        attributes = self._context.meta.view.iam(Entity.PROVIDER, name)
+        audiences = json.loads(attributes.get(entities.AUDIENCES, "[]"))
+        provider = pb.OidcProvider(name=name, issuer=attributes.get(entities.ISSUER, ""), audiences=audiences)
+        if sign_on := SingleSignOn(self._context).providers().get(name):
+            settings = sign_on.settings
             provider.sign_on.CopyFrom(
-                pb.SignOn(name=name, client_id=kept.client_id, rules=kept.rules, scopes=kept.scopes)
+                pb.SignOn(name=name, client_id=settings.client_id, rules=settings.rules, scopes=settings.scopes)
             )
         return provider
 
 
 def encode_role_limits(claims: Sequence[str], seconds: int) -> dict[str, str]:
-    """Returns the attributes for what was given."""
+    """Validates a role's claim conditions and session limit, and returns the non-empty ones as attributes."""
     if seconds and not SECONDS_MIN <= seconds <= SECONDS_LIMIT:
         message = f"a session lasts from {format_duration(SECONDS_MIN)} to {format_duration(SECONDS_LIMIT)}"
         raise InvalidArgument("iam.bad_role", message, hint="choose a maximum in that range")
@@ -259,8 +264,8 @@ def encode_role_limits(claims: Sequence[str], seconds: int) -> dict[str, str]:
             hint = f"use the form CLAIM=PATTERN, at most {CLAIMS_MAX} times"
             raise InvalidArgument("iam.bad_role", f"invalid condition: {text[:64]!r}", hint=hint)
         conditions[name].append(pattern)
-    given = {entities.CLAIMS: claims and json.dumps(conditions), entities.SECONDS_MAX: seconds}
-    return {name: str(value) for name, value in given.items() if value}
+    attributes = {entities.CLAIMS: claims and json.dumps(conditions), entities.SECONDS_MAX: seconds}
+    return {name: str(value) for name, value in attributes.items() if value}
 
 
 async def require_usable_provider(provider: oidc.Provider) -> None:

@@ -1,7 +1,6 @@
 """Calls this node's admin API in process, for the console, the REST API, runbooks and self-tests.
 
-Invariant: as over gRPC, the record of a refusal says what was asked for, and a refusal comes before any complaint
-about the fields.
+Invariant: as over gRPC, authorization comes before field validation, and a denial's audit record describes the request.
 """
 
 from __future__ import annotations
@@ -37,7 +36,7 @@ class AdminCall:
 
 @frozen(kw_only=False)
 class AdminInvoker:
-    """Each method raises PermissionDenied, Unavailable, and whatever the middleware and the servicer raise."""
+    """Runs admin calls in process. Methods raise PermissionDenied, Unavailable, and middleware or servicer errors."""
 
     servicers: Servicers
     middleware: Middleware
@@ -45,7 +44,7 @@ class AdminInvoker:
     """Raises Unavailable while the replica of the control group is stale. None skips that check."""
 
     async def authorize(self, request: Request, role: Role, message: Callable[[], Message]) -> None:
-        """Checks the role and the freshness. Whoever calls this directly has to finish the request."""
+        """Checks the role, and that the control group's replica is fresh. A direct caller must finish the request."""
         method = PREFIX + request.action
         try:
             require_method(role, method)
@@ -58,20 +57,20 @@ class AdminInvoker:
 
     async def unary(self, call: AdminCall, *, dry_run: bool = False) -> Any:
         """Returns the reply. A dry run is checked and recorded, but does not reach the servicer."""
-        behaviour = await self._behaviour(call, dry_run=dry_run)
+        behaviour = await self._authorize_and_bind(call, dry_run=dry_run)
         with calling(call.peer):
             return await calls.unary(self.middleware, call.request, call.message(), behaviour)
 
     async def poll(self, call: AdminCall) -> Any:
         """Reads the cluster's state without the middleware's checks. Only a refusal is recorded."""
-        behaviour, message = await self._behaviour(call), call.message()
+        behaviour, message = await self._authorize_and_bind(call), call.message()
         calls.describe(call.request, message)
         with calling(call.peer), self.middleware.refusing(call.request):
             return await behaviour(message)
 
     async def stream(self, call: AdminCall) -> AsyncGenerator[Any, None]:
         """Yields the replies of a method that streams them."""
-        behaviour = await self._behaviour(call)
+        behaviour = await self._authorize_and_bind(call)
         async with aclosing(calls.streaming(self.middleware, call.request, call.message(), behaviour)) as replies:
             while True:
                 with calling(call.peer):
@@ -82,11 +81,11 @@ class AdminInvoker:
 
     async def upload(self, call: AdminCall, messages: AsyncIterator[Message]) -> Any:
         """Calls a method that takes a stream. `messages` includes the first."""
-        behaviour = await self._behaviour(call)
+        behaviour = await self._authorize_and_bind(call)
         with calling(call.peer):
             return await calls.uploading(self.middleware, call.request, messages, behaviour)
 
-    async def _behaviour(self, call: AdminCall, *, dry_run: bool = False) -> Callable[[Any], Any]:
+    async def _authorize_and_bind(self, call: AdminCall, *, dry_run: bool = False) -> Callable[[Any], Any]:
         with self.middleware.refusing(call.request):
             await self.authorize(call.request, call.role, call.message)
         method = _skip if dry_run else await implementation(self.servicers, call.request.action)

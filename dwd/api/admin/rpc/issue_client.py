@@ -17,7 +17,7 @@ ISSUE_SECONDS = 30.0
 
 @frozen
 class OperatorGrant:
-    """`certificate` and `authority` are PEM; `nodes` are entries of a cluster.json."""
+    """An operator's new credentials. `certificate` and `authority` are PEM; `nodes` are entries of cluster.json."""
 
     name: str
     role: str
@@ -28,7 +28,7 @@ class OperatorGrant:
     authority: bytes = field(repr=False)
 
 
-class _Here:
+class _FixedDirectory:
     """A directory that returns the same address for every node."""
 
     def __init__(self, address: str) -> None:
@@ -42,11 +42,11 @@ async def ask_for_operator(
     credential: Credential, node: NodeId, address: str, *, name: str, role: str, request: bytes
 ) -> OperatorGrant:
     """Asks the local daemon, `node`, to add an operator. Raises the daemon's error, or Unavailable."""
-    channels = Channels(credential, _Here(address))
+    channels = Channels(credential, _FixedDirectory(address))
     try:
         stub = operators_pb2_grpc.OperatorsStub(channels.to(node))
-        wanted = pb.AddOperatorRequest(name=name, role=role, certificate_request=request)
-        reply: pb.IssuedOperator = await call(stub.IssueOperator, wanted, seconds=ISSUE_SECONDS, mutation=True)
+        message = pb.AddOperatorRequest(name=name, role=role, certificate_request=request)
+        reply: pb.IssuedOperator = await call(stub.IssueOperator, message, seconds=ISSUE_SECONDS, mutation=True)
     finally:
         await channels.close()
     return OperatorGrant(

@@ -1,4 +1,4 @@
-"""The Jobs service: messages in, messages out; the verbs stand in `dwd.meta.jobs.store`."""
+"""The Jobs service, which converts messages and delegates to `dwd.meta.jobs.store`."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ _ACTIONS: Mapping[int, JobWish] = {
 }
 LIST_DEFAULT = 100
 OPERATORS = frozenset({PeerKind.OPERATOR.value, PeerKind.BEARER.value})
-"""How the names of people's callers begin. A job that the cluster started by itself is simply joined."""
+"""The caller name prefixes that denote people. Only they are reported as the starter of an existing job."""
 
 
 class JobsServicer(Servicer, jobs_pb2_grpc.JobsServicer):
@@ -39,7 +39,7 @@ class JobsServicer(Servicer, jobs_pb2_grpc.JobsServicer):
         if request.kind in JOBS and JOBS[request.kind].costly_plan:
             require_job(self._context.role_of(peer_of(context)), request.kind, request.arguments)
         arguments = dict(request.arguments)
-        plan, found = await self._context.jobs.plan(request.kind, arguments, force=request.force)
+        plan, plan_hash = await self._context.jobs.plan(request.kind, arguments, force=request.force)
         return pb.JobPlanInfo(
             kind=request.kind,
             arguments=arguments,
@@ -49,7 +49,7 @@ class JobsServicer(Servicer, jobs_pb2_grpc.JobsServicer):
             estimates=plan.estimates,
             total=plan.total,
             unit=plan.unit,
-            hash=found,
+            hash=plan_hash,
         )
 
     async def StartJob(self, request: pb.StartJobRequest, context: Context) -> pb.StartJobReply:
@@ -64,9 +64,9 @@ class JobsServicer(Servicer, jobs_pb2_grpc.JobsServicer):
         )
         reply = pb.StartJobReply(job=job_name(job), existed=existed)
         if existed:
-            first = (await self._context.jobs.get(job, deadline=self._context.deadline())).asked_by
-            if first != str(peer_of(context)) and first.partition("/")[0] in OPERATORS:
-                reply.other_operator = first
+            started_by = (await self._context.jobs.get(job, deadline=self._context.deadline())).asked_by
+            if started_by != str(peer_of(context)) and started_by.partition("/")[0] in OPERATORS:
+                reply.other_operator = started_by
         return reply
 
     async def ListJobs(self, request: pb.ListJobsRequest, context: Context) -> pb.ListJobsReply:
@@ -90,7 +90,7 @@ class JobsServicer(Servicer, jobs_pb2_grpc.JobsServicer):
         peer, job, deadline = peer_of(context), parse_job_name(request.job), self._context.deadline(TRANSFER_SECONDS)
         async with aclosing(self._context.jobs.watch(job, deadline=deadline)) as rows:
             async for row in rows:
-                _ = self._context.role_of(peer)  # raises for who was revoked while watching
+                _ = self._context.role_of(peer)  # raises if the operator was revoked while watching
                 require_job_in_scope(self._context.meta.view, peer, row)
                 yield job_info(self._context, row)
 
@@ -99,20 +99,20 @@ class JobsServicer(Servicer, jobs_pb2_grpc.JobsServicer):
         if action is None:
             raise InvalidArgument("job.action", "the action must be pause, resume or cancel")
         deadline = self._context.deadline()
-        found = await self._context.jobs.get(parse_job_name(request.job), deadline=deadline)
+        existing = await self._context.jobs.get(parse_job_name(request.job), deadline=deadline)
         role = self._context.role_of(peer_of(context))
-        await require_change(self._context, role, found)
-        row = await self._context.jobs.ask(found.job, action, deadline=deadline)
+        await require_change(self._context, role, existing)
+        row = await self._context.jobs.ask(existing.job, action, deadline=deadline)
         return job_info(self._context, row)
 
     async def Explain(self, request: pb.ExplainRequest, context: Context) -> pb.ExplainReply:
-        found = await explain(self._context, request.id, partial(take_snapshot, self._context))
+        explanation = await explain(self._context, request.id, partial(take_snapshot, self._context))
         return pb.ExplainReply(
-            id=found.id,
-            what=found.what,
-            standing=found.standing,
-            reasons=[pb.Reason(about=r.about, waits_for=r.waits_for, next=r.next) for r in found.reasons],
-            events=map(event_message, found.events),
+            id=explanation.id,
+            what=explanation.what,
+            standing=explanation.standing,
+            reasons=[pb.Reason(about=r.about, waits_for=r.waits_for, next=r.next) for r in explanation.reasons],
+            events=map(event_message, explanation.events),
         )
 
 

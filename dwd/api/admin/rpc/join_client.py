@@ -40,11 +40,11 @@ class _EmptyDirectory:
 
 
 async def ask_to_join(token: JoinToken, joining: JoiningNode) -> JoinResult:
-    """The first node that answers decides; one that cannot be reached is passed over.
+    """Sends the join request to the token's addresses in turn, until a node accepts or rejects it.
 
     Raises AlreadyExists (the name is taken), PermissionDenied (token used or unknown), Unavailable (nobody answers).
     """
-    request = _request(joining)
+    request = _build_request(joining)
     channels = Channels(token.credential, _EmptyDirectory())
     failed: list[str] = []
     untrusted = False
@@ -59,7 +59,7 @@ async def ask_to_join(token: JoinToken, joining: JoiningNode) -> JoinResult:
                 failed.append(f"{address}: {error.message}")
                 untrusted = untrusted or error.code == "rpc.untrusted"
             else:
-                return _admitted(reply)
+                return _decode_reply(reply)
     finally:
         await channels.close()
     raise Unavailable(
@@ -69,7 +69,7 @@ async def ask_to_join(token: JoinToken, joining: JoiningNode) -> JoinResult:
     )
 
 
-def _request(joining: JoiningNode) -> pb.JoinRequest:
+def _build_request(joining: JoiningNode) -> pb.JoinRequest:
     return pb.JoinRequest(
         name=joining.name,
         node_id=hex_id(joining.node),
@@ -85,7 +85,7 @@ def _request(joining: JoiningNode) -> pb.JoinRequest:
     )
 
 
-def _admitted(reply: pb.JoinReply) -> JoinResult:
+def _decode_reply(reply: pb.JoinReply) -> JoinResult:
     return JoinResult(
         cluster=ClusterId(reply.cluster_id),
         certificate=reply.certificate,

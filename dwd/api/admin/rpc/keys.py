@@ -1,4 +1,4 @@
-"""The Keys service: messages in, messages out; the verbs themselves stand in `dwd.api.admin.keys`."""
+"""The Keys service, which converts messages and delegates to `dwd.api.admin.keys`."""
 
 from __future__ import annotations
 
@@ -29,8 +29,8 @@ class KeysServicer(Servicer, keys_pb2_grpc.KeysServicer):
                 pb.SealedCount(kind=kind.name.lower().replace("_", " "), version=version, count=count)
                 for (kind, version), count in sorted(counts.items())
             ],
-            named_keys=[_named_key(self._context, row) for row in named.keys],
-            defaults=_defaults(self._context),
+            named_keys=[_describe_named_key(self._context, row) for row in named.keys],
+            defaults=_describe_defaults(self._context),
         )
 
     async def CreateNamedKey(self, request: pb.CreateNamedKeyRequest, context: Context) -> pb.NamedKey:
@@ -57,13 +57,13 @@ class KeysServicer(Servicer, keys_pb2_grpc.KeysServicer):
     async def SetNamedKey(self, request: pb.SetNamedKeyRequest, context: Context) -> pb.NamedKey:
         reply = await self._replicate(await keys.set_named_key(self._context, request.name, enabled=request.enabled))
         if not request.enabled:
-            kept = await keys.warn_of_kept_data(self._context, request.name)
+            lock_warning = await keys.warn_of_kept_data(self._context, request.name)
             others = [await warn(self._context) for warn in await KEY_WARNINGS.in_use(self._context)]
-            reply.warning = "\n".join([kept, *others]).lstrip()
+            reply.warning = "\n".join([lock_warning, *others]).lstrip()
         return reply
 
     async def SetBucketAtRest(self, request: pb.SetBucketAtRestRequest, context: Context) -> pb.BucketAtRest:
-        found = await self._context.objects.set_bucket_at_rest(
+        bucket = await self._context.objects.set_bucket_at_rest(
             OPERATOR,
             request.name,
             compression=request.compression if request.HasField("compression") else None,
@@ -72,10 +72,10 @@ class KeysServicer(Servicer, keys_pb2_grpc.KeysServicer):
             deadline=self._context.deadline(),
         )
         return pb.BucketAtRest(
-            name=found.name,
-            compression=found.compression,
-            encryption=keys.encryption_name(found.encryption),
-            named_key=found.encryption.named_key,
+            name=bucket.name,
+            compression=bucket.compression,
+            encryption=keys.encryption_name(bucket.encryption),
+            named_key=bucket.encryption.named_key,
             region_warning=await keys.replicate_named_key(self._context, request.named_key) or None,
         )
 
@@ -83,16 +83,16 @@ class KeysServicer(Servicer, keys_pb2_grpc.KeysServicer):
         compression = request.compression if request.HasField("compression") else None
         encryption, by = request.encryption, str(peer_of(context))
         await keys.set_defaults(self._context, compression=compression, encryption=encryption, by=by)
-        return _defaults(self._context)
+        return _describe_defaults(self._context)
 
     async def _replicate(self, row: NamedKeyRow) -> pb.NamedKey:
-        reply = _named_key(self._context, row)
+        reply = _describe_named_key(self._context, row)
         if warning := await keys.replicate_named_key(self._context, row.name):
             reply.region_warning = warning
         return reply
 
 
-def _named_key(context: AdminContext, row: NamedKeyRow) -> pb.NamedKey:
+def _describe_named_key(context: AdminContext, row: NamedKeyRow) -> pb.NamedKey:
     key = pb.NamedKey(name=row.name, enabled=row.standing is Standing.ENABLED, created_unix_ms=stamp_ms(row.created))
     if vault.is_in_vault(row.sealed_key):
         transit = vault.open_vault_key(context.keyring(), row.name, row.sealed_key).transit
@@ -100,7 +100,7 @@ def _named_key(context: AdminContext, row: NamedKeyRow) -> pb.NamedKey:
     return key
 
 
-def _defaults(context: AdminContext) -> pb.Defaults:
+def _describe_defaults(context: AdminContext) -> pb.Defaults:
     topology = context.meta.view.topology()
     encryption = keys.ON if DEFAULT_ENCRYPTION.of(topology) else keys.OFF
     return pb.Defaults(compression=DEFAULT_COMPRESSION.of(topology), encryption=encryption)

@@ -1,4 +1,4 @@
-"""The Layouts service: messages in, messages out; the verbs themselves stand in `dwd.api.admin.layouts`."""
+"""The Layouts service, which converts messages and delegates to `dwd.api.admin.layouts`."""
 
 from __future__ import annotations
 
@@ -24,23 +24,23 @@ from dwd.pb.admin.v1 import layout_pb2_grpc
 
 class LayoutsServicer(Servicer, layout_pb2_grpc.LayoutsServicer):
     async def ShowLayout(self, request: pb.ShowLayoutRequest, context: Context) -> pb.LayoutView:
-        return await _view(self._context, request.profile)
+        return await _describe_layout(self._context, request.profile)
 
     async def PlanLayout(self, request: pb.PlanLayoutRequest, context: Context) -> pb.LayoutPlan:
         if request.revert:
             planned = await layouts.revert(self._context, LayoutEpoch(request.revert_epoch), dry_run=request.dry_run)
         else:
-            planned = await layouts.plan(self._context, _what_if(self._context, request))
-        return _plan(self._context, planned)
+            planned = await layouts.plan(self._context, _parse_what_if(self._context, request))
+        return _describe_plan(self._context, planned)
 
     async def ApplyLayout(self, request: pb.ApplyLayoutRequest, context: Context) -> pb.LayoutPlan:
         try:
             digest = bytes.fromhex(request.hash)
         except ValueError:
             raise InvalidArgument("layout.bad_hash", "the plan hash must be hexadecimal") from None
-        made = _plan(self._context, await layouts.apply(self._context, digest, force=request.force))
-        made.applied = True
-        return made
+        reply = _describe_plan(self._context, await layouts.apply(self._context, digest, force=request.force))
+        reply.applied = True
+        return reply
 
     async def DropStagedLayout(self, request: pb.DropStagedLayoutRequest, context: Context) -> pb.DropStagedLayoutReply:
         receipt = await self._context.meta.control(DropStagedLayout(), deadline=self._context.deadline())
@@ -54,7 +54,7 @@ class LayoutsServicer(Servicer, layout_pb2_grpc.LayoutsServicer):
         return pb.SetLayoutAutomaticReply(automatic=request.automatic)
 
 
-def _what_if(context: AdminContext, request: pb.PlanLayoutRequest) -> WhatIf:
+def _parse_what_if(context: AdminContext, request: pb.PlanLayoutRequest) -> WhatIf:
     topology = context.meta.view.topology()
     return WhatIf(
         added=tuple(
@@ -67,7 +67,7 @@ def _what_if(context: AdminContext, request: pb.PlanLayoutRequest) -> WhatIf:
     )
 
 
-async def _view(context: AdminContext, profile_name: str) -> pb.LayoutView:
+async def _describe_layout(context: AdminContext, profile_name: str) -> pb.LayoutView:
     topology, layout = context.meta.view.topology(), layouts.newest(context)
     view = pb.LayoutView(automatic=AUTOMATIC_LAYOUT.of(topology))
     if topology.staged_layout is not None:
@@ -96,35 +96,35 @@ async def _view(context: AdminContext, profile_name: str) -> pb.LayoutView:
 
 
 def _add_devices(view: pb.LayoutView, context: AdminContext, layout: Layout) -> None:
-    names = _names(context)
+    names = _map_node_names(context)
     placed = {device.device: device for device in layout.devices}
-    held = layout.slots_held(view.fragments)
-    slots, weight = sum(held.values()), sum(device.weight for device in layout.devices)
+    slots_by_device = layout.slots_held(view.fragments)
+    slots, weight = sum(slots_by_device.values()), sum(device.weight for device in layout.devices)
     known = context.topology.devices()
     shown = (device for device in known.values() if device.health is not DeviceHealth.LOST)
-    everything = {**{device.device: device.placement() for device in shown}, **placed}
-    for found in sorted(everything.values(), key=lambda d: (d.zone, d.rack, names.get(d.node, ""), d.device)):
-        mine = held.get(found.device, 0)
-        share, wanted = (
-            100 * mine / slots,
-            100 * placed[found.device].weight / weight if found.device in placed else 0.0,
+    all_devices = {**{device.device: device.placement() for device in shown}, **placed}
+    for entry in sorted(all_devices.values(), key=lambda d: (d.zone, d.rack, names.get(d.node, ""), d.device)):
+        slot_count = slots_by_device.get(entry.device, 0)
+        share, target_share = (
+            100 * slot_count / slots,
+            100 * placed[entry.device].weight / weight if entry.device in placed else 0.0,
         )
         view.devices.add(
-            device=hex_id(found.device),
-            node=hex_id(found.node),
-            node_name=names.get(found.node, ""),
-            zone=found.zone,
-            rack=found.rack,
-            weight=placed[found.device].weight if found.device in placed else 0,
-            slots=mine,
+            device=hex_id(entry.device),
+            node=hex_id(entry.node),
+            node_name=names.get(entry.node, ""),
+            zone=entry.zone,
+            rack=entry.rack,
+            weight=placed[entry.device].weight if entry.device in placed else 0,
+            slots=slot_count,
             share_percent=share,
-            wanted_percent=wanted,
-            off_percent=100 * (share / wanted - 1) if wanted else 0.0,
-            state=_state(known.get(found.device), placed=found.device in placed),
+            wanted_percent=target_share,
+            off_percent=100 * (share / target_share - 1) if target_share else 0.0,
+            state=_classify_device(known.get(entry.device), placed=entry.device in placed),
         )
 
 
-def _state(device: DeviceView | None, *, placed: bool) -> str:
+def _classify_device(device: DeviceView | None, *, placed: bool) -> str:
     if device is None or device.health is DeviceHealth.LOST:
         return "lost"
     if device.placed:
@@ -134,9 +134,9 @@ def _state(device: DeviceView | None, *, placed: bool) -> str:
     return "draining" if device.writable is False else device.health.value
 
 
-def _plan(context: AdminContext, planned: layouts.Planned) -> pb.LayoutPlan:
+def _describe_plan(context: AdminContext, planned: layouts.Planned) -> pb.LayoutPlan:
     movement = planned.movement
-    made = pb.LayoutPlan(
+    reply = pb.LayoutPlan(
         epoch=planned.after.epoch,
         from_epoch=planned.before.epoch if planned.before is not None else 0,
         partitions=planned.after.partitions,
@@ -150,12 +150,12 @@ def _plan(context: AdminContext, planned: layouts.Planned) -> pb.LayoutPlan:
         warnings=planned.warnings,
         refusals=planned.refusals,
     )
-    names = _names(context) | {node.node: node.name for node in planned.added}
-    before = _by_device(planned.before)
-    after = _by_device(planned.after)
+    names = _map_node_names(context) | {node.node: node.name for node in planned.added}
+    before = _index_devices(planned.before)
+    after = _index_devices(planned.after)
     for moved in movement.devices:
         device = after.get(moved.device) or before[moved.device]
-        made.devices.add(
+        reply.devices.add(
             device=hex_id(moved.device),
             node=hex_id(moved.node),
             node_name=names.get(moved.node, ""),
@@ -170,31 +170,31 @@ def _plan(context: AdminContext, planned: layouts.Planned) -> pb.LayoutPlan:
     for survival in movement.survivals:
         change = (survival.profile, survival.converted)
         data_bytes = sum(load.data_bytes for load in planned.loads if (load.profile, load.converted) == change)
-        made.survivals.append(_survival(survival, data_bytes))
-    return made
+        reply.survivals.append(_describe_survival(survival, data_bytes))
+    return reply
 
 
-def _survival(survival: Survival, data_bytes: int) -> pb.LayoutSurvival:
+def _describe_survival(survival: Survival, data_bytes: int) -> pb.LayoutSurvival:
     return pb.LayoutSurvival(
         profile=survival.profile.name,
         promised=survival.profile.parity,
         data_bytes=data_bytes,
-        before=_losses(survival.before),
-        during=_losses(survival.during),
-        at_worst=_losses(survival.at_worst),
-        after=_losses(survival.after),
+        before=_describe_losses(survival.before),
+        during=_describe_losses(survival.during),
+        at_worst=_describe_losses(survival.at_worst),
+        after=_describe_losses(survival.after),
     )
 
 
-def _losses(losses: Losses | None) -> pb.LayoutLosses | None:
+def _describe_losses(losses: Losses | None) -> pb.LayoutLosses | None:
     if losses is None:
         return None
     return pb.LayoutLosses(zones=losses.zones, racks=losses.racks, nodes=losses.nodes, devices=losses.devices)
 
 
-def _by_device(layout: Layout | None) -> Mapping[DeviceId, LayoutDevice]:
+def _index_devices(layout: Layout | None) -> Mapping[DeviceId, LayoutDevice]:
     return {device.device: device for device in layout.devices} if layout is not None else {}
 
 
-def _names(context: AdminContext) -> dict[NodeId, str]:
+def _map_node_names(context: AdminContext) -> dict[NodeId, str]:
     return {row.node: row.name for row in context.meta.view.topology().nodes}

@@ -1,4 +1,4 @@
-"""Whatever only a group's leader can do: found, and handed on once."""
+"""Forwards a request to the group's leader, at most once."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ Stub = consensus_pb2_grpc.ConsensusStub
 
 
 def from_node(context: object) -> bool:
-    """Whether another node handed this on: then it is done here or refused, never handed on again."""
+    """Returns whether another node forwarded this call. Such a call is never forwarded again."""
     return peer_of(context).kind is PeerKind.NODE  # type: ignore[arg-type]
 
 
@@ -34,8 +34,9 @@ async def at_leader(
     here: Callable[[], Awaitable[Answer]],
     there: Callable[[consensus_pb2_grpc.ConsensusAsyncStub, float], Awaitable[Answer]],
 ) -> Answer:
-    """`here` if this node leads the group, else `there` with a stub of the one that does and the seconds it has.
-    Raises NotFound (no such group), Unavailable (no leader).
+    """Calls `here` if this node leads the group. Otherwise calls `there` with the leader's stub and a timeout.
+
+    Raises NotFound for an unknown group, and Unavailable if it has no leader.
     """
     leader = await leader_of(context, group, search=not forwarded)
     if leader == context.node:
@@ -53,9 +54,9 @@ async def at_leader(
 
 
 async def leader_of(context: AdminContext, group: GroupId, *, search: bool) -> NodeId:
-    """0: there is none that this node, or with `search` any node, knows of. Raises NotFound with `search`."""
+    """Returns the group's leader, or 0 if none is known. With `search`, it asks all nodes and may raise NotFound."""
     known = context.host.leader_node(group)
     if known or not search:
         return known
-    (found,) = (await raft_status(context, frozenset({group}), local=False)).groups
-    return NodeId(parse_hex_id(found.leader)) if found.leader else NodeId(0)
+    (status,) = (await raft_status(context, frozenset({group}), local=False)).groups
+    return NodeId(parse_hex_id(status.leader)) if status.leader else NodeId(0)
