@@ -1,4 +1,4 @@
-"""The Lifecycle service: how long buckets keep objects, in which storage class, and how much of them."""
+"""The Lifecycle service, which covers lifecycle rules, storage classes and quotas."""
 
 from __future__ import annotations
 
@@ -27,13 +27,13 @@ COMING_MAX = 1_000
 
 @frozen
 class QuotaView:
-    """A quota, and how much of it is used, all versions and the bytes of conflict records counted."""
+    """A quota and its usage, which includes all versions and the bytes of conflict records."""
 
     quota: Quota
     bytes: int
     objects: int
     uncounted: int = 0
-    """Buckets whose regions do not answer."""
+    """The number of buckets left out because their regions did not respond."""
     also_over_all_regions: bool = False
 
 
@@ -47,14 +47,14 @@ class LifecycleServicer(Servicer, lifecycle_pb2_grpc.LifecycleServicer):
                 pb.LifecycleRule(id=rule.id, enabled=rule.enabled, words=describe_rule(rule))
                 for rule in plan.rules.rules
             ],
-            passes=[_pass(status) for status in plan.standings],
+            passes=[_describe_pass(status) for status in plan.standings],
             day_seconds=plan.calendar.day_ms / 1_000,
         )
         if request.preview:
             limit = min(request.limit or COMING_MAX, COMING_MAX)
-            found = await preview(meta, self._context.clock, plan, limit=limit, deadline=deadline)
-            reply.next_unix_ms, reply.scanned, reply.more = found.as_of_ms, found.scanned, found.more
-            reply.coming.extend(map(_coming, found.coming))
+            forecast = await preview(meta, self._context.clock, plan, limit=limit, deadline=deadline)
+            reply.next_unix_ms, reply.scanned, reply.more = forecast.as_of_ms, forecast.scanned, forecast.more
+            reply.coming.extend(map(_describe_action, forecast.coming))
         return reply
 
     async def SetLifecycleDay(self, request: pb.SetLifecycleDayRequest, context: Context) -> pb.SetLifecycleDayReply:
@@ -65,7 +65,7 @@ class LifecycleServicer(Servicer, lifecycle_pb2_grpc.LifecycleServicer):
     async def ListStorageClasses(
         self, request: pb.ListStorageClassesRequest, context: Context
     ) -> pb.ListStorageClassesReply:
-        return pb.ListStorageClassesReply(classes=[_class(one) for one in storage_classes(self._context)])
+        return pb.ListStorageClassesReply(classes=[_describe_class(view) for view in storage_classes(self._context)])
 
     async def SetStorageClass(self, request: pb.SetStorageClassRequest, context: Context) -> pb.ListStorageClassesReply:
         if request.depot and request.profile:
@@ -77,56 +77,60 @@ class LifecycleServicer(Servicer, lifecycle_pb2_grpc.LifecycleServicer):
         return await self.ListStorageClasses(pb.ListStorageClassesRequest(), context)
 
     async def ShowQuota(self, request: pb.ShowQuotaRequest, context: Context) -> pb.QuotaInfo:
-        return _quota(
-            await quota_of(self._context, _holder(request.holder), request.name, all_regions=request.all_regions)
+        return _describe_quota(
+            await quota_of(self._context, _parse_holder(request.holder), request.name, all_regions=request.all_regions)
         )
 
     async def SetQuota(self, request: pb.SetQuotaRequest, context: Context) -> pb.QuotaInfo:
-        wanted = Quota(bytes=request.bytes, objects=request.objects)
-        return _quota(
+        quota = Quota(bytes=request.bytes, objects=request.objects)
+        return _describe_quota(
             await set_quota(
-                self._context, _holder(request.holder), request.name, wanted, all_regions=request.all_regions
+                self._context, _parse_holder(request.holder), request.name, quota, all_regions=request.all_regions
             )
         )
 
 
 async def quota_of(context: AdminContext, holder: Holder, name: str, *, all_regions: bool = False) -> QuotaView:
-    """Raises NotFound."""
+    """Returns the quota and usage of a bucket or user. Raises NotFound."""
     meta, deadline = context.meta, context.deadline()
     await meta.refresh_view(deadline=deadline)
-    found: BucketRow | UserRow | None
+    row: BucketRow | UserRow | None
     if holder is Holder.BUCKET:
-        found, buckets = (await meta.read(GetBucket(name=name), deadline=deadline)).bucket, [name]
+        row, buckets = (await meta.read(GetBucket(name=name), deadline=deadline)).bucket, [name]
     else:
-        found = (await meta.read(GetUser(name=name), deadline=deadline)).user
+        row = (await meta.read(GetUser(name=name), deadline=deadline)).user
         buckets = await buckets_of(meta, name)
-    if found is None:
+    if row is None:
         what = holder.name.lower()
         raise NotFound(f"quota.no_such_{what}", f"{what} {name} not found", hint=f"see `dwctl {what} list`")
     sizes = objects = 0
-    async for held in usage(meta, buckets, deadline=deadline):
-        sizes, objects = sizes + held.bytes, objects + held.objects
+    async for used in usage(meta, buckets, deadline=deadline):
+        sizes, objects = sizes + used.bytes, objects + used.objects
     for group, names in by_shard(meta, buckets).items():
         conflicts = await conflict_bytes_in(meta, group, deadline=deadline)
         sizes += sum(conflicts.get(bucket, 0) for bucket in names)
     if all_regions:
         await context.regions.paxos.federation(deadline=deadline)
-        abroad = context.regions.objects.quotas.abroad
-        more = [] if abroad is None else list((await abroad(buckets, deadline)).values())
+        fetch_remote_usage = context.regions.objects.quotas.abroad
+        remote_usage = (
+            [] if fetch_remote_usage is None else list((await fetch_remote_usage(buckets, deadline)).values())
+        )
         return QuotaView(
             quota=meta.view.federal_quota(holder, name),
-            bytes=sizes + sum(one.bytes for one in more if one),
-            objects=objects + sum(one.objects for one in more if one),
-            uncounted=more.count(None),
+            bytes=sizes + sum(entry.bytes for entry in remote_usage if entry),
+            objects=objects + sum(entry.objects for entry in remote_usage if entry),
+            uncounted=remote_usage.count(None),
         )
-    also = meta.view.federal_quota(holder, name) != NO_QUOTA
-    return QuotaView(quota=meta.view.quota(holder, name), bytes=sizes, objects=objects, also_over_all_regions=also)
+    has_global_quota = meta.view.federal_quota(holder, name) != NO_QUOTA
+    return QuotaView(
+        quota=meta.view.quota(holder, name), bytes=sizes, objects=objects, also_over_all_regions=has_global_quota
+    )
 
 
 async def set_quota(
     context: AdminContext, holder: Holder, name: str, quota: Quota, *, all_regions: bool = False
 ) -> QuotaView:
-    """Writes through other nodes go by it a moment later. Raises NotFound, InvalidArgument."""
+    """Sets a quota. Other nodes enforce it a moment later. Raises NotFound or InvalidArgument."""
     if all_regions:  # only in a region do all nodes know that field of the command
         await context.regions.paxos.federation(deadline=context.deadline())
     meta, deadline = context.meta, context.deadline()
@@ -145,19 +149,19 @@ async def set_quota(
     return await quota_of(context, holder, name, all_regions=all_regions)
 
 
-def _class(one: ClassView) -> pb.StorageClass:
-    stored = one.choice.meanwhile or one.choice.profile
+def _describe_class(view: ClassView) -> pb.StorageClass:
+    stored = view.choice.meanwhile or view.choice.profile
     return pb.StorageClass(
-        name=one.name,
-        profile=one.profile,
+        name=view.name,
+        profile=view.profile,
         stored_as=stored.scheme,
         overhead=stored.overhead,
-        survives=one.choice.survives.devices,
-        depot=one.depot,
+        survives=view.choice.survives.devices,
+        depot=view.depot,
     )
 
 
-def _holder(name: str) -> Holder:
+def _parse_holder(name: str) -> Holder:
     if name not in _HOLDERS:
         raise InvalidArgument("quota.holder", f"a quota applies to a bucket or a user, not to {name[:40]!r}")
     return _HOLDERS[name]
@@ -166,31 +170,31 @@ def _holder(name: str) -> Holder:
 _HOLDERS = {holder.name.lower(): holder for holder in Holder}
 
 
-def _quota(found: QuotaView) -> pb.QuotaInfo:
+def _describe_quota(view: QuotaView) -> pb.QuotaInfo:
     return pb.QuotaInfo(
-        bytes=found.quota.bytes,
-        objects=found.quota.objects,
-        used_bytes=found.bytes,
-        used_objects=found.objects,
-        uncounted_buckets=found.uncounted or None,
-        also_over_all_regions=found.also_over_all_regions or None,
+        bytes=view.quota.bytes,
+        objects=view.quota.objects,
+        used_bytes=view.bytes,
+        used_objects=view.objects,
+        uncounted_buckets=view.uncounted or None,
+        also_over_all_regions=view.also_over_all_regions or None,
     )
 
 
-def _pass(status: PassStatus) -> pb.LifecyclePass:
-    at = status.at
-    if at is None:
+def _describe_pass(status: PassStatus) -> pb.LifecyclePass:
+    position = status.at
+    if position is None:
         return pb.LifecyclePass(group=status.group)
-    return pb.LifecyclePass(group=status.group, as_of_unix_ms=at.as_of_ms, ended=at.ended, key=at.key)
+    return pb.LifecyclePass(group=status.group, as_of_unix_ms=position.as_of_ms, ended=position.ended, key=position.key)
 
 
-def _coming(one: PlannedAction) -> pb.LifecycleComing:
+def _describe_action(planned: PlannedAction) -> pb.LifecycleComing:
     return pb.LifecycleComing(
-        key=one.key,
-        version=one.version,
-        size=one.size,
-        action=one.action,
-        rule=one.due.rule,
-        due_unix_ms=one.due.at_ms,
-        stays=one.stays,
+        key=planned.key,
+        version=planned.version,
+        size=planned.size,
+        action=planned.action,
+        rule=planned.due.rule,
+        due_unix_ms=planned.due.at_ms,
+        stays=planned.stays,
     )

@@ -1,5 +1,7 @@
-"""Operators' changes of who is a member: judged where the group is led, kept in control, carried out by the worker
-(`dwd.meta.core.pins` says why so).
+"""Handles operators' changes to the membership of a Raft group.
+
+The group's leader validates a change, the control group stores it as a pin, and a background worker applies it.
+`dwd.meta.core.pins` explains why.
 """
 
 from __future__ import annotations
@@ -31,7 +33,10 @@ _log = structlog.get_logger("dwd.admin")
 async def change_members(
     context: AdminContext, request: pb.ChangeMembersRequest, *, forwarded: bool
 ) -> pb.ChangeMembersReply:
-    """Raises SafetyRefused, Conflict, AlreadyExists, NotFound, InvalidArgument, Unavailable."""
+    """Changes a group's desired membership through its leader.
+
+    Raises SafetyRefused, Conflict, AlreadyExists, NotFound, InvalidArgument or Unavailable.
+    """
     try:
         return await at_leader(
             context,
@@ -43,7 +48,7 @@ async def change_members(
     except Unavailable:
         if request.group != AUDIT_GROUP or request.verb != _Verb.AUTO or request.voters or forwarded:
             raise
-    # A cluster outlives its audit trail, whose pin would keep the lost nodes from being removed.
+    # A leaderless audit group can still be unpinned, or its pin would block the removal of lost nodes.
     name = pins.setting_of(AUDIT_GROUP)
     changed = bool(context.meta.view.topology().setting(name)) and not request.dry_run
     if changed:
@@ -53,16 +58,16 @@ async def change_members(
 
 
 async def _change(context: AdminContext, request: pb.ChangeMembersRequest) -> pb.ChangeMembersReply:
-    """On the leader, who knows best which members answer."""
+    """Validates and stores the change. It runs on the leader, which knows which members respond."""
     group = GroupId(request.group)
     topology = context.meta.view.topology()
     status = context.host.status(group)
     present = pin_of(topology, group)
-    requested, remarks = _requested(context, request, status, present)
+    requested, remarks = _plan_membership(context, request, status, present)
     before, after = topology.setting(pins.setting_of(group)), pins.encode_pin(requested) if requested else ""
-    had = topology.setting(voters_setting(group))
-    voters = _voters(request) if request.voters else had
-    changes = before != after or had != voters
+    old_voters = topology.setting(voters_setting(group))
+    voters = _encode_voters(request) if request.voters else old_voters
+    changes = before != after or old_voters != voters
     if request.voters and not request.dry_run:
         await context.meta.control(SetSetting(name=voters_setting(group), value=voters), deadline=context.deadline())
     if before != after and not request.dry_run:
@@ -76,7 +81,7 @@ async def _change(context: AdminContext, request: pb.ChangeMembersRequest) -> pb
         changed=changes and not request.dry_run,
     )
     everywhere = group == CONTROL_GROUP
-    shown = requested or _pin_as(
+    shown = requested or _convert_to_pin(
         group, desired(topology.nodes, status.configuration, everywhere=everywhere, witnesses=bool(voters))
     )
     for node, role in sorted(shown.roles.items(), key=lambda item: (item[1], item[0])):
@@ -84,8 +89,8 @@ async def _change(context: AdminContext, request: pb.ChangeMembersRequest) -> pb
     return reply
 
 
-def _voters(request: pb.ChangeMembersRequest) -> str:
-    """Return the setting that stands for the voters asked for. Raises InvalidArgument."""
+def _encode_voters(request: pb.ChangeMembersRequest) -> str:
+    """Returns the setting value for the requested voter count. Raises InvalidArgument."""
     if request.voters not in {"5", THREE_AND_TWO} or request.verb != _Verb.AUTO or group_kind(request.group) != "shard":
         raise InvalidArgument(
             "raft.voters",
@@ -95,27 +100,27 @@ def _voters(request: pb.ChangeMembersRequest) -> str:
     return THREE_AND_TWO if request.voters == THREE_AND_TWO else ""
 
 
-def _pin_as(group: GroupId, members: Desired) -> Pin:
-    """What the cluster would choose, in the form of a pin."""
+def _convert_to_pin(group: GroupId, members: Desired) -> Pin:
+    """Converts the automatically chosen membership to a pin."""
     roles = {node: role for node in (*members.voting, *members.learners) if (role := members.role_of(node)) is not None}
     return Pin(group=group, roles=roles)
 
 
-def _requested(
+def _plan_membership(
     context: AdminContext, request: pb.ChangeMembersRequest, status: GroupStatus, present: Pin | None
 ) -> tuple[Pin | None, tuple[str, ...]]:
-    """The members wanted after this, None for whoever the cluster thinks best; and remarks."""
+    """Returns the desired membership, or None for automatic, and remarks for the operator."""
     if request.verb == _Verb.AUTO:
         return None, (TURNING,) if request.voters else ()
     node = node_named(context.meta.view.topology(), request.node).node
     base = present or pins.as_it_is(status.group, status.configuration)
-    requested = _changed(base, request, node)
+    requested = _apply_verb(base, request, node)
     return requested, pins.judge(
-        status.configuration, requested, reachable=_reachable(context, status), force=request.force
+        status.configuration, requested, reachable=_find_reachable(context, status), force=request.force
     )
 
 
-def _changed(base: Pin, request: pb.ChangeMembersRequest, node: NodeId) -> Pin:
+def _apply_verb(base: Pin, request: pb.ChangeMembersRequest, node: NodeId) -> Pin:
     match request.verb:
         case _Verb.ADD:
             role = pins.role_named(request.role) if request.role else MemberRole.LEARNER
@@ -130,8 +135,8 @@ def _changed(base: Pin, request: pb.ChangeMembersRequest, node: NodeId) -> Pin:
             raise InvalidArgument("raft.no_verb", "no membership operation was specified")
 
 
-def _reachable(context: AdminContext, status: GroupStatus) -> frozenset[NodeId]:
-    """Members heard of lately, and nodes that are up and no members yet."""
+def _find_reachable(context: AdminContext, status: GroupStatus) -> frozenset[NodeId]:
+    """Returns the members that responded recently, and the live nodes that are not members."""
     members = {m.member.node: m for m in status.members}
     up = {row.node for row in context.meta.view.topology().nodes if row.liveness is Liveness.UP} - set(members)
     reachable = {

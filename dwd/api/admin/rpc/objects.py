@@ -1,4 +1,4 @@
-"""Objects through the admin service: what `dwctl object` moves, in chunks."""
+"""Uploads, downloads and lists objects through the admin API, for `dwctl object`."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from dwd.runtime.files import Buffer
 
 
 class StreamedBody:
-    """The chunks of a stream as an upload's body."""
+    """Adapts a stream of chunks to an upload body."""
 
     def __init__(self, chunks: AsyncIterator[bytes], size: int | None) -> None:
         self._chunks = chunks
@@ -32,7 +32,7 @@ class StreamedBody:
         return self._size
 
     async def chunks(self) -> AsyncGenerator[Buffer, None]:
-        """Raises InvalidArgument when the stream does not bring the bytes it announced."""
+        """Yields the chunks. Raises InvalidArgument if their total differs from the declared size."""
         received = 0
         async for chunk in self._chunks:
             received += len(chunk)
@@ -49,7 +49,7 @@ class StreamedBody:
 
 
 async def put(context: AdminContext, requests: AsyncIterator[pb.PutObjectRequest]) -> pb.Object:
-    """Raises InvalidArgument, Conflict objects.precondition_failed, NotFound."""
+    """Stores a streamed object. Raises InvalidArgument, NotFound or Conflict objects.precondition_failed."""
     first = await anext(requests, None)
     if first is None or first.WhichOneof("part") != "head":
         raise InvalidArgument("admin.put_malformed", "the first message of an upload must be its header")
@@ -58,7 +58,7 @@ async def put(context: AdminContext, requests: AsyncIterator[pb.PutObjectRequest
         OPERATOR,
         head.bucket,
         head.key,
-        StreamedBody(_chunks_of(requests), head.size if head.HasField("size") else None),
+        StreamedBody(_read_chunks(requests), head.size if head.HasField("size") else None),
         headers=ObjectHeaders(content_type=head.content_type or "application/octet-stream", user={**head.metadata}),
         precondition=Precondition(if_none_match=("*",)) if head.only_if_absent else Precondition(),
         deadline=context.deadline(TRANSFER_SECONDS),
@@ -66,7 +66,7 @@ async def put(context: AdminContext, requests: AsyncIterator[pb.PutObjectRequest
     return object_message(info)
 
 
-async def _chunks_of(requests: AsyncIterator[pb.PutObjectRequest]) -> AsyncIterator[bytes]:
+async def _read_chunks(requests: AsyncIterator[pb.PutObjectRequest]) -> AsyncIterator[bytes]:
     async for request in requests:
         if request.WhichOneof("part") != "chunk":
             raise InvalidArgument("admin.put_malformed", "an upload can contain only chunks after its header")
@@ -74,7 +74,7 @@ async def _chunks_of(requests: AsyncIterator[pb.PutObjectRequest]) -> AsyncItera
 
 
 async def get(context: AdminContext, request: pb.GetObjectRequest) -> AsyncIterator[pb.GetObjectReply]:
-    """Raises NotFound."""
+    """Streams an object's metadata and then its data. Raises NotFound."""
     bucket, key = request.bucket, request.key
     reader = await context.objects.open(OPERATOR, bucket, key, version=request.version, deadline=context.deadline())
     async for reply in streamed(reader):
@@ -99,14 +99,14 @@ async def in_chunks(pieces: AsyncGenerator[Buffer, None]) -> AsyncGenerator[byte
 
 
 async def list_objects(context: AdminContext, request: pb.ListObjectsRequest) -> pb.ListObjectsReply:
-    wanted = ListRequest(
+    query = ListRequest(
         bucket=request.bucket,
         prefix=request.prefix,
         delimiter=request.delimiter,
         after=request.after,
         limit=min(request.limit or LIST_PAGE_MAX, LIST_PAGE_MAX),
     )
-    page = await context.objects.list(OPERATOR, wanted, deadline=context.deadline())
+    page = await context.objects.list(OPERATOR, query, deadline=context.deadline())
     return pb.ListObjectsReply(
         objects=[object_message(info) for info in page.objects],
         prefixes=page.prefixes,
@@ -116,7 +116,10 @@ async def list_objects(context: AdminContext, request: pb.ListObjectsRequest) ->
 
 
 async def neighbours(meta: MetaClient, request: pb.ListNeighboursRequest, *, deadline: float) -> pb.ListNeighboursReply:
-    """Tells who lives in the bundle of an object, or in the block that is named. Raises NotFound, InvalidArgument."""
+    """Lists the small objects packed into the named block, or into an object's block.
+
+    Raises NotFound or InvalidArgument.
+    """
     bucket, key = request.bucket, request.key
     if not re.fullmatch(r"([0-9a-f]{32})?", request.block):
         raise InvalidArgument("admin.block_id", "a block id must be 32 hex digits", hint="see `dwctl heal list --json`")
@@ -131,13 +134,15 @@ async def neighbours(meta: MetaClient, request: pb.ListNeighboursRequest, *, dea
     if bundle is None or bundle.owned.bucket != bucket:
         return pb.ListNeighboursReply()
     stored = bundle.owned.stored
-    living = [pb.Neighbour(key=one.key, start=one.member.start, length=one.member.length) for one in bundle.members]
+    members = [
+        pb.Neighbour(key=entry.key, start=entry.member.start, length=entry.member.length) for entry in bundle.members
+    ]
     return pb.ListNeighboursReply(
         block=stored.block.hex(),
         profile=stored.profile,
         length=stored.length,
-        live_bytes=sum(one.length for one in living),
-        neighbours=living,
+        live_bytes=sum(entry.length for entry in members),
+        neighbours=members,
     )
 
 

@@ -1,4 +1,4 @@
-"""The Operators service: messages in, messages out; the verbs stand in `dwd.api.admin.operators`."""
+"""The Operators service, which converts messages and delegates to `dwd.api.admin.operators`."""
 
 from __future__ import annotations
 
@@ -24,15 +24,15 @@ class OperatorsServicer(Servicer, operators_pb2_grpc.OperatorsServicer):
             added_by=str(peer_of(context)),
             buckets=request.buckets,
         )
-        return self._issued(issued)
+        return self._describe_issued(issued)
 
     async def ListOperators(self, request: pb.ListOperatorsRequest, context: Context) -> pb.ListOperatorsReply:
-        found, now = await operators.list_operators(self._context), self._context.clock.unix_ms()
-        infos = [self._info(row, now) for row in found.operators]
-        return pb.ListOperatorsReply(operators=infos, known=found.known, now_unix_ms=now)
+        listing, now = await operators.list_operators(self._context), self._context.clock.unix_ms()
+        infos = [self._describe_operator(row, now) for row in listing.operators]
+        return pb.ListOperatorsReply(operators=infos, known=listing.known, now_unix_ms=now)
 
     async def RenewOperator(self, request: pb.RenewOperatorRequest, context: Context) -> pb.IssuedOperator:
-        return self._issued(
+        return self._describe_issued(
             await operators.renew_operator(self._context, peer_of(context), request.certificate_request)
         )
 
@@ -51,20 +51,22 @@ class OperatorsServicer(Servicer, operators_pb2_grpc.OperatorsServicer):
         )
 
     async def IssueOperator(self, request: pb.AddOperatorRequest, context: Context) -> pb.IssuedOperator:
-        peer, wanted = peer_of(context), request.certificate_request
-        return self._issued(await operators.issue_operator(self._context, peer, request.name, request.role, wanted))
+        peer, csr = peer_of(context), request.certificate_request
+        return self._describe_issued(
+            await operators.issue_operator(self._context, peer, request.name, request.role, csr)
+        )
 
-    def _info(self, row: OperatorRow, now_ms: int) -> pb.OperatorInfo:
+    def _describe_operator(self, row: OperatorRow, now_ms: int) -> pb.OperatorInfo:
         info = operator_info(row, now_ms)
         info.buckets.extend(scope_of(self._context.meta.view, row.name, row.key))
         return info
 
-    def _issued(self, found: operators.Issued) -> pb.IssuedOperator:
-        cluster = found.topology.cluster
+    def _describe_issued(self, issued: operators.Issued) -> pb.IssuedOperator:
+        cluster = issued.topology.cluster
         return pb.IssuedOperator(
-            operator=self._info(found.row, self._context.clock.unix_ms()),
-            certificate=found.certificate,
-            authority=found.authority,
+            operator=self._describe_operator(issued.row, self._context.clock.unix_ms()),
+            certificate=issued.certificate,
+            authority=issued.authority,
             cluster_name=cluster.name if cluster is not None else "",
             nodes=[
                 pb.Place(
@@ -74,7 +76,7 @@ class OperatorsServicer(Servicer, operators_pb2_grpc.OperatorsServicer):
                     s3=row.addresses.s3,
                     admin=row.addresses.admin,
                 )
-                for row in found.topology.nodes
+                for row in issued.topology.nodes
             ],
         )
 

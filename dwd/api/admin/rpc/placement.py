@@ -23,7 +23,7 @@ from dwd.pb.admin.v1 import placement_pb2_grpc
 
 BLOCKS_PER_PAGE = 32
 OFFSET_MAX = 2**62
-"""SQLite's integers end soon after."""
+"""Keeps offsets within SQLite's 64-bit integers."""
 
 
 class PlacementServicer(Servicer, placement_pb2_grpc.PlacementServicer):
@@ -47,15 +47,15 @@ class PlacementServicer(Servicer, placement_pb2_grpc.PlacementServicer):
             size=row.size,
             shard=node.meta.view.group_of(bucket, key),
             inline=row.inline_bytes >= 0,
-            blocks=[_block(node, placed) for placed in answer.blocks],
+            blocks=[_describe_block(node, placed) for placed in answer.blocks],
             next_offset=answer.blocks[-1].end if answer.more else 0,
         )
 
 
-def _block(context: AdminContext, placed: PlacedBlock) -> pb.BlockPlacement:
-    """Raises Unavailable blocks.layout_unknown."""
+def _describe_block(context: AdminContext, placed: PlacedBlock) -> pb.BlockPlacement:
+    """Describes a block's placement and health. Raises Unavailable blocks.layout_unknown."""
     row = placed.owned.stored
-    found = pb.BlockPlacement(
+    placement = pb.BlockPlacement(
         block=row.block.hex(),
         offset=placed.offset,
         length=placed.end - placed.offset,
@@ -64,30 +64,30 @@ def _block(context: AdminContext, placed: PlacedBlock) -> pb.BlockPlacement:
         state="elsewhere",
     )
     if not lies_in_depot(row.profile):
-        found.fragments.extend(_fragments(context, row))
-        found.needed = parse_scheme(row.profile).data
+        placement.fragments.extend(_describe_fragments(context, row))
+        placement.needed = parse_scheme(row.profile).data
         if assessment := context.healing.walker.verdict(row):
-            found.state, found.survives = _state(assessment), assessment.survives
-    return found
+            placement.state, placement.survives = _classify_block(assessment), assessment.survives
+    return placement
 
 
-def _fragments(context: AdminContext, row: StoredBlock) -> Iterator[pb.FragmentPlacement]:
-    scheme, where = parse_scheme(row.profile), locations(context.topology, row)
+def _describe_fragments(context: AdminContext, row: StoredBlock) -> Iterator[pb.FragmentPlacement]:
+    scheme, device_by_index = parse_scheme(row.profile), locations(context.topology, row)
     devices, members = context.topology.devices(), context.meta.view.topology()
-    lent = {handoff.index for handoff in row.handoffs}
+    handed_off = {handoff.index for handoff in row.handoffs}
     for index in range(scheme.fragments):
         kind = "copy" if scheme.kind is Kind.COPIES else "data" if index < scheme.data else "parity"
-        found = pb.FragmentPlacement(index=index, kind=kind, state="missing", lent=index in lent)
-        if index in where:
-            found.device, found.state = hex_id(where[index]), "lost"
-            if view := devices.get(where[index]):
+        fragment = pb.FragmentPlacement(index=index, kind=kind, state="missing", lent=index in handed_off)
+        if index in device_by_index:
+            fragment.device, fragment.state = hex_id(device_by_index[index]), "lost"
+            if view := devices.get(device_by_index[index]):
                 member = members.node(view.node)
-                found.node = member.name if member else hex_id(view.node)
-                found.state, found.zone = view.health.value, view.zone
-        yield found
+                fragment.node = member.name if member else hex_id(view.node)
+                fragment.state, fragment.zone = view.health.value, view.zone
+        yield fragment
 
 
-def _state(assessment: BlockNeeds) -> str:
+def _classify_block(assessment: BlockNeeds) -> str:
     if assessment.survives < 0:
         return "unreadable"
     return "exposed" if assessment.exposed else "degraded" if assessment.degraded else "whole"

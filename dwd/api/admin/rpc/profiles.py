@@ -1,4 +1,4 @@
-"""The Profiles service: messages in, messages out; the verbs themselves stand in `dwd.api.admin.profiles`."""
+"""The Profiles service, which converts messages and delegates to `dwd.api.admin.profiles`."""
 
 from __future__ import annotations
 
@@ -20,38 +20,38 @@ class ProfilesServicer(Servicer, profiles_pb2_grpc.ProfilesServicer):
     async def ListProfiles(self, request: pb.ListProfilesRequest, context: Context) -> pb.ListProfilesReply:
         domains = profiles.domains(self._context)
         return pb.ListProfilesReply(
-            profiles=[_view(parse_profile(name), domains) for name in profiles.LISTED],
+            profiles=[_describe_profile(parse_profile(name), domains) for name in profiles.LISTED],
             cluster=str(domains),
             tier=tier_name(profiles.tier(self._context)),
             default_profile=profiles.default_profile(self._context),
         )
 
     async def ExplainProfile(self, request: pb.ExplainProfileRequest, context: Context) -> pb.ProfileExplanation:
-        asked = profiles.parse_policy(
+        policy = profiles.parse_policy(
             profile=AUTO, tier=request.tier, criticality=request.criticality, allow_fallback=False
         )
-        imagined = profiles.imagine(devices=request.devices, nodes=request.nodes, zones=request.zones)
+        domains = profiles.imagine(devices=request.devices, nodes=request.nodes, zones=request.zones)
         what = request.what
-        found = await profiles.explain(self._context, what, asked, imagined, is_bucket=request.is_bucket)
-        profile = found.choice.profile
+        explanation = await profiles.explain(self._context, what, policy, domains, is_bucket=request.is_bucket)
+        profile = explanation.choice.profile
         return pb.ProfileExplanation(
-            bucket=found.bucket,
-            profile=found.policy.profile or AUTO,
-            tier=tier_name(found.policy.tier),
-            criticality=found.policy.criticality.name.lower(),
-            allow_fallback=found.policy.allow_fallback,
-            stored_as=_view(profile, found.domains),
-            reasons=found.choice.reasons,
-            cluster=str(found.domains),
-            survives_devices=found.choice.survives.devices,
-            survives_nodes=found.choice.survives.nodes,
-            survives_zones=found.choice.survives.zones,
-            zones=len(found.domains.zones),
+            bucket=explanation.bucket,
+            profile=explanation.policy.profile or AUTO,
+            tier=tier_name(explanation.policy.tier),
+            criticality=explanation.policy.criticality.name.lower(),
+            allow_fallback=explanation.policy.allow_fallback,
+            stored_as=_describe_profile(profile, explanation.domains),
+            reasons=explanation.choice.reasons,
+            cluster=str(explanation.domains),
+            survives_devices=explanation.choice.survives.devices,
+            survives_nodes=explanation.choice.survives.nodes,
+            survives_zones=explanation.choice.survives.zones,
+            zones=len(explanation.domains.zones),
             small_as=scheme_for(profile, 1).scheme,
             small_bytes=SMALL_BLOCK_BYTES,
-            meanwhile=found.choice.meanwhile.scheme if found.choice.meanwhile is not None else "",
-            fallbacks=[other.scheme for other in fallbacks(profile)],
-            stand_ins=[other.scheme for other in stand_ins(profile)],
+            meanwhile=explanation.choice.meanwhile.scheme if explanation.choice.meanwhile is not None else "",
+            fallbacks=[alternative.scheme for alternative in fallbacks(profile)],
+            stand_ins=[alternative.scheme for alternative in stand_ins(profile)],
         )
 
     async def SetTier(self, request: pb.SetTierRequest, context: Context) -> pb.SetTierReply:
@@ -62,7 +62,7 @@ class ProfilesServicer(Servicer, profiles_pb2_grpc.ProfilesServicer):
         return pb.SetTierReply(tier=tier_name(after), changed=after is not before)
 
 
-def _view(profile: Profile, domains: Domains) -> pb.ProfileView:
+def _describe_profile(profile: Profile, domains: Domains) -> pb.ProfileView:
     return pb.ProfileView(
         name=profile.name,
         scheme=profile.scheme,

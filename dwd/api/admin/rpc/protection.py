@@ -1,4 +1,4 @@
-"""Reports what the stored blocks survive, and how much more data fits, in the cluster's status and repair status."""
+"""Adds the failure tolerance of stored blocks, and the usable capacity, to the cluster and repair status."""
 
 from __future__ import annotations
 
@@ -92,7 +92,7 @@ def add_capacity(context: AdminContext, reply: pb.ClusterStatusReply) -> None:
 
 
 def _divide_free_space(infos: Mapping[DeviceId, pb.DeviceInfo]) -> dict[DeviceId, int]:
-    """Devices that share a file system all report its free space, so each gets an equal part."""
+    """Splits each file system's free space equally among the devices that share it."""
     file_systems = {device: (info.node, info.file_system_id or info.id) for device, info in infos.items()}
     sharers = Counter(file_systems.values())
     return {device: info.free_bytes // sharers[file_systems[device]] for device, info in infos.items()}

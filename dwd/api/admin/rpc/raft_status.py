@@ -1,7 +1,7 @@
-"""The state of the Raft groups: what one node tells of its replicas, and every group put together from all nodes.
+"""Reports the state of Raft groups, either for one node's replicas or combined from all nodes.
 
-A group is described by its leader of the highest term; where there is none, by the replica whose log reaches furthest.
-What each member's own node says stands beside it, so that a leader's word and a replica's own can be compared.
+A group's summary comes from its highest-term leader, or else from its most up-to-date replica. Each member's own report
+is included, so it can be compared with the leader's view.
 """
 
 from __future__ import annotations
@@ -22,75 +22,78 @@ from dwd.raft.core.types import Member, MemberRole, Role
 from dwd.raft.status import GroupStatus, MemberStatus, SnapshotProgress
 
 CONTACT_SECONDS_MAX = 1e9
-"""Stands for "never": infinity has no JSON."""
+"""Represents "never", because JSON cannot encode infinity."""
 DOING_MAX = 4
-"""Members named that are not what they should be."""
+"""The most pending membership changes that a status lists."""
 
 
 async def raft_status(context: AdminContext, groups: Collection[GroupId], *, local: bool) -> pb.RaftStatusReply:
-    """Of the groups named, or of all. Raises NotFound for one that nobody knows."""
+    """Returns the status of the named groups, or of all. Raises NotFound for an unknown group."""
     if local:
         return here(context, groups)
     rows = context.meta.view.topology().nodes
     replies = await _ask(context, groups, [row.node for row in rows])
     reply = pb.RaftStatusReply(answered_by=hex_id(context.node), recovery_epoch=context.recovery.epoch)
-    reply.nodes.extend(_node(row, replies.get(row.node)) for row in rows)
-    wanted = _wanted(context, groups, replies.values())
-    replicas: dict[int, list[pb.RaftReplica]] = {group: [] for group in wanted}
+    reply.nodes.extend(_describe_node(row, replies.get(row.node)) for row in rows)
+    selected = _select_groups(context, groups, replies.values())
+    replicas: dict[int, list[pb.RaftReplica]] = {group: [] for group in selected}
     for answer in replies.values():
         for replica in answer.replicas:
             if replica.group in replicas:
                 replicas[replica.group].append(replica)
-    reply.groups.extend(_group(group, replicas[group]) for group in wanted)
+    reply.groups.extend(_describe_group(group, replicas[group]) for group in selected)
     return reply
 
 
 async def not_held(context: AdminContext, groups: frozenset[GroupId], nodes: Iterable[NodeId]) -> tuple[int, bool]:
-    """Counts the groups that these nodes do not report, and says if a silent one may hold any. It wakes no group."""
-    asked = set(nodes)
-    answers = await _ask(context, groups, asked) if groups else {}
-    missing = groups - {GroupId(one.group) for answer in answers.values() for one in answer.replicas}
-    return len(missing), bool(missing) and len(answers) < len(asked)
+    """Counts the groups that these nodes do not report, without waking any group.
+
+    Also returns whether an unresponsive node might hold one of them.
+    """
+    targets = set(nodes)
+    answers = await _ask(context, groups, targets) if groups else {}
+    missing = groups - {GroupId(replica.group) for answer in answers.values() for replica in answer.replicas}
+    return len(missing), bool(missing) and len(answers) < len(targets)
 
 
 def here(context: AdminContext, groups: Collection[GroupId]) -> pb.RaftStatusReply:
-    """This node's replicas."""
-    found = [group for group in context.host.groups() if not groups or group in groups]
-    reply = pb.RaftStatusReply(answered_by=hex_id(context.node), nodes=[_self(context)])
+    """Returns the status of this node's replicas."""
+    local_groups = [group for group in context.host.groups() if not groups or group in groups]
+    reply = pb.RaftStatusReply(answered_by=hex_id(context.node), nodes=[_describe_local_node(context)])
     topology = context.meta.view.topology_or_none()
-    for group in found:
+    for group in local_groups:
         status = context.host.status(group)
-        made = replica_message(context.node, status, frozenset(context.host.missing(group)))
+        replica = replica_message(context.node, status, frozenset(context.host.missing(group)))
         if topology is not None and status.role is Role.LEADER:
-            _add_aim(made, status, topology)
-        reply.replicas.append(made)
+            _add_pending_changes(replica, status, topology)
+        reply.replicas.append(replica)
     return reply
 
 
-def _add_aim(made: pb.RaftReplica, status: GroupStatus, topology: Topology) -> None:
-    """Who should be a member, and what is still to be done for it. A damaged pin is said, not raised."""
+def _add_pending_changes(replica: pb.RaftReplica, status: GroupStatus, topology: Topology) -> None:
+    """Adds the membership mode and pending changes. A corrupt pin is reported in the reply instead of raised."""
     try:
-        made.membership = "pinned" if pin_of(topology, status.group) is not None else "auto"
-        left = outstanding(wanted(topology, status.group, status.configuration), status.configuration)
+        replica.membership = "pinned" if pin_of(topology, status.group) is not None else "auto"
+        pending = outstanding(wanted(topology, status.group, status.configuration), status.configuration)
     except DwError as error:
-        made.doing = str(error)
+        replica.doing = str(error)
         return
     names = {row.node: row.name for row in topology.nodes}
     members = {m.member.node: m for m in status.members}
     info = []
-    for node, what in left[:DOING_MAX]:
+    for node, change in pending[:DOING_MAX]:
         member = members.get(node)
-        learns = member is not None and member.member.role is MemberRole.LEARNER and not member.caught_up
+        is_catching_up = member is not None and member.member.role is MemberRole.LEARNER and not member.caught_up
         behind = (
             f", {counted(max(0, status.last - member.match), 'entry', 'entries', commas=True)} behind"
-            if member is not None and learns
+            if member is not None and is_catching_up
             else ""
         )
-        info.append(f"{names.get(node) or hex_id(node)} {what}{behind}")
-    made.doing = "; ".join(info) + (f"; and {len(left) - DOING_MAX} more" if len(left) > DOING_MAX else "")
+        info.append(f"{names.get(node) or hex_id(node)} {change}{behind}")
+    replica.doing = "; ".join(info) + (f"; and {len(pending) - DOING_MAX} more" if len(pending) > DOING_MAX else "")
 
 
-def _wanted(
+def _select_groups(
     context: AdminContext, groups: Collection[GroupId], replies: Iterable[pb.RaftStatusReply]
 ) -> tuple[GroupId, ...]:
     known = {*context.meta.groups(), *(GroupId(r.group) for a in replies for r in a.replicas)}
@@ -108,8 +111,8 @@ async def _ask(
     return await ask_nodes(context, lambda to: consensus_pb2_grpc.ConsensusStub(to).RaftStatus, request, own, nodes)
 
 
-def _self(context: AdminContext) -> pb.RaftNode:
-    """How this node's clock and log disk are, which decide whether it leads."""
+def _describe_local_node(context: AdminContext) -> pb.RaftNode:
+    """Reports the health of this node's clock and log disk, which determines whether it may lead."""
     clock, disk = context.host.clock(), context.host.disk()
     return pb.RaftNode(
         id=hex_id(context.node),
@@ -120,9 +123,9 @@ def _self(context: AdminContext) -> pb.RaftNode:
     )
 
 
-def _node(row: NodeRow, answer: pb.RaftStatusReply | None) -> pb.RaftNode:
+def _describe_node(row: NodeRow, answer: pb.RaftStatusReply | None) -> pb.RaftNode:
     info = pb.RaftNode()
-    if answer is not None and answer.nodes:  # a node of an earlier version tells nothing of itself
+    if answer is not None and answer.nodes:  # a node of an earlier version does not report on itself
         info.CopyFrom(answer.nodes[0])
     silent = "down" if row.liveness is Liveness.DOWN else "unreachable"
     info.id, info.name, info.state = hex_id(row.node), row.name, silent if answer is None else "up"
@@ -132,32 +135,32 @@ def _node(row: NodeRow, answer: pb.RaftStatusReply | None) -> pb.RaftNode:
 # -- one group -----------------------------------------------------------------------------------------------------
 
 
-def _group(group: GroupId, replicas: list[pb.RaftReplica]) -> pb.RaftGroup:
-    made = pb.RaftGroup(group=group, kind=group_kind(group))
+def _describe_group(group: GroupId, replicas: list[pb.RaftReplica]) -> pb.RaftGroup:
+    summary = pb.RaftGroup(group=group, kind=group_kind(group))
     if not replicas:
-        return made
+        return summary
     leading = [r for r in replicas if r.role == "leader"]
-    voice = max(leading or replicas, key=lambda r: (r.term, r.last_index, r.commit_index))
-    made.leader = voice.node if leading else ""
-    made.term = max(r.term for r in replicas)
-    made.commit_index, made.last_index = voice.commit_index, voice.last_index
-    made.hibernating = voice.hibernating
-    made.membership, made.doing = voice.membership, voice.doing
-    made.version = voice.version or max(r.version for r in replicas)  # a witness that leads knows none
+    source = max(leading or replicas, key=lambda r: (r.term, r.last_index, r.commit_index))
+    summary.leader = source.node if leading else ""
+    summary.term = max(r.term for r in replicas)
+    summary.commit_index, summary.last_index = source.commit_index, source.last_index
+    summary.hibernating = source.hibernating
+    summary.membership, summary.doing = source.membership, source.doing
+    summary.version = source.version or max(r.version for r in replicas)  # a witness that leads knows none
     own = {r.replica: r for r in replicas}
-    for member in voice.members:
-        info = made.members.add()
+    for member in source.members:
+        info = summary.members.add()
         info.CopyFrom(member)
         if member.replica in own:
             info.own.CopyFrom(own[member.replica])
             del info.own.members[:]
         _assess(info, led=bool(leading))
-        made.joint = made.joint or member.outgoing
-    return made
+        summary.joint = summary.joint or member.outgoing
+    return summary
 
 
 def _assess(member: pb.RaftMember, *, led: bool) -> None:
-    """The worst that leader and node say of it, in one word."""
+    """Sets the member's state to the worse of the leader's view and the member's own report."""
     if member.HasField("own"):
         if member.own.quarantined:
             member.state = "quarantined"
@@ -173,9 +176,9 @@ def _assess(member: pb.RaftMember, *, led: bool) -> None:
 
 
 def replica_message(node: NodeId, status: GroupStatus, missing: frozenset[NodeId]) -> pb.RaftReplica:
-    """`missing`: members whose node says that it has no such replica; known to a leader alone."""
+    """Describes a local replica. `missing` lists member nodes that lack their replica, which only a leader knows."""
     role = status.role.name.lower()
-    made = pb.RaftReplica(
+    replica = pb.RaftReplica(
         group=status.group,
         node=hex_id(node),
         replica=hex_id(status.replica),
@@ -195,29 +198,29 @@ def replica_message(node: NodeId, status: GroupStatus, missing: frozenset[NodeId
         version=status.version,
     )
     if status.state_hash is not None:
-        made.state_hash, made.state_hash_index = status.state_hash.digest.hex(), status.state_hash.index
+        replica.state_hash, replica.state_hash_index = status.state_hash.digest.hex(), status.state_hash.index
     if status.snapshot is not None:
-        made.snapshot.CopyFrom(_transfer(status.snapshot))
-    _add_members(made, status, missing)
-    return made
+        replica.snapshot.CopyFrom(_describe_transfer(status.snapshot))
+    _add_members(replica, status, missing)
+    return replica
 
 
-def _add_members(made: pb.RaftReplica, status: GroupStatus, missing: frozenset[NodeId]) -> None:
+def _add_members(replica: pb.RaftReplica, status: GroupStatus, missing: frozenset[NodeId]) -> None:
     leads = status.role is Role.LEADER
     by_replica = {m.member.replica: m for m in status.members}
-    for member in [one.member for one in status.members] or status.configuration.members:
-        info = made.members.add()
+    for member in [entry.member for entry in status.members] or status.configuration.members:
+        info = replica.members.add()
         info.CopyFrom(member_message(member))
         info.outgoing = member.replica in status.configuration.outgoing
-        found = by_replica.get(member.replica)
-        if leads and found is not None:
-            _add_progress(info, found, status.last, own=member.replica == status.replica)
+        progress = by_replica.get(member.replica)
+        if leads and progress is not None:
+            _add_progress(info, progress, status.last, own=member.replica == status.replica)
         if leads and member.node in missing:
             info.state = "missing"
 
 
 def member_message(member: Member) -> pb.RaftMember:
-    """Who it is; nothing of how it does."""
+    """Describes a member's identity and role, without its progress."""
     return pb.RaftMember(
         node=hex_id(member.node),
         replica=hex_id(member.replica),
@@ -227,18 +230,18 @@ def member_message(member: Member) -> pb.RaftMember:
     )
 
 
-def _add_progress(info: pb.RaftMember, found: MemberStatus, last: LogIndex, *, own: bool) -> None:
-    info.state = "leader" if own else found.state or "unknown"
-    info.match_index = found.match
-    info.lag_entries = max(0, last - found.match)
-    info.relayed = found.relayed
-    info.caught_up = own or found.caught_up
-    info.last_contact_seconds = min(found.last_contact_seconds, CONTACT_SECONDS_MAX)
-    if found.sending is not None:
-        info.snapshot.CopyFrom(_transfer(found.sending))
+def _add_progress(info: pb.RaftMember, progress: MemberStatus, last: LogIndex, *, own: bool) -> None:
+    info.state = "leader" if own else progress.state or "unknown"
+    info.match_index = progress.match
+    info.lag_entries = max(0, last - progress.match)
+    info.relayed = progress.relayed
+    info.caught_up = own or progress.caught_up
+    info.last_contact_seconds = min(progress.last_contact_seconds, CONTACT_SECONDS_MAX)
+    if progress.sending is not None:
+        info.snapshot.CopyFrom(_describe_transfer(progress.sending))
 
 
-def _transfer(progress: SnapshotProgress) -> pb.SnapshotTransfer:
+def _describe_transfer(progress: SnapshotProgress) -> pb.SnapshotTransfer:
     return pb.SnapshotTransfer(
         source=hex_id(progress.source),
         bytes_done=progress.bytes_done,

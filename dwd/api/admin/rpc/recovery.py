@@ -1,8 +1,8 @@
-"""Recovery when quorums are gone for good, led by whichever survivor an operator asks: plan, apply, record.
+"""Plans, applies and records recovery from permanent quorum loss. The node that the operator calls coordinates it.
 
-Nothing here needs a leader: every node is asked itself, over certificates that each checks alone. An order is first
-written down on all survivors, and only then carried out (`dwd.raft.quorum_loss.execution`), so that an `apply` that was
-cut off is simply made again: the order it finds under the same hash is gone on with.
+No leader is needed: nodes are contacted directly, and each verifies certificates on its own. All survivors persist the
+recovery order before any executes it (`dwd.raft.quorum_loss.execution`). An interrupted `apply` can therefore be
+retried, and resumes the order with the same plan hash.
 """
 
 from __future__ import annotations
@@ -43,25 +43,25 @@ from dwd.raft.quorum_loss.plan import (
 from dwd.runtime.concurrency import map_concurrent
 
 COMMIT_SECONDS = 300.0
-"""A survivor may have much to apply."""
+"""The commit timeout is long because a survivor may have many log entries to apply."""
 RECORD_SECONDS = 60.0
 RECORD_PAUSE_SECONDS = 0.5
 ROUNDS_MAX = 3
-"""Of asking newly learnt nodes."""
+"""The most rounds of contacting newly discovered nodes."""
 PLACES_MAX = 64
 _log = structlog.get_logger("dwd.admin")
 
 
 @frozen
 class _Answer:
-    """What one node said of itself."""
+    """One node's report and its saved recovery orders."""
 
     report: NodeReport
     orders: tuple[RecoveryOrder, ...]
 
 
 def inspect(context: AdminContext) -> pb.InspectReply:
-    """This node alone."""
+    """Returns this node's report and saved recovery orders."""
     return pb.InspectReply(
         report=encode_report(context.recovery.report()),
         orders=[encode_order(order) for order in context.recovery.orders()],
@@ -69,32 +69,36 @@ def inspect(context: AdminContext) -> pb.InspectReply:
 
 
 async def plan_recovery(context: AdminContext, places: Sequence[str]) -> pb.RecoveryPlan:
-    """`places` are addresses where nodes may be. Raises SafetyRefused when every group has its quorum, or would have it
-    if all nodes that run found each other.
+    """Plans a recovery. `places` are additional addresses to search for nodes.
+
+    Raises SafetyRefused if every group has a quorum, or would have one if all running nodes were connected.
     """
-    found = await _look(context, places)
-    answers = await _ask_all(context)
+    discovered = await _discover_nodes(context, places)
+    answers = await _inspect_all(context)
     plan = _plan(context, answers)
     _require_lost(context, plan)
-    _require_gone(context, plan, answers, found)
-    return _plan_message(context, plan)
+    _require_gone(context, plan, answers, discovered)
+    return _describe_plan(context, plan)
 
 
 async def apply_recovery(
     context: AdminContext, wanted: str, places: Sequence[str], *, ordered_by: str
 ) -> AsyncIterator[pb.RecoveryProgress]:
-    """Raises SafetyRefused, Conflict, Unavailable; whatever broke off may be made again."""
-    found = await _look(context, places)
-    answers = await _ask_all(context)
-    order = _under_way(answers, wanted)
+    """Applies the plan with the hash `wanted`, and yields progress. An interrupted call can be retried.
+
+    Raises SafetyRefused, Conflict or Unavailable.
+    """
+    discovered = await _discover_nodes(context, places)
+    answers = await _inspect_all(context)
+    order = _find_saved_order(answers, wanted)
     if order is None:
         plan = _plan(context, answers)
         _require_lost(context, plan)
-        _require_gone(context, plan, answers, found)
-        order = _order(context, plan, wanted, ordered_by)
+        _require_gone(context, plan, answers, discovered)
+        order = _create_order(context, plan, wanted, ordered_by)
     elif context.node not in order.plan.nodes:
-        raise _not_a_survivor()
-    names = _names(context)
+        raise _make_excluded_error()
+    names = _map_node_names(context)
     done = {answer.report.node for answer in answers if answer.report.epoch == order.epoch}
     waiting = [node for node in order.plan.nodes if node not in done]
     if waiting:
@@ -104,15 +108,15 @@ async def apply_recovery(
         )
     for node in sorted(waiting, key=lambda n: (not order.on(n), n)):
         await _commit(context, order, node)
-        carried = [one.group for one in order.on(node)]
-        what = f"resumes {counted(len(carried), 'group')}" if carried else "continues"
+        resumed = [installation.group for installation in order.on(node)]
+        what = f"resumes {counted(len(resumed), 'group')}" if resumed else "continues"
         yield pb.RecoveryProgress(step=f"{names.get(node, hex_id(node))} {what} in epoch {epoch_name(order.epoch)}")
     if gap := audit_gap(order):
-        context.note_event(gap)  # it waits in the spool until the trail has a leader
+        context.note_event(gap)  # it waits in the spool until the audit group has a leader
     yield pb.RecoveryProgress(step="waiting for the control group to record the recovery")
     await _record(context, order)
     _log.warning("recovery finished", epoch=epoch_name(order.epoch), plan=order.plan.hash, ordered_by=ordered_by)
-    groups = [one.group for one in order.installations]
+    groups = [installation.group for installation in order.installations]
     warnings = [gap.detail] if gap else []
     yield pb.RecoveryProgress(step="recovered", finished=True, epoch=order.epoch, groups=groups, warnings=warnings)
 
@@ -137,32 +141,32 @@ def list_recoveries(context: AdminContext) -> pb.ListRecoveriesReply:
 # -- looking for nodes -----------------------------------------------------------------------------------------------
 
 
-async def _look(context: AdminContext, places: Sequence[str]) -> frozenset[NodeId]:
-    """Find whoever runs somewhere before anybody is given up; who answered. Raises InvalidArgument."""
+async def _discover_nodes(context: AdminContext, places: Sequence[str]) -> frozenset[NodeId]:
+    """Returns the running nodes that discovery finds, so none is wrongly declared lost. Raises InvalidArgument."""
     bad = next((place for place in places if not is_address(place)), None)
     if bad is not None or len(places) > PLACES_MAX:
         what = (
             f"{bad[:80]!r} is not a valid address" if bad is not None else f"at most {PLACES_MAX} addresses are allowed"
         )
         raise InvalidArgument("recover.places", what, hint="use the form host:port")
-    found = await context.finder.round(places)
+    discovered = await context.finder.round(places)
     for _ in range(ROUNDS_MAX - 1):
-        known = len(found)
-        found |= await context.finder.round()
-        if len(found) == known:
+        known = len(discovered)
+        discovered |= await context.finder.round()
+        if len(discovered) == known:
             break
-    return found
+    return discovered
 
 
 def _require_gone(
-    context: AdminContext, plan: RecoveryPlan, answers: Sequence[_Answer], found: frozenset[NodeId]
+    context: AdminContext, plan: RecoveryPlan, answers: Sequence[_Answer], discovered: frozenset[NodeId]
 ) -> None:
-    """Raises SafetyRefused for nodes that run: the recovery would fence them."""
+    """Raises SafetyRefused if a node that the recovery would fence is still running."""
     reports = [answer.report for answer in answers]
     silent = set(plan.gone) - {report.node for report in reports}
-    running = sorted({*heard_of(silent, reports), *(found & silent)})
+    running = sorted({*heard_of(silent, reports), *(discovered & silent)})
     if running:
-        names = _names(context)
+        names = _map_node_names(context)
         listed = ", ".join(names.get(node, hex_id(node)) for node in running)
         raise SafetyRefused(
             "recover.node_runs",
@@ -178,17 +182,17 @@ def _require_gone(
 # -- asking ----------------------------------------------------------------------------------------------------------
 
 
-async def _ask_all(context: AdminContext) -> list[_Answer]:
-    asked: dict[NodeId, _Answer | None] = {}
+async def _inspect_all(context: AdminContext) -> list[_Answer]:
+    answers: dict[NodeId, _Answer | None] = {}
     for _ in range(ROUNDS_MAX):
-        new = [node for node in dict.fromkeys(context.known_nodes()) if node not in asked]
+        new = [node for node in dict.fromkeys(context.known_nodes()) if node not in answers]
         if not new:
             break
-        asked.update(zip(new, await map_concurrent(new, partial(_ask, context)), strict=True))
-    return [answer for answer in asked.values() if answer is not None]
+        answers.update(zip(new, await map_concurrent(new, partial(_inspect_node, context)), strict=True))
+    return [answer for answer in answers.values() if answer is not None]
 
 
-async def _ask(context: AdminContext, node: NodeId) -> _Answer | None:
+async def _inspect_node(context: AdminContext, node: NodeId) -> _Answer | None:
     if node == context.node:
         return _Answer(report=context.recovery.report(), orders=context.recovery.orders())
     try:
@@ -203,11 +207,11 @@ def _plan(context: AdminContext, answers: Sequence[_Answer]) -> RecoveryPlan:
     groups = (CONTROL_GROUP,) if context.meta.view.topology_or_none() is None else context.meta.groups()
     plan = make_plan((answer.report for answer in answers), context.known_nodes(), sorted(groups))
     if context.node not in plan.nodes:
-        raise _not_a_survivor()
+        raise _make_excluded_error()
     return plan
 
 
-def _not_a_survivor() -> SafetyRefused:
+def _make_excluded_error() -> SafetyRefused:
     return SafetyRefused(
         "recover.not_a_survivor",
         "this node was excluded from an earlier recovery of the cluster",
@@ -217,7 +221,7 @@ def _not_a_survivor() -> SafetyRefused:
 
 def _require_lost(context: AdminContext, plan: RecoveryPlan) -> None:
     if not plan.groups:
-        names = _names(context)
+        names = _map_node_names(context)
         moved = [f"{names.get(hint.node, hex_id(hint.node))} at {hint.address}" for hint in context.finder.moved()]
         text = (
             f"; {', '.join(moved)}: found at new addresses, which the cluster picks up automatically" if moved else ""
@@ -232,21 +236,21 @@ def _require_lost(context: AdminContext, plan: RecoveryPlan) -> None:
 # -- ordering --------------------------------------------------------------------------------------------------------
 
 
-def _under_way(answers: Sequence[_Answer], wanted: str) -> RecoveryOrder | None:
-    """An order of that hash that some node has: one that was carried out somewhere before one that was not."""
-    found = [
+def _find_saved_order(answers: Sequence[_Answer], plan_hash: str) -> RecoveryOrder | None:
+    """Returns a saved order with this plan hash, preferring one that some node has already executed."""
+    candidates = [
         (answer.report.epoch == order.epoch, order)
         for answer in answers
         for order in answer.orders
-        if order.plan.hash == wanted
+        if order.plan.hash == plan_hash
     ]
     newest = max((answer.report.epoch for answer in answers), default=0)
-    fitting = [pair for pair in found if pair[1].epoch == newest or pair[1].plan.epoch == newest]
+    fitting = [pair for pair in candidates if pair[1].epoch == newest or pair[1].plan.epoch == newest]
     return max(fitting, key=lambda pair: (pair[0], pair[1].epoch))[1] if fitting else None
 
 
-def _order(context: AdminContext, plan: RecoveryPlan, wanted: str, ordered_by: str) -> RecoveryOrder:
-    if plan.hash != wanted:
+def _create_order(context: AdminContext, plan: RecoveryPlan, plan_hash: str, ordered_by: str) -> RecoveryOrder:
+    if plan.hash != plan_hash:
         raise Conflict(
             "recover.stale",
             "the state of the surviving nodes has changed since the plan was created; nothing was changed",
@@ -279,10 +283,10 @@ def _order(context: AdminContext, plan: RecoveryPlan, wanted: str, ordered_by: s
 async def _prepare(
     context: AdminContext, order: RecoveryOrder, nodes: Sequence[NodeId], names: dict[NodeId, str]
 ) -> None:
-    """On all or not at all, as far as acting goes: nobody acts on it yet. Raises Unavailable, Conflict."""
+    """Persists the order on all the nodes, without executing it. Raises Unavailable or Conflict."""
     encoded = encode_order(order)
 
-    async def one(node: NodeId) -> DwError | None:
+    async def prepare_node(node: NodeId) -> DwError | None:
         try:
             if node == context.node:
                 await context.recovery.prepare(order)
@@ -294,7 +298,7 @@ async def _prepare(
             return error
         return None
 
-    for node, error in zip(nodes, await map_concurrent(nodes, one), strict=True):
+    for node, error in zip(nodes, await map_concurrent(nodes, prepare_node), strict=True):
         if isinstance(error, Conflict):
             raise error
         if error is not None:
@@ -314,7 +318,7 @@ async def _commit(context: AdminContext, order: RecoveryOrder, node: NodeId) -> 
 
 
 async def commit_here(context: AdminContext, epoch: int) -> None:
-    """Raises Conflict when another order is written down here."""
+    """Executes the saved order for `epoch` on this node. Raises Conflict if that order was not saved here."""
     if context.recovery.epoch == epoch:
         return
     if all(order.epoch != epoch for order in context.recovery.orders()):
@@ -323,7 +327,7 @@ async def commit_here(context: AdminContext, epoch: int) -> None:
 
 
 async def _record(context: AdminContext, order: RecoveryOrder) -> None:
-    """Once control has a leader again, which takes a moment. Raises what it failed with last."""
+    """Records the recovery, retrying until the control group has a leader. Raises the last error on timeout."""
     deadline = context.clock.monotonic() + RECORD_SECONDS
     while True:
         try:
@@ -339,23 +343,23 @@ async def _record(context: AdminContext, order: RecoveryOrder) -> None:
 # -- telling ---------------------------------------------------------------------------------------------------------
 
 
-def _names(context: AdminContext) -> dict[NodeId, str]:
+def _map_node_names(context: AdminContext) -> dict[NodeId, str]:
     topology = context.meta.view.topology_or_none()
     return {} if topology is None else {row.node: row.name or hex_id(row.node) for row in topology.nodes}
 
 
-def _plan_message(context: AdminContext, plan: RecoveryPlan) -> pb.RecoveryPlan:
-    names = _names(context)
+def _describe_plan(context: AdminContext, plan: RecoveryPlan) -> pb.RecoveryPlan:
+    names = _map_node_names(context)
     reply = pb.RecoveryPlan(hash=plan.hash, epoch=plan.epoch, alive=plan.alive)
     reply.nodes.extend(pb.RaftNode(id=hex_id(n), name=names.get(n, ""), state="survives") for n in plan.nodes)
     reply.gone.extend(pb.RaftNode(id=hex_id(n), name=names.get(n, ""), state="gone") for n in plan.gone)
-    reply.groups.extend(_group_message(group, names) for group in plan.groups)
+    reply.groups.extend(_describe_group(group, names) for group in plan.groups)
     return reply
 
 
-def _group_message(plan: GroupPlan, names: dict[NodeId, str]) -> pb.LostGroup:
+def _describe_group(plan: GroupPlan, names: dict[NodeId, str]) -> pb.LostGroup:
     surviving = {survivor.replica for survivor in plan.survivors}
-    made = pb.LostGroup(
+    group = pb.LostGroup(
         group=plan.group,
         kind=group_kind(plan.group),
         chosen=hex_id(plan.chosen) if plan.chosen else "",
@@ -364,14 +368,14 @@ def _group_message(plan: GroupPlan, names: dict[NodeId, str]) -> pb.LostGroup:
         losses_possible=plan.losses_possible,
     )
     for seat in plan.voters:
-        made.voters.add(
+        group.voters.add(
             node=hex_id(seat.node),
             name=names.get(seat.node, ""),
             replica=hex_id(seat.replica),
             survives=seat.replica in surviving,
         )
     for survivor in plan.survivors:
-        made.survivors.add(
+        group.survivors.add(
             node=hex_id(survivor.node),
             name=names.get(survivor.node, ""),
             replica=hex_id(survivor.replica),
@@ -383,4 +387,4 @@ def _group_message(plan: GroupPlan, names: dict[NodeId, str]) -> pb.LostGroup:
             unfit=survivor.unfit,
             chosen=survivor.node == plan.chosen,
         )
-    return made
+    return group

@@ -39,30 +39,30 @@ def call_of(caller: Request, method: str) -> Request:
 def describe(request: Request, message: Message) -> None:
     """Fills in the request from the message. For a stream, pass the first message."""
     request.message = message
-    named: Any = getattr(message, "head", None)
-    if not isinstance(named, Message):
-        named = message
-    if request.action in _NAME_A_BUCKET or _text(named, "holder") == "bucket":
-        request.bucket = named.name
-    elif getattr(named, "is_bucket", False):
-        request.bucket = named.what
+    header: Any = getattr(message, "head", None)
+    if not isinstance(header, Message):
+        header = message
+    if request.action in _NAME_A_BUCKET or _get_text(header, "holder") == "bucket":
+        request.bucket = header.name
+    elif getattr(header, "is_bucket", False):
+        request.bucket = header.what
     else:
-        request.bucket = _text(named, "bucket") or getattr(named, "arguments", {}).get("bucket", "")
-    request.key, request.version = _text(named, "key") or _text(named, "prefix"), _text(named, "version")
+        request.bucket = _get_text(header, "bucket") or getattr(header, "arguments", {}).get("bucket", "")
+    request.key, request.version = _get_text(header, "key") or _get_text(header, "prefix"), _get_text(header, "version")
     if request.effect is Effect.WRITE:
-        request.size = getattr(named, "size", 0)
+        request.size = getattr(header, "size", 0)
     if request.effect in _WITH_FIELDS or request.action == "Browsing/ShareObject":
         request.fields = audited_fields(message)
     if request.effect not in OF_OBJECTS:
         request.target = next(
-            (text for name in _TARGETS if (text := _text(named, name)) not in {"", request.bucket}), ""
+            (text for name in _TARGETS if (text := _get_text(header, name)) not in {"", request.bucket}), ""
         )
 
 
 async def unary(
     middleware: Middleware, request: Request, message: Message, behaviour: Callable[[Any], Awaitable[Any]]
 ) -> Any:
-    """Raises whatever the middleware and the method raise."""
+    """Runs a unary method inside the middleware chain. Raises whatever they raise."""
     describe(request, message)
     async with middleware.passing(request):
         with serving(middleware, request):
@@ -78,7 +78,7 @@ async def uploading(
     """Does what `unary` does, for a method that takes a stream."""
     first = await anext(messages, None)
 
-    async def again() -> AsyncIterator[Message]:
+    async def replay() -> AsyncIterator[Message]:
         if first is not None:
             yield first
             async for message in messages:
@@ -88,7 +88,7 @@ async def uploading(
         describe(request, first)
     async with middleware.passing(request):
         with serving(middleware, request):
-            return await behaviour(again())
+            return await behaviour(replay())
 
 
 async def streaming(
@@ -106,6 +106,6 @@ async def streaming(
                 yield answer
 
 
-def _text(message: Message, name: str) -> str:
+def _get_text(message: Message, name: str) -> str:
     value = getattr(message, name, "")
     return value if isinstance(value, str) else ""

@@ -33,7 +33,7 @@ AUDITED_ARGUMENTS = frozenset(
     repo return serve shard speed successor there tier to to_bucket versions zone
     """.split()  # noqa: SIM905 - a list would take a line for each
 )
-"""People choose the names of a job's arguments freely, so an unknown name may be a secret too."""
+"""The job arguments that may be logged. Callers choose argument names, so an unknown name may itself be a secret."""
 FREE_TEXT = frozenset({"comment", "note", "reason"})
 ITEMS_MAX = 100
 TEXT_CHARACTERS_MAX = 1_024
@@ -43,37 +43,37 @@ _URL = re.compile(r"(://)(?:\S*@)?([^\s/?#]*)\S*")
 
 def audited_fields(message: Message) -> str:
     """Returns the fields that are set, as JSON."""
-    return json.dumps(_document(message), ensure_ascii=False, separators=(",", ":"))
+    return json.dumps(_redact_message(message), ensure_ascii=False, separators=(",", ":"))
 
 
-def _document(message: Message) -> dict[str, object]:
-    return {field.name: _field(field, value) for field, value in message.ListFields()}
+def _redact_message(message: Message) -> dict[str, object]:
+    return {field.name: _redact_field(field, value) for field, value in message.ListFields()}
 
 
-def _field(field: Any, value: Any) -> object:
+def _redact_field(field: Any, value: Any) -> object:
     if field.message_type is not None and field.message_type.GetOptions().map_entry:
         if not _is_audited(field):
             return REDACTED
         if field.name == "arguments":
-            return _arguments(value)
+            return _redact_arguments(value)
         names = sorted(value)[:ITEMS_MAX]
         return {_text(name): REDACTED if _SECRET.search(str(name)) else _text(value[name]) for name in names}
     if not field.is_repeated:
-        return _single(field, value)
-    items = [_single(field, one) for one in value[:ITEMS_MAX]]
+        return _redact_value(field, value)
+    items = [_redact_value(field, item) for item in value[:ITEMS_MAX]]
     return items if len(value) <= ITEMS_MAX else [*items, f"and {len(value) - ITEMS_MAX} more"]
 
 
-def _arguments(arguments: Mapping[str, str]) -> dict[str, str]:
+def _redact_arguments(arguments: Mapping[str, str]) -> dict[str, str]:
     names = sorted((AUDITED_ARGUMENTS | AUDITED_JOB_ARGUMENTS).intersection(arguments))
-    kept = {name: _text(arguments[name], name) for name in names}
-    others = len(arguments) - len(kept)
-    return {**kept, REDACTED: f"{others} more"} if others else kept
+    audited = {name: _text(arguments[name], name) for name in names}
+    others = len(arguments) - len(audited)
+    return {**audited, REDACTED: f"{others} more"} if others else audited
 
 
-def _single(field: Any, value: Any) -> object:
+def _redact_value(field: Any, value: Any) -> object:
     if isinstance(value, Message):
-        return _document(value)
+        return _redact_message(value)
     if isinstance(value, str | bytes):
         return _text(value, field.name) if _is_audited(field) else REDACTED
     if field.enum_type is not None and value in field.enum_type.values_by_number:
@@ -86,7 +86,7 @@ def _is_audited(field: Any) -> bool:
 
 
 def _text(value: object, name: str = "") -> str:
-    """A URL keeps only its scheme and host, because the rest of a webhook's address is its secret."""
+    """Truncates and redacts a value. A URL keeps only its scheme and host, because a webhook's path is secret."""
     if not isinstance(value, str):
         return str(value) if isinstance(value, int) else REDACTED
     text = _URL.sub(r"\1\2", value[:TEXT_CHARACTERS_MAX])

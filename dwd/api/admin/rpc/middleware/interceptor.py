@@ -32,7 +32,7 @@ MESSAGE_SECONDS = 1.0
 
 
 def identify(request: Request, peer: Peer, role: Role | None) -> None:
-    """Notes who has been authenticated."""
+    """Records the authenticated caller in the request."""
     request.who, request.role = str(peer), "" if role is None else role_name(role)
     request.credential = peer.name if peer.kind is PeerKind.BEARER else ""
     request.certificate = peer.key.hex()
@@ -52,27 +52,29 @@ class GrpcInterceptor:
         if access is None or not (access.roles or access.effect):
             return behaviour
 
-        def is_passed_on(context: Any) -> bool:
+        def is_forwarded(context: Any) -> bool:
             return bool(access.roles) and peer_of(context).kind is PeerKind.NODE
 
-        async def answer(message: Any, context: Any) -> Any:
-            if is_passed_on(context):
+        async def handle_unary(message: Any, context: Any) -> Any:
+            if is_forwarded(context):
                 return await behaviour(message, context)
-            carry_out = calls.uploading if takes_stream else calls.unary
-            request = await self._screened(method, context)
-            return await carry_out(self._middleware, request, message, lambda given: behaviour(given, context))
+            run = calls.uploading if takes_stream else calls.unary
+            request = await self._screen_request(method, context)
+            return await run(self._middleware, request, message, lambda payload: behaviour(payload, context))
 
-        async def answers(message: Any, context: Any) -> AsyncGenerator[Any, None]:
-            if is_passed_on(context):
+        async def handle_stream(message: Any, context: Any) -> AsyncGenerator[Any, None]:
+            if is_forwarded(context):
                 source = behaviour(message, context)
             else:
-                request = await self._screened(method, context)
-                source = calls.streaming(self._middleware, request, message, lambda given: behaviour(given, context))
+                request = await self._screen_request(method, context)
+                source = calls.streaming(
+                    self._middleware, request, message, lambda payload: behaviour(payload, context)
+                )
             async with aclosing(source):
-                async for one in source:
-                    yield one
+                async for reply in source:
+                    yield reply
 
-        return answers if inspect.isasyncgenfunction(behaviour) else answer
+        return handle_stream if inspect.isasyncgenfunction(behaviour) else handle_unary
 
     async def refuse(
         self, method: str, context: Any, peer: Peer | None, error: DwError, message: Any = None
@@ -80,7 +82,7 @@ class GrpcInterceptor:
         is_node = peer is not None and peer.kind is PeerKind.NODE
         if is_node and not isinstance(error, PermissionDenied):
             return error
-        request = self._request(method, context, peer)
+        request = self._build_request(method, context, peer)
         try:
             if not is_node:
                 await self._middleware.screen(request)
@@ -92,9 +94,9 @@ class GrpcInterceptor:
             self._middleware.refuse(request, error)
         return error
 
-    async def _screened(self, method: str, context: Any) -> Request:
+    async def _screen_request(self, method: str, context: Any) -> Request:
         peer = peer_of(context)
-        request = self._request(method, context, peer)
+        request = self._build_request(method, context, peer)
         try:
             if peer.kind is not PeerKind.NODE:
                 await self._middleware.screen(request)
@@ -103,12 +105,12 @@ class GrpcInterceptor:
             raise
         return request
 
-    def _request(self, method: str, context: Any, peer: Peer | None) -> Request:
+    def _build_request(self, method: str, context: Any, peer: Peer | None) -> Request:
         headers = {name: value for name, value in context.invocation_metadata() or () if isinstance(value, str)}
         request = Request(
             door=Interface.GRPC,
             id=secrets.token_hex(8),
-            address=_address(context.peer()),
+            address=_parse_peer_host(context.peer()),
             tls_version="1.2",
             headers=headers,
         )
@@ -117,10 +119,10 @@ class GrpcInterceptor:
         if peer is None:
             request.credential = id_in_header(headers.get("authorization", ""))
         else:
-            identify(request, peer, self._role(peer))
+            identify(request, peer, self._find_role(peer))
         return request
 
-    def _role(self, peer: Peer) -> Role | None:
+    def _find_role(self, peer: Peer) -> Role | None:
         if peer.kind in {PeerKind.OPERATOR, PeerKind.BEARER}:
             with suppress(DwError):
                 return self._role_of(peer)
@@ -140,6 +142,6 @@ async def _describe(request: Request, message: Any, context: Any) -> None:
             calls.describe(request, message)
 
 
-def _address(peer: str) -> str:
-    """GRPC writes "ipv4:10.0.0.1:5000" or "ipv6:%5B::1%5D:5000"."""
+def _parse_peer_host(peer: str) -> str:
+    """Extracts the host from a gRPC peer such as "ipv4:10.0.0.1:5000" or "ipv6:%5B::1%5D:5000"."""
     return unquote(peer).partition(":")[2].rpartition(":")[0].strip("[]")
