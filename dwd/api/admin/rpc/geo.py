@@ -151,7 +151,7 @@ class GeoServicer(Servicer, geo_pb2_grpc.GeoServicer):
         ]
 
     async def _compare(self, request: pb.CompareRegionsRequest, *, mend: bool) -> pb.CompareRegionsReply:
-        """Takes the next slice of the first region that is not done."""
+        """Compares the next batch with the first unfinished region. With `mend`, it also repairs differences."""
         reply = pb.CompareRegionsReply(began_unix_ms=self._context.clock.unix_ms() + SKEW_MS_MAX)
         token = _NEXT.fullmatch(request.next or "0:0:")
         if token is None:

@@ -25,8 +25,10 @@ from dwd.pb.admin.v1 import heal_pb2 as pb
 
 @dataclass(slots=True, kw_only=True)
 class BucketRedundancy:
-    """`survives` counts blocks by how many device losses they survive now. `stored` counts them by how their rows say
-    they are stored, and is None if unknown. `unknown` says why `survives` is incomplete, and is otherwise empty.
+    """The promised and actual redundancy of a bucket's blocks.
+
+    `survives` counts blocks by how many device losses they can survive now. `stored` counts them by their recorded
+    profile, and is None if unknown. If `survives` is incomplete, `unknown` gives the reason.
     """
 
     promised: int
@@ -51,46 +53,51 @@ class BucketRedundancy:
 async def bucket_redundancy(
     context: AdminContext, bucket: str, shards: Iterable[Survival], *, silent: Iterable[str]
 ) -> BucketRedundancy:
-    """`shards` holds the leaders' reports, and `silent` the nodes that did not answer. Raises NotFound, Unavailable."""
+    """Combines the leaders' reports in `shards`. `silent` names the unresponsive nodes.
+
+    Raises NotFound or Unavailable.
+    """
     row = next((row for row in context.meta.view.buckets() if row.name == bucket), None)
     if row is None:
         raise NotFound("objects.no_such_bucket", f"bucket {bucket} not found", hint="see `dwctl bucket list`")
     topology = context.meta.view.topology()
     choice = choice_on(policy_of(row, topology), context.topology.layout(), topology)
-    found = BucketRedundancy(promised=choice.profile.losses_survived)
-    known: Mapping[GroupId, Survival] = {one.group: one for one in shards}
+    result = BucketRedundancy(promised=choice.profile.losses_survived)
+    reports: Mapping[GroupId, Survival] = {report.group: report for report in shards}
     for group in sorted(context.meta.holders(bucket)):
-        survival = known.get(group)
-        rows = await _rows(context, group, bucket)
-        found.stored = None if rows is None or found.stored is None else _sum(context, found.stored, rows)
+        survival = reports.get(group)
+        rows = await _read_block_counts(context, group, bucket)
+        result.stored = None if rows is None or result.stored is None else _add_counts(context, result.stored, rows)
         if survival is None:
-            waited = ", ".join(silent)
-            found.unknown = f"the leader of shard {group} did not respond" + (f" ({waited})" if waited else "")
+            silent_names = ", ".join(silent)
+            result.unknown = f"the leader of shard {group} did not respond" + (
+                f" ({silent_names})" if silent_names else ""
+            )
         elif survival.rows_tell:
             if rows is None:
-                found.unknown = (
+                result.unknown = (
                     f"shard {group} does not count its blocks yet; check meta.version in `dwctl worker list`"
                 )
             else:
-                _count_rows(found, rows)
+                _count_rows(result, rows)
         elif survival.counts is None:
-            found.unknown = f"devices are down, and the blocks of shard {group} are being counted"
+            result.unknown = f"devices are down, and the blocks of shard {group} are being counted"
         else:
-            found.survives.update(survival.counts)
-            found.age_seconds = max(found.age_seconds, survival.age_seconds)
-    return found
+            result.survives.update(survival.counts)
+            result.age_seconds = max(result.age_seconds, survival.age_seconds)
+    return result
 
 
 def local_redundancy(context: AdminContext, bucket: str) -> pb.BucketHoldingReply:
     """Reports the bucket's redundancy in the shards that this node leads."""
     reply = pb.BucketHoldingReply(bucket=bucket)
-    for found in context.healing.walker.survival(bucket):
+    for report in context.healing.walker.survival(bucket):
         reply.shards.add(
-            group=found.group,
-            rows_tell=found.rows_tell,
-            counted=found.counts is not None,
-            counts=[pb.Surviving(survives=s, blocks=n) for s, n in (found.counts or {}).items()],
-            age_seconds=found.age_seconds,
+            group=report.group,
+            rows_tell=report.rows_tell,
+            counted=report.counts is not None,
+            counts=[pb.Surviving(survives=s, blocks=n) for s, n in (report.counts or {}).items()],
+            age_seconds=report.age_seconds,
         )
     return reply
 
@@ -100,14 +107,14 @@ def survival(shard: pb.ShardHolding) -> Survival:
     return Survival(
         group=GroupId(shard.group),
         rows_tell=shard.rows_tell,
-        counts={one.survives: one.blocks for one in shard.counts} if shard.counted else None,
+        counts={count.survives: count.blocks for count in shard.counts} if shard.counted else None,
         age_seconds=shard.age_seconds,
     )
 
 
 def encode_redundancy(bucket: str, found: BucketRedundancy) -> pb.BucketHoldingReply:
     """Encodes the combined reports of all leaders. Unknown counts are 0."""
-    stored = sorted((found.stored or {}).items(), key=lambda one: (-one[1], one[0].profile))
+    stored = sorted((found.stored or {}).items(), key=lambda item: (-item[1], item[0].profile))
     known = not found.unknown
     return pb.BucketHoldingReply(
         bucket=bucket,
@@ -123,8 +130,8 @@ def encode_redundancy(bucket: str, found: BucketRedundancy) -> pb.BucketHoldingR
     )
 
 
-async def _rows(context: AdminContext, group: GroupId, bucket: str) -> tuple[Holding, ...] | None:
-    """Returns None if the shard provides no counts."""
+async def _read_block_counts(context: AdminContext, group: GroupId, bucket: str) -> tuple[Holding, ...] | None:
+    """Reads a shard's block counts for the bucket. Returns None if they are unavailable."""
     try:
         answer = await context.meta.read_group(group, GetHoldings(bucket=bucket), deadline=context.deadline())
     except DwError:
@@ -132,7 +139,7 @@ async def _rows(context: AdminContext, group: GroupId, bucket: str) -> tuple[Hol
     return answer.holdings if answer.counted else None
 
 
-def _sum(context: AdminContext, stored: Counter[Holding], rows: Iterable[Holding]) -> Counter[Holding]:
+def _add_counts(context: AdminContext, stored: Counter[Holding], rows: Iterable[Holding]) -> Counter[Holding]:
     """Adds the rows to `stored`. Remote tiers appear as operators wrote them."""
     topology = context.meta.view.topology()
     for row in rows:
@@ -141,7 +148,7 @@ def _sum(context: AdminContext, stored: Counter[Holding], rows: Iterable[Holding
     return stored
 
 
-def _count_rows(found: BucketRedundancy, rows: Iterable[Holding]) -> None:
+def _count_rows(result: BucketRedundancy, rows: Iterable[Holding]) -> None:
     for row in rows:
         if not is_remote_tier(row.profile):
-            found.survives[parse_scheme(row.profile).parity - row.missing] += row.blocks
+            result.survives[parse_scheme(row.profile).parity - row.missing] += row.blocks

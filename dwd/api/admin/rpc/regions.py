@@ -1,4 +1,4 @@
-"""The Regions service: messages in, messages out; the verbs stand in `dwd.api.admin.regions`."""
+"""The Regions service, which converts messages and delegates to `dwd.api.admin.regions`."""
 
 from __future__ import annotations
 
@@ -23,8 +23,10 @@ class RegionsServicer(Servicer, regions_pb2_grpc.RegionsServicer):
     async def InitRegion(self, request: pb.InitRegionRequest, context: Context) -> pb.RegionInfo:
         deadline = self._context.deadline()
         endpoints = await regions.own_endpoints(self._context, tuple(request.endpoints), untried=request.untried)
-        made = await self._context.regions.enrolment.found(request.name, endpoints, request.priority, deadline=deadline)
-        return self._info(made.own)
+        federation = await self._context.regions.enrolment.found(
+            request.name, endpoints, request.priority, deadline=deadline
+        )
+        return self._describe_region(federation.own)
 
     async def InviteRegion(self, request: pb.InviteRegionRequest, context: Context) -> pb.InviteRegionReply:
         token, expires = await regions.invite(
@@ -35,7 +37,9 @@ class RegionsServicer(Servicer, regions_pb2_grpc.RegionsServicer):
     async def JoinRegion(self, request: pb.JoinRegionRequest, context: Context) -> pb.RegionInfo:
         deadline = self._context.deadline()
         endpoints = await regions.own_endpoints(self._context, tuple(request.endpoints), untried=request.untried)
-        info = self._info((await self._context.regions.enrolment.join(request.token, endpoints, deadline=deadline)).own)
+        info = self._describe_region(
+            (await self._context.regions.enrolment.join(request.token, endpoints, deadline=deadline)).own
+        )
         if info.seeding:
             job, _ = await self._context.jobs.start(
                 SeedKind.name,
@@ -49,12 +53,12 @@ class RegionsServicer(Servicer, regions_pb2_grpc.RegionsServicer):
         return info
 
     async def SecedeRegion(self, request: pb.SecedeRegionRequest, context: Context) -> pb.RegionInfo:
-        return self._info((await self._context.regions.paxos.secede(deadline=self._context.deadline())).own)
+        return self._describe_region((await self._context.regions.paxos.secede(deadline=self._context.deadline())).own)
 
     async def BelieveRoster(self, request: pb.BelieveRosterRequest, context: Context) -> pb.ListRegionsReply:
         paxos, deadline = self._context.regions.paxos, self._context.deadline()
         config = await paxos.change(lambda same: same, believed=request.fingerprint, deadline=deadline)
-        return pb.ListRegionsReply(regions=map(self._info, config.regions), revision=config.revision)
+        return pb.ListRegionsReply(regions=map(self._describe_region, config.regions), revision=config.revision)
 
     async def ListRegions(self, request: pb.ListRegionsRequest, context: Context) -> pb.ListRegionsReply:
         before = self._context.meta.view.federation()
@@ -62,7 +66,10 @@ class RegionsServicer(Servicer, regions_pb2_grpc.RegionsServicer):
             return pb.ListRegionsReply()
         answers = await self._context.regions.gossip.greet_all(before)
         config = (self._context.meta.view.federation() or before).charter
-        infos = [self._info(one, answers.get(one.name) if one in config.members() else None) for one in config.regions]
+        infos = [
+            self._describe_region(region, answers.get(region.name) if region in config.members() else None)
+            for region in config.regions
+        ]
         return pb.ListRegionsReply(regions=infos, revision=config.revision)
 
     async def SetRegion(self, request: pb.SetRegionRequest, context: Context) -> pb.RegionInfo:
@@ -73,14 +80,14 @@ class RegionsServicer(Servicer, regions_pb2_grpc.RegionsServicer):
             priority=request.priority if request.HasField("priority") else None,
             paused=request.paused if request.HasField("paused") else None,
         )
-        return self._info(await regions.set_region(self._context, request.name, spec))
+        return self._describe_region(await regions.set_region(self._context, request.name, spec))
 
     async def ShowAccounts(self, request: pb.ShowAccountsRequest, context: Context) -> pb.ShowAccountsReply:
         deadline = self._context.deadline()
         federation = await self._context.regions.paxos.federation(deadline=deadline)
         names = {region.number: region.name for region in federation.charter.regions}
         return pb.ShowAccountsReply(
-            regions=await map_concurrent(() if federation.own.witness else federation.peers(), self._compared),
+            regions=await map_concurrent(() if federation.own.witness else federation.peers(), self._compare_accounts),
             buckets=[
                 pb.UnsettledBucket(
                     bucket=bucket.name,
@@ -96,35 +103,37 @@ class RegionsServicer(Servicer, regions_pb2_grpc.RegionsServicer):
         federation = await self._context.regions.paxos.federation(deadline=deadline)
         unsettled = (await meta.read(SumAccounts(), deadline=deadline)).unsettled
         row = meta.view.bucket(request.bucket)
-        others = [one for one in unsettled if one.name == request.bucket and clashes.is_clash(meta.view, one)]
-        if row is None or not others:
+        conflicting = [
+            account for account in unsettled if account.name == request.bucket and clashes.is_clash(meta.view, account)
+        ]
+        if row is None or not conflicting:
             raise Conflict(
                 "geo.no_clash",
                 f"bucket name {request.bucket[:64]!r} does not conflict with a bucket in another region",
                 hint="run `dwctl region accounts` to list conflicting names",
             )
-        commands = [clashes.asked_merge(meta.view, federation, one) for one in others]
+        commands = [clashes.asked_merge(meta.view, federation, account) for account in conflicting]
         merged = [
             pb.MergedBucket(
-                made_in=federation.charter.numbered(region_of(one.identity)).name,
-                owner=clashes.owner_of(one),
-                differences=clashes.differences(meta.view, one),
+                made_in=federation.charter.numbered(region_of(account.identity)).name,
+                owner=clashes.owner_of(account),
+                differences=clashes.differences(meta.view, account),
             )
-            for one in others
+            for account in conflicting
         ]
         for command in () if request.dry_run else commands:
             await meta.control(command, deadline=deadline)
         return pb.MergeBucketReply(bucket=row.name, owner=row.owner, merged=merged)
 
-    async def _compared(self, region: Region) -> pb.AccountsOfRegion:
+    async def _compare_accounts(self, region: Region) -> pb.AccountsOfRegion:
         try:
             equal = await self._context.regions.accounts.is_equal(region, deadline=self._context.deadline(STEP_SECONDS))
         except DwError as error:
             return pb.AccountsOfRegion(region=region.name, trouble=error.message)
         return pb.AccountsOfRegion(region=region.name, equal=equal)
 
-    def _info(self, region: Region, answer: float | DwError | None = None) -> pb.RegionInfo:
-        known = self._context.meta.view.federation()
+    def _describe_region(self, region: Region, answer: float | DwError | None = None) -> pb.RegionInfo:
+        federation = self._context.meta.view.federation()
         return pb.RegionInfo(
             name=region.name,
             number=region.number,
@@ -138,7 +147,7 @@ class RegionsServicer(Servicer, regions_pb2_grpc.RegionsServicer):
             labels=region.labels,
             authorities=authority_names(region.authorities.encode()),
             seeding=region.seeding,
-            clients_go_to=known.charter.numbered(region.successor).name if known and region.successor else "",
+            clients_go_to=federation.charter.numbered(region.successor).name if federation and region.successor else "",
             own=region.cluster == self._context.cluster,
             round_trip_seconds=None if isinstance(answer, DwError) else answer,
             trouble=answer.message if isinstance(answer, DwError) else "",

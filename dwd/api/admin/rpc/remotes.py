@@ -1,4 +1,4 @@
-"""The Remotes service: messages in, messages out; the verbs stand in `dwd.api.admin.remotes`."""
+"""The Remotes service, which converts messages and delegates to `dwd.api.admin.remotes`."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ class RemotesServicer(Servicer, remotes_pb2_grpc.RemotesServicer):
 
     async def ListMirrors(self, request: pb.ListMirrorsRequest, context: Context) -> pb.ListMirrorsReply:
         now = self._context.clock.unix_ms()
-        return pb.ListMirrorsReply(mirrors=[mirror_info(one, now) for one in mirrors(self._context.meta.view)])
+        return pb.ListMirrorsReply(mirrors=[mirror_info(mirror, now) for mirror in mirrors(self._context.meta.view)])
 
     async def RemoveRemote(self, request: pb.RemoveRemoteRequest, context: Context) -> pb.RemoveRemoteReply:
         await remotes.remove_remote(self._context, request.name, by=str(peer_of(context)))
@@ -67,18 +67,18 @@ def remote_info(row: RemoteRow, features: Features | None = None) -> pb.RemoteIn
         changed_unix_ms=stamp_ms(row.changed),
         changed_by=row.changed_by,
         probed=features is not None,
-        supports=sorted(one.value for one in features or ()),
+        supports=sorted(feature.value for feature in features or ()),
     )
 
 
 def mirror_info(mirror: Mirror, now_ms: int) -> pb.MirrorInfo:
     spec, following, tally = mirror.spec, mirror.following, mirror.following.tally
-    here, there = spec.between.here, spec.between.url
+    local, remote = spec.between.here, spec.between.url
     return pb.MirrorInfo(
         job=job_name(mirror.job.job),
         state=mirror.job.state.name.lower(),
-        source=here if spec.outward else there,
-        target=there if spec.outward else here,
+        source=local if spec.outward else remote,
+        target=remote if spec.outward else local,
         every_seconds=spec.every_seconds,
         lag_seconds=following.lag_seconds(now_ms),
         next_unix_ms=following.next_ms,

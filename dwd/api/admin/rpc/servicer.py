@@ -1,4 +1,4 @@
-"""The Admin service: messages in, messages out; the verbs themselves stand in `dwd.api.admin`."""
+"""The Admin service, which covers joins, workers, buckets, objects, users and access keys."""
 
 from __future__ import annotations
 
@@ -40,8 +40,10 @@ USERS_A_TURN = 50
 
 class AdminServicer(status.StatusServicer, admin_pb2_grpc.AdminServicer):
     async def CreateJoinToken(self, request: pb.CreateJoinTokenRequest, context: Context) -> pb.CreateJoinTokenReply:
-        made = await joins.create_token(self._context, minutes=request.minutes)
-        return pb.CreateJoinTokenReply(token=made.token, token_id=made.token_id, expires_unix_ms=made.expires_unix_ms)
+        issued = await joins.create_token(self._context, minutes=request.minutes)
+        return pb.CreateJoinTokenReply(
+            token=issued.token, token_id=issued.token_id, expires_unix_ms=issued.expires_unix_ms
+        )
 
     async def Join(self, request: pb.JoinRequest, context: Context) -> pb.JoinReply:
         peer = peer_of(context)
@@ -79,7 +81,7 @@ class AdminServicer(status.StatusServicer, admin_pb2_grpc.AdminServicer):
     async def CreateBucket(self, request: pb.CreateBucketRequest, context: Context) -> pb.Bucket:
         owner = request.owner or await users.first_admin(self._context)
         caller = Caller(user=owner, access_key="", admin=True)
-        made = await self._context.objects.create_bucket(
+        bucket = await self._context.objects.create_bucket(
             caller,
             request.name,
             policy=profiles.parse_policy(
@@ -92,7 +94,7 @@ class AdminServicer(status.StatusServicer, admin_pb2_grpc.AdminServicer):
             encryption=keys.parse_encryption(request.encryption, request.named_key),
             deadline=self._context.deadline(),
         )
-        reply = _bucket(made, self._context)
+        reply = _bucket(bucket, self._context)
         if warning := await keys.replicate_named_key(self._context, request.named_key):
             reply.region_warning = warning
         return reply
@@ -105,10 +107,10 @@ class AdminServicer(status.StatusServicer, admin_pb2_grpc.AdminServicer):
         deadline = self._context.deadline()
         peer = peer_of(context)
         scope, buckets = scope_of(self._context.meta.view, peer.name, peer.key), await self._buckets(request, deadline)
-        found = {one.name: _bucket(one, self._context) for one in buckets if covers(scope, one.name)}
+        visible = {info.name: _bucket(info, self._context) for info in buckets if covers(scope, info.name)}
         if not request.without_usage:
-            await self._add_usage(found, deadline)
-        return pb.ListBucketsReply(buckets=found.values())
+            await self._add_usage(visible, deadline)
+        return pb.ListBucketsReply(buckets=visible.values())
 
     async def GetBucket(self, request: pb.GetBucketRequest, context: Context) -> pb.Bucket:
         deadline = self._context.deadline()
@@ -121,19 +123,19 @@ class AdminServicer(status.StatusServicer, admin_pb2_grpc.AdminServicer):
         return bucket
 
     async def _add_usage(self, buckets: Mapping[str, pb.Bucket], deadline: float) -> None:
-        async for held in usage(self._context.meta, buckets, deadline=deadline):
-            bucket = buckets[held.bucket]
-            bucket.objects += held.objects
-            bucket.bytes += held.bytes
-            bucket.packed_bytes += held.packed
-            bucket.stored_bytes += held.stored
+        async for used in usage(self._context.meta, buckets, deadline=deadline):
+            bucket = buckets[used.bucket]
+            bucket.objects += used.objects
+            bucket.bytes += used.bytes
+            bucket.packed_bytes += used.packed
+            bucket.stored_bytes += used.stored
 
     async def _buckets(self, request: pb.ListBucketsRequest, deadline: float) -> Iterable[BucketInfo]:
         if request.limit:
             query = ListBuckets(after=request.after, limit=min(request.limit, LIST_PAGE_MAX))
             return map(bucket_info, (await self._context.meta.read(query, deadline=deadline)).buckets)
-        every = await self._context.objects.buckets(OPERATOR, deadline=deadline)
-        return (one for one in every if one.name > request.after)
+        all_buckets = await self._context.objects.buckets(OPERATOR, deadline=deadline)
+        return (info for info in all_buckets if info.name > request.after)
 
     async def PutObject(self, request_iterator: AsyncIterator[pb.PutObjectRequest], context: Context) -> pb.Object:
         return await objects.put(self._context, request_iterator)
@@ -161,48 +163,48 @@ class AdminServicer(status.StatusServicer, admin_pb2_grpc.AdminServicer):
         return await objects.list_objects(self._context, request)
 
     async def CreateUser(self, request: pb.CreateUserRequest, context: Context) -> pb.User:
-        made = await users.create_user(
+        user = await users.create_user(
             self._context, request.name, admin=request.admin, no_new_buckets=request.no_new_buckets
         )
-        return _user(self._context.meta.view, made, {})
+        return _describe_user(self._context.meta.view, user, {})
 
     async def SetUser(self, request: pb.SetUserRequest, context: Context) -> pb.User:
         enabled = request.enabled if request.HasField("enabled") else None
         no_new_buckets = request.no_new_buckets if request.HasField("no_new_buckets") else None
         minio_compatible = request.minio_compatible if request.HasField("minio_compatible") else None
-        found = await users.set_user(
+        user = await users.set_user(
             self._context,
             request.name,
             enabled=enabled,
             no_new_buckets=no_new_buckets,
             minio_compatible=minio_compatible,
         )
-        return _user(self._context.meta.view, found, await self._key_uses())
+        return _describe_user(self._context.meta.view, user, await self._read_key_uses())
 
     async def DeleteUser(self, request: pb.DeleteUserRequest, context: Context) -> pb.DeleteUserReply:
         await users.delete_user(self._context, request.name)
         return pb.DeleteUserReply()
 
     async def GetUser(self, request: pb.GetUserRequest, context: Context) -> pb.User:
-        user, uses = await users.user_view(self._context, request.name), await self._key_uses()
-        return _user(self._context.meta.view, user, uses)
+        user, uses = await users.user_view(self._context, request.name), await self._read_key_uses()
+        return _describe_user(self._context.meta.view, user, uses)
 
     async def ListUsers(self, request: pb.ListUsersRequest, context: Context) -> pb.ListUsersReply:
-        found, uses = await users.list_users(self._context), await self._key_uses()
-        messages = (_user(self._context.meta.view, one, uses) for one in found)
+        views, uses = await users.list_users(self._context), await self._read_key_uses()
+        messages = (_describe_user(self._context.meta.view, view, uses) for view in views)
         return pb.ListUsersReply(users=await in_turns(collect(messages, USERS_A_TURN)))
 
     async def CreateAccessKey(self, request: pb.CreateAccessKeyRequest, context: Context) -> pb.AccessKey:
         if not request.user:
             raise InvalidArgument("user.bad_name", "a user is required to create an access key")
         given = AccessKey(id=request.id, secret=request.secret) if request.id or request.secret else None
-        made = await users.create_access_key(
+        key = await users.create_access_key(
             self._context, request.user, given=given, expires_unix_ms=request.expires_unix_ms, policy=request.policy
         )
         return pb.AccessKey(
-            id=made.id,
+            id=key.id,
             user=request.user,
-            secret="" if given else made.secret,
+            secret="" if given else key.secret,
             enabled=True,
             created_unix_ms=self._context.clock.unix_ms(),
             expires_unix_ms=request.expires_unix_ms,
@@ -212,14 +214,14 @@ class AdminServicer(status.StatusServicer, admin_pb2_grpc.AdminServicer):
     async def SetAccessKey(self, request: pb.SetAccessKeyRequest, context: Context) -> pb.AccessKey:
         enabled = request.enabled if request.HasField("enabled") else None
         row = await users.set_access_key(self._context, request.id, enabled=enabled)
-        return key_message(self._context.meta.view, row, await self._key_uses())
+        return key_message(self._context.meta.view, row, await self._read_key_uses())
 
     async def DeleteAccessKey(self, request: pb.DeleteAccessKeyRequest, context: Context) -> pb.DeleteAccessKeyReply:
         await users.delete_access_key(self._context, request.id)
         return pb.DeleteAccessKeyReply()
 
-    async def _key_uses(self) -> Mapping[str, int]:
-        """Also brings this node's copy of the policies and limits up to date."""
+    async def _read_key_uses(self) -> Mapping[str, int]:
+        """Returns when each key was last used. It also refreshes the local replica of policies and limits."""
         await self._context.meta.refresh_view(deadline=self._context.deadline())
         return await last_uses(self._context.meta, self._context.clock)
 
@@ -230,8 +232,8 @@ async def list_settings(context: AdminContext, request: pb.ListSettingsRequest) 
         node = node_named(context.meta.view.topology(), request.node).node
         if node != context.node:
             stub = admin_pb2_grpc.AdminStub(context.channels.to(node))
-            own = pb.ListSettingsRequest(local=True)
-            return await call(stub.ListSettings, own, seconds=PEER_SECONDS, mutation=False)
+            local_request = pb.ListSettingsRequest(local=True)
+            return await call(stub.ListSettings, local_request, seconds=PEER_SECONDS, mutation=False)
     rows = (
         pb.Setting(section=row.section, key=row.key, value=row.value, is_default=row.is_default)
         for row in context.settings()
@@ -257,19 +259,19 @@ def _bucket(info: BucketInfo, context: AdminContext) -> pb.Bucket:
     )
 
 
-def _user(control: ControlView, view: users.UserView, uses: Mapping[str, int]) -> pb.User:
-    own = control.iam(Entity.USER, view.user.name)
+def _describe_user(control: ControlView, view: users.UserView, uses: Mapping[str, int]) -> pb.User:
+    attributes = control.iam(Entity.USER, view.user.name)
     return pb.User(
         name=view.user.name,
         admin=view.user.admin,
         enabled=view.user.standing is Standing.ENABLED,
         created_unix_ms=stamp_ms(view.user.created),
         keys=[key_message(control, row, uses) for row in view.keys],
-        policies=Entity.POLICY.among(own),
-        groups=Entity.GROUP.among(own),
-        roles=Entity.ROLE.among(own),
-        no_new_buckets=NO_NEW_BUCKETS in own,
-        minio_compatible=MINIO_USER in own,
+        policies=Entity.POLICY.among(attributes),
+        groups=Entity.GROUP.among(attributes),
+        roles=Entity.ROLE.among(attributes),
+        no_new_buckets=NO_NEW_BUCKETS in attributes,
+        minio_compatible=MINIO_USER in attributes,
     )
 
 

@@ -24,14 +24,16 @@ async def add_local_stats(context: AdminContext, reply: pb.NodeStatusReply) -> N
     """Adds the statistics of the shards that this node leads, and of leaderless shards with a replica here. Also adds
     the totals, which older daemons use.
     """
-    here = frozenset(context.host.groups())
-    found = await asyncio.gather(*(_figures(context, group) for group in context.meta.shards() if group in here))
-    reply.shards.extend(figures for figures in found if figures is not None)
+    local_groups = frozenset(context.host.groups())
+    results = await asyncio.gather(
+        *(_read_shard_stats(context, group) for group in context.meta.shards() if group in local_groups)
+    )
+    reply.shards.extend(figures for figures in results if figures is not None)
     reply.by_shard = True
     _sum(reply.usage, reply.redundancy, (figures for figures in reply.shards if figures.leads))
 
 
-async def _figures(context: AdminContext, group: GroupId) -> pb.ShardFigures | None:
+async def _read_shard_stats(context: AdminContext, group: GroupId) -> pb.ShardFigures | None:
     leads = context.meta.leads(group)
     if not leads and not _is_orphaned(context, group):
         return None
@@ -68,7 +70,7 @@ def add_stats(
     buckets: int | None,
 ) -> None:
     """Adds the totals, or else the last known values. `buckets` is None if the control group's replica is stale."""
-    reported = [figures for answer in answers for figures in _figures_in(answer)]
+    reported = [figures for answer in answers for figures in _extract_shard_stats(answer)]
     reply.by_shard = True
     led = {figures.group: figures for figures in reported if figures.leads}
     reply.unknown_shards.extend(group for group in shards if group not in led)
@@ -85,7 +87,7 @@ def add_stats(
         _add_last_known(reply, shards, reported)
 
 
-def _figures_in(answer: pb.NodeStatusReply) -> Iterable[pb.ShardFigures]:
+def _extract_shard_stats(answer: pb.NodeStatusReply) -> Iterable[pb.ShardFigures]:
     """Returns a node's statistics per shard. An older daemon reports only totals for the shards that it leads. These
     are attributed to its first shard, so that the cluster totals are correct.
     """

@@ -1,4 +1,4 @@
-"""The Shards service: what `dwd.cluster.sharding` has measured and decided, as messages."""
+"""The Shards service, which reports the measurements and decisions of `dwd.cluster.sharding`."""
 
 from __future__ import annotations
 
@@ -33,15 +33,15 @@ class ShardsServicer(Servicer, shards_pb2_grpc.ShardsServicer):
         return await self.listing()
 
     async def listing(self) -> pb.ListShardsReply:
-        shards, rules = await self._context.shards.survey.shards(), self._rules()
-        return pb.ListShardsReply(shards=self._infos(shards, rules), mode=rules.mode)
+        shards, rules = await self._context.shards.survey.shards(), self._read_rules()
+        return pb.ListShardsReply(shards=self._describe_shards(shards, rules), mode=rules.mode)
 
     async def ShowShard(self, request: pb.ShowShardRequest, context: Context) -> pb.ShowShardReply:
-        survey, rules = self._context.shards.survey, self._rules()
+        survey, rules = self._context.shards.survey, self._read_rules()
         shard = await survey.shard(request.shard)
         median = load_median(await survey.keys(shard), shard.start, shard.end, trickle=rules.trickle)
         return pb.ShowShardReply(
-            shard=self._infos((shard,), rules)[0],
+            shard=self._describe_shards((shard,), rules)[0],
             pressure=str(rules.pressure(shard)),
             spread=median.spread,
             spread_words=describe(median),
@@ -53,38 +53,38 @@ class ShardsServicer(Servicer, shards_pb2_grpc.ShardsServicer):
         survey, limit = self._context.shards.survey, min(request.limit or HOT_KEYS, HOT_KEYS)
         shards = [await survey.shard(request.shard)] if request.shard else list(await survey.shards())
         shards.sort(key=lambda shard: -shard.load.operations)
-        found, remarks = [], []
+        hot_keys, remarks = [], []
         bounds = [0.0, *(shard.load.operations for shard in shards[HOT_SHARDS_MAX:])]
         for shard in shards[:HOT_SHARDS_MAX]:
             keys = await survey.keys(shard)
             bounds.append(keys.unlisted)
-            for one in keys.hot:
-                share = (one.operations - one.error) / keys.operations
-                figures = {"operations": one.operations, "error": one.error, "share": share}
-                found.append(pb.HotKeyInfo(key=key_text(one.key), shard=shard.group, **figures))
-            median = load_median(keys, shard.start, shard.end, trickle=self._rules().trickle)
+            for hot_key in keys.hot:
+                share = (hot_key.operations - hot_key.error) / keys.operations
+                figures = {"operations": hot_key.operations, "error": hot_key.error, "share": share}
+                hot_keys.append(pb.HotKeyInfo(key=key_text(hot_key.key), shard=shard.group, **figures))
+            median = load_median(keys, shard.start, shard.end, trickle=self._read_rules().trickle)
             if median.spread in {Spread.SINGLE_KEY, Spread.MOVING}:
                 remarks.append(f"shard {shard.group}: {describe(median)}")
-        found.sort(key=lambda one: -one.operations)
-        unlisted = max([*bounds, *(one.operations for one in found[limit:])])
-        return pb.ListHotKeysReply(keys=found[:limit], unlisted=unlisted, remarks=remarks)
+        hot_keys.sort(key=lambda hot_key: -hot_key.operations)
+        unlisted = max([*bounds, *(hot_key.operations for hot_key in hot_keys[limit:])])
+        return pb.ListHotKeysReply(keys=hot_keys[:limit], unlisted=unlisted, remarks=remarks)
 
     async def ForecastShards(self, request: pb.ForecastShardsRequest, context: Context) -> pb.ForecastShardsReply:
-        own, rules = self._context, self._rules()
+        admin, rules = self._context, self._read_rules()
         if request.shard:
-            own.meta.view.topology().shard_map.require(GroupId(request.shard))
-        if not own.meta.leads(CONTROL_GROUP):
-            leader = own.host.leader_node(CONTROL_GROUP)
+            admin.meta.view.topology().shard_map.require(GroupId(request.shard))
+        if not admin.meta.leads(CONTROL_GROUP):
+            leader = admin.host.leader_node(CONTROL_GROUP)
             if not leader or from_node(context):
                 raise Unavailable(
                     "raft.no_leader", "the control group currently has no leader", hint="see `dwctl raft status 0`"
                 )
-            stub = shards_pb2_grpc.ShardsStub(own.channels.to(leader))
+            stub = shards_pb2_grpc.ShardsStub(admin.channels.to(leader))
             return await call(stub.ForecastShards, request, seconds=2 * PEER_SECONDS, mutation=False)
         return pb.ForecastShardsReply(
             shards=[
-                _forecast(group, watch.forecaster, rules, checks=bool(request.shard))
-                for group, watch in own.shards.balancer.watches.items()
+                _describe_forecast(group, watch.forecaster, rules, checks=bool(request.shard))
+                for group, watch in admin.shards.balancer.watches.items()
                 if request.shard in {0, group}
             ],
             mode=rules.mode,
@@ -94,13 +94,13 @@ class ShardsServicer(Servicer, shards_pb2_grpc.ShardsServicer):
         )
 
     async def ExplainShardMode(self, request: pb.ExplainShardModeRequest, context: Context) -> pb.ExplainShardModeReply:
-        own, rules = self._context, self._rules()
-        (budget, _), shards = await own.shards.store.ledger(), await own.shards.survey.shards()
-        now_ms = own.clock.unix_ms()
+        admin, rules = self._context, self._read_rules()
+        (budget, _), shards = await admin.shards.store.ledger(), await admin.shards.survey.shards()
+        now_ms = admin.clock.unix_ms()
         return pb.ExplainShardModeReply(
             chosen=rules.chosen,
             mode=rules.mode,
-            nodes=len(own.meta.view.topology().nodes),
+            nodes=len(admin.meta.view.topology().nodes),
             paused=rules.paused,
             dry_run=rules.dry_run,
             criteria=criteria_table(),
@@ -122,10 +122,10 @@ class ShardsServicer(Servicer, shards_pb2_grpc.ShardsServicer):
         reports = await self._context.shards.gauges.tell(set(map(GroupId, request.groups)), keys=request.keys)
         return pb.TellShardsReply(reports=map(encode_report, reports))
 
-    def _rules(self) -> Rules:
+    def _read_rules(self) -> Rules:
         return rules_of(self._context.meta.view.topology())
 
-    def _infos(self, shards: tuple[ShardFacts, ...], rules: Rules) -> list[pb.ShardInfo]:
+    def _describe_shards(self, shards: tuple[ShardFacts, ...], rules: Rules) -> list[pb.ShardInfo]:
         view = self._context.meta.view
         names, jobs = {row.node: row.name for row in view.topology().nodes}, jobs_by_shard(view)
         infos = []
@@ -150,13 +150,16 @@ class ShardsServicer(Servicer, shards_pb2_grpc.ShardsServicer):
 
 
 def criteria_table() -> list[pb.ShardModeCriteria]:
-    """Returns one row for each mode that can hold."""
+    """Returns the criteria of each sharding mode."""
     manual = pb.ShardModeCriteria(mode=Mode.MANUAL, nodes=picked_for(Mode.MANUAL))
-    rows = (pb.ShardModeCriteria(mode=mode, nodes=picked_for(mode), **asdict(one)) for mode, one in CRITERIA.items())
+    rows = (
+        pb.ShardModeCriteria(mode=mode, nodes=picked_for(mode), **asdict(criteria))
+        for mode, criteria in CRITERIA.items()
+    )
     return [manual, *rows]
 
 
-def _forecast(group: GroupId, forecaster: Forecaster, rules: Rules, *, checks: bool) -> pb.ShardForecast:
+def _describe_forecast(group: GroupId, forecaster: Forecaster, rules: Rules, *, checks: bool) -> pb.ShardForecast:
     crossing, error = forecaster.crossing(rules.operations_limit), forecaster.error
     return pb.ShardForecast(
         shard=group,

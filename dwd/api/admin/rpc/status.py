@@ -1,4 +1,4 @@
-"""What one node knows of itself, and the cluster's status put together from every node's answer."""
+"""Builds one node's status, and combines all nodes' replies into the cluster's status."""
 
 from __future__ import annotations
 
@@ -45,8 +45,9 @@ class StatusServicer(Servicer):
 
 
 async def node_status(context: AdminContext) -> pb.NodeStatusReply:
-    """This node alone, from memory and its own groups. Whatever is slow or full here, it answers within what those who
-    ask wait for: what is not known by then is left out.
+    """Returns this node's status from memory and its local groups.
+
+    It replies within the caller's timeout even if a disk is slow or full, and omits what is not known by then.
     """
     row, now_ms = context.meta.view.topology().node(context.node), context.clock.unix_ms()
     reply = pb.NodeStatusReply()
@@ -107,7 +108,7 @@ async def node_status(context: AdminContext) -> pb.NodeStatusReply:
 
 
 async def cluster_status(context: AdminContext) -> pb.ClusterStatusReply:
-    """Every node is asked at once; who does not answer in time is shown as unreachable."""
+    """Collects the status of all nodes concurrently. A node that does not respond in time is shown as unreachable."""
     topology = context.meta.view.topology()
     replies: dict[NodeId, pb.NodeStatusReply] = await ask_nodes(
         context,
@@ -158,12 +159,12 @@ def add_answers(
 
 
 def _add_operators(reply: pb.ClusterStatusReply, rows: Iterable[OperatorRow]) -> None:
-    """Adds the operators in force and what is to be said of them. None of it makes the cluster less healthy."""
-    in_force = [row for row in rows if row.standing is Standing.ENABLED]
+    """Adds the enabled operators and their certificate warnings. These do not affect the cluster's health."""
+    enabled = [row for row in rows if row.standing is Standing.ENABLED]
     reply.operators.extend(
-        pb.OperatorLife(name=row.name, role=role_name(row.role), ends_unix_ms=row.expires_unix_ms) for row in in_force
+        pb.OperatorLife(name=row.name, role=role_name(row.role), ends_unix_ms=row.expires_unix_ms) for row in enabled
     )
-    reply.reasons.extend(operator_alarms(in_force, reply.now_unix_ms))
+    reply.reasons.extend(operator_alarms(enabled, reply.now_unix_ms))
 
 
 def _add_nodes(reply: pb.ClusterStatusReply, topology: Topology, replies: dict[NodeId, pb.NodeStatusReply]) -> None:
@@ -200,7 +201,7 @@ def _add_devices(reply: pb.ClusterStatusReply, topology: Topology, replies: dict
 
 
 def _add_groups(reply: pb.ClusterStatusReply, groups: Iterable[GroupId], answers: Iterable[pb.NodeStatusReply]) -> None:
-    """A group as its leader of the highest term sees it, or as anybody does when it has none."""
+    """Adds each group as its highest-term leader reports it, or else its most up-to-date replica."""
     best: dict[int, tuple[tuple[bool, int, int], pb.GroupInfo]] = {}
     for answer in answers:
         for view in answer.groups:
@@ -209,18 +210,19 @@ def _add_groups(reply: pb.ClusterStatusReply, groups: Iterable[GroupId], answers
             if group not in best or best[group][0] < rank:
                 best[group] = (rank, view)
     reply.groups.extend(
-        best[one][1] if one in best else pb.GroupInfo(group=one, kind=group_kind(one)) for one in groups
+        best[group_id][1] if group_id in best else pb.GroupInfo(group=group_id, kind=group_kind(group_id))
+        for group_id in groups
     )
 
 
 def _add_quarantines(reply: pb.ClusterStatusReply, replies: dict[NodeId, pb.NodeStatusReply]) -> None:
-    """What a replica's own node knows of it, and its leader does not; and what a leader cannot mend."""
+    """Adds the quarantines and alarms that each replica's own node reports. The leader may not know of them."""
     reported: dict[int, dict[str, pb.GroupInfo]] = {}
     for node, answer in replies.items():
         for view in answer.groups:
             if view.quarantined or view.alarm:
                 reported.setdefault(view.group, {})[hex_id(node)] = view
-    for group in (one for one in reply.groups if one.group in reported):
+    for group in (info for info in reply.groups if info.group in reported):
         group.quarantined = ""
         for member in group.members:
             own = reported[group.group].get(member.node)
@@ -279,7 +281,7 @@ def group_info(status: GroupStatus) -> pb.GroupInfo:
 
 
 def resident_bytes() -> int:
-    """Resident memory of this process."""
+    """Returns the resident memory of this process."""
     return int(Path("/proc/self/statm").read_text().split()[1]) * PAGE_BYTES
 
 
@@ -290,55 +292,59 @@ def certificate_info(status: CertificateStatus, now_ms: int) -> pb.Certificate:
         issuer=status.issuer,
         trusted=sorted(status.authorities),
         failing=status.failing,
-        alarm=_alarm(status.life, now_ms),
+        alarm=_format_alarm(status.life, now_ms),
     )
 
 
 def authority_infos(topology: Topology, now_ms: int) -> list[pb.Authority]:
-    """All that are trusted, the one that signs first."""
-    found = []
+    """Describes all trusted certificate authorities, starting with the one that signs."""
+    infos = []
     states = {row.certificate: row.state.name.lower() for row in topology.authority_rows}
     for certificate in topology.authorities():
         life = life_of(load_certificate(certificate))
-        found.append(
+        infos.append(
             pb.Authority(
                 name=authority_name(certificate),
                 state=states.get(certificate, "signing"),
                 begins_unix_ms=life.begins_unix_ms,
                 ends_unix_ms=life.ends_unix_ms,
-                alarm=_alarm(life, now_ms),
+                alarm=_format_alarm(life, now_ms),
             )
         )
-    return found
+    return infos
 
 
 def certificate_alarms(nodes: Iterable[pb.NodeInfo], authorities: Iterable[pb.Authority], now_ms: int) -> list[str]:
-    """A sentence for each certificate that ends soon although it should have been renewed, and each such authority."""
+    """Returns a warning for each node certificate or signing authority that is overdue for renewal."""
     lines = []
     for node in nodes:
-        found = node.certificate
-        if found.alarm:
-            reason = f": {found.failing}" if found.failing else ""
-            lines.append(f"node {node.name or node.id}: certificate {_ends(found.ends_unix_ms, now_ms)}{reason}")
+        certificate = node.certificate
+        if certificate.alarm:
+            reason = f": {certificate.failing}" if certificate.failing else ""
+            lines.append(
+                f"node {node.name or node.id}: certificate {_describe_expiry(certificate.ends_unix_ms, now_ms)}{reason}"
+            )
     lines += [
-        f"CA {one.name}, which signs all certificates, {_ends(one.ends_unix_ms, now_ms)}"
-        for one in authorities
-        if one.alarm and one.state == "signing"
+        f"CA {authority.name}, which signs all certificates, {_describe_expiry(authority.ends_unix_ms, now_ms)}"
+        for authority in authorities
+        if authority.alarm and authority.state == "signing"
     ]
     return lines
 
 
 def is_urgent(nodes: Iterable[pb.NodeInfo], authorities: Iterable[pb.Authority]) -> bool:
-    """Whether somebody has to act within days."""
-    alarms = {node.certificate.alarm for node in nodes} | {one.alarm for one in authorities if one.state == "signing"}
+    """Returns whether a node certificate or the signing authority has expired or expires within days."""
+    alarms = {node.certificate.alarm for node in nodes} | {
+        authority.alarm for authority in authorities if authority.state == "signing"
+    }
     return bool(alarms & {"urgent", "expired"})
 
 
-def _ends(ends_ms: int, now_ms: int) -> str:
+def _describe_expiry(ends_ms: int, now_ms: int) -> str:
     left = (ends_ms - now_ms) / 1000
     return "has expired" if left <= 0 else f"expires in {time_left(left)}"
 
 
-def _alarm(life: Life, now_ms: int) -> str:
+def _format_alarm(life: Life, now_ms: int) -> str:
     alarm = alarm_of(life, now_ms)
     return "" if alarm is Alarm.NONE else alarm.name.lower()

@@ -1,4 +1,4 @@
-"""The Tokens service: messages in, messages out; the verbs stand in `dwd.api.admin.tokens`."""
+"""The Tokens service, which converts messages and delegates to `dwd.api.admin.tokens`."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ _ACCESS_NAMES = {access: name for name, access in tokens.ACCESSES.items()}
 
 class TokensServicer(Servicer, tokens_pb2_grpc.TokensServicer):
     async def CreateToken(self, request: pb.CreateTokenRequest, context: Context) -> pb.Token:
-        row, word = await tokens.create_token(
+        row, secret = await tokens.create_token(
             self._context,
             name=request.name,
             role=request.role,
@@ -24,21 +24,21 @@ class TokensServicer(Servicer, tokens_pb2_grpc.TokensServicer):
             days=request.days,
             created_by=str(peer_of(context)),
         )
-        return self._message(row, secret=word)
+        return self._describe_token(row, secret=secret)
 
     async def ListTokens(self, request: pb.ListTokensRequest, context: Context) -> pb.ListTokensReply:
         rows = await tokens.list_tokens(self._context)
         return pb.ListTokensReply(
-            tokens=[self._message(row) for row in rows], now_unix_ms=self._context.clock.unix_ms()
+            tokens=[self._describe_token(row) for row in rows], now_unix_ms=self._context.clock.unix_ms()
         )
 
     async def GetToken(self, request: pb.GetTokenRequest, context: Context) -> pb.Token:
-        return self._message(await tokens.find_token(self._context, request.id))
+        return self._describe_token(await tokens.find_token(self._context, request.id))
 
     async def RevokeToken(self, request: pb.RevokeTokenRequest, context: Context) -> pb.Token:
-        return self._message(await tokens.revoke_token(self._context, request.id, by=str(peer_of(context))))
+        return self._describe_token(await tokens.revoke_token(self._context, request.id, by=str(peer_of(context))))
 
-    def _message(self, row: ApiTokenRow, *, secret: str = "") -> pb.Token:
+    def _describe_token(self, row: ApiTokenRow, *, secret: str = "") -> pb.Token:
         return pb.Token(
             id=row.token,
             name=row.name,

@@ -1,4 +1,4 @@
-"""The Topology service: messages in, messages out; the work stands in `dwd.cluster.survival`."""
+"""The Topology service, which converts messages and delegates to `dwd.cluster.survival`."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from dwd.pb.admin.v1 import topology_pb2 as pb
 from dwd.pb.admin.v1 import topology_pb2_grpc
 
 GOALS_MAX = 500
-"""One page lists at most so many goals."""
+"""The most survival goals in one page."""
 
 
 class TopologyServicer(Servicer, topology_pb2_grpc.TopologyServicer):
@@ -42,40 +42,46 @@ class TopologyServicer(Servicer, topology_pb2_grpc.TopologyServicer):
                 raise NotFound("objects.no_such_bucket", message, hint="see `dwctl bucket list`")
             rows = [row]
         else:
-            every = (row for page in meta.view.bucket_pages() for row in page if row.name > request.after)
-            rows = list(islice((row for row in every if goal_of(row.name) is not Goal.NONE), GOALS_MAX + 1))
+            buckets = (row for page in meta.view.bucket_pages() for row in page if row.name > request.after)
+            rows = list(islice((row for row in buckets if goal_of(row.name) is not Goal.NONE), GOALS_MAX + 1))
         goals = [
-            pb.GoalInfo(bucket=aim.bucket, goal=aim.policy.goal, state=one.state, reason=one.reason, remedy=one.remedy)
-            for aim, one in await self._context.survival.assessor.verdicts(rows[:GOALS_MAX])
+            pb.GoalInfo(
+                bucket=aim.bucket,
+                goal=aim.policy.goal,
+                state=verdict.state,
+                reason=verdict.reason,
+                remedy=verdict.remedy,
+            )
+            for aim, verdict in await self._context.survival.assessor.verdicts(rows[:GOALS_MAX])
         ]
         return pb.ListGoalsReply(goals=goals, more=len(rows) > GOALS_MAX)
 
     async def ShowAutopilot(self, request: pb.ShowAutopilotRequest, context: Context) -> pb.ShowAutopilotReply:
         nodes = [
             pb.DeadNodeInfo(
-                name=one.row.name,
-                down_since_unix_ms=stamp_ms(one.row.liveness_since),
-                due_unix_ms=one.due_ms,
-                waits_for=one.waits_for,
+                name=dead_node.row.name,
+                down_since_unix_ms=stamp_ms(dead_node.row.liveness_since),
+                due_unix_ms=dead_node.due_ms,
+                waits_for=dead_node.waits_for,
             )
-            for one in await self._context.survival.autopilot.review()
+            for dead_node in await self._context.survival.autopilot.review()
         ]
         topology = self._context.meta.view.topology()
         return pb.ShowAutopilotReply(enabled=AUTOPILOT.of(topology), grace_seconds=GRACE.of(topology), nodes=nodes)
 
     async def SetMaintenance(self, request: pb.SetMaintenanceRequest, context: Context) -> pb.SetMaintenanceReply:
-        meta, parts, by = self._context.meta, self._context.survival, str(peer_of(context))
+        meta, survival, by = self._context.meta, self._context.survival, str(peer_of(context))
         topology = meta.view.topology()
         named = [node_named(topology, name) for name in request.nodes]
         rows = list(dict.fromkeys([*named, *(zone_named(topology, request.zone) if request.zone else ())]))
         if not rows:
             raise InvalidArgument("node.not_named", "no nodes were specified", hint="specify nodes, or pass --zone")
-        parts.assessor.require_version("maintenance")
+        survival.assessor.require_version("maintenance")
         names = [row.name for row in rows]
         if not request.seconds:
-            await parts.maintenance.end(rows, by=by)
+            await survival.maintenance.end(rows, by=by)
             return pb.SetMaintenanceReply(nodes=names)
-        await parts.maintenance.begin(rows, request.seconds, by=by, reason=request.reason)
+        await survival.maintenance.begin(rows, request.seconds, by=by, reason=request.reason)
         topology = await meta.read(GetTopology(), deadline=self._context.deadline())
         first = absences(topology, AbsenceKind.MAINTENANCE).get(rows[0].node)
         return pb.SetMaintenanceReply(nodes=names, until_unix_ms=(first.until_ms or 0) if first else 0)
@@ -96,15 +102,17 @@ def tree_reply(picture: SurvivalSnapshot, down_to: str) -> pb.ShowTreeReply:
             notes=branch.notes,
             used_bytes=branch.used_bytes,
             total_bytes=branch.total_bytes,
-            if_lost=_cost(branch.cost),
+            if_lost=_describe_cost(branch.cost),
         )
         for depth, branch in tree_of(picture).walk()
         if branch.level in shown
     ]
-    return pb.ShowTreeReply(domains=domains, now=_cost(LossAnalysis(picture).now()), doubts=picture.stock.doubts())
+    return pb.ShowTreeReply(
+        domains=domains, now=_describe_cost(LossAnalysis(picture).now()), doubts=picture.stock.doubts()
+    )
 
 
-def _cost(cost: Cost) -> pb.LossCost:
+def _describe_cost(cost: Cost) -> pb.LossCost:
     return pb.LossCost(
         fragments_spare=cost.fragments_spare,
         unreadable=cost.unreadable,

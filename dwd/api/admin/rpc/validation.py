@@ -1,4 +1,4 @@
-"""The Validation service: what fields accept, what buckets ask of their objects, and verdicts on what is tried."""
+"""The Validation service, which lists field rules, manages buckets' content rules, and tests values against them."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ BUILT_IN_FIELDS = (
 
 async def validation_servicer(context: AdminContext) -> ValidationServicer:
     """Loads all modules that declare fields, because a field is known only once its module is imported."""
-    for reference in (*BUILT_IN_FIELDS, *(one for feature in REGISTERED.values() for one in feature.declared_fields)):
+    for reference in (*BUILT_IN_FIELDS, *(path for feature in REGISTERED.values() for path in feature.declared_fields)):
         await lazy.load(reference)
     return ValidationServicer(context)
 
@@ -55,54 +55,55 @@ async def validation_servicer(context: AdminContext) -> ValidationServicer:
 class ValidationServicer(validation_pb2_grpc.ValidationServicer):
     def __init__(self, context: AdminContext) -> None:
         self._context = context
-        self._trying = asyncio.Lock()
-        """One object is tried at a time: as values its document takes ten times the memory of its bytes."""
+        self._test_lock = asyncio.Lock()
+        """Tests one object at a time, because a parsed document takes ten times the memory of its bytes."""
 
     async def ListFields(self, request: pb.ListFieldsRequest, context: Context) -> pb.ListFieldsReply:
-        found = (declared_as(request.name),) if request.name else declared()
-        return pb.ListFieldsReply(fields=[_field(one) for one in found])
+        fields = (declared_as(request.name),) if request.name else declared()
+        return pb.ListFieldsReply(fields=[_describe_field(field) for field in fields])
 
     async def TestField(self, request: pb.TestFieldRequest, context: Context) -> pb.Verdict:
-        """What is not UTF-8 is judged as it would be behind a door that takes bytes."""
+        """Tests a value against a field's rules. Invalid UTF-8 is treated as it is by APIs that accept bytes."""
         try:
             declared_as(request.name).check(request.value.decode("utf-8", "surrogateescape"))
         except InvalidArgument as error:
-            return _refused(error)
+            return _describe_refusal(error)
         return pb.Verdict(accepted=True)
 
     async def GetBucketRules(self, request: pb.GetBucketRulesRequest, context: Context) -> pb.BucketRules:
-        return _rules(await rules_of(self._context, request.bucket))
+        return _describe_rules(await rules_of(self._context, request.bucket))
 
     async def SetBucketRules(self, request: pb.SetBucketRulesRequest, context: Context) -> pb.BucketRules:
-        asked = request.rules
-        given = ContentRules(
-            bytes_max=asked.max_size,
-            types=tuple(asked.types),
-            key=asked.key,
-            plain_keys=asked.plain_keys,
-            schema=asked.schema,
+        message = request.rules
+        rules = ContentRules(
+            bytes_max=message.max_size,
+            types=tuple(message.types),
+            key=message.key,
+            plain_keys=message.plain_keys,
+            schema=message.schema,
         )
-        return _rules(await change_rules(self._context, request.bucket, given, request.unset))
+        return _describe_rules(await change_rules(self._context, request.bucket, rules, request.unset))
 
     async def TestBucketRules(self, request: pb.TestBucketRulesRequest, context: Context) -> pb.Verdict:
         headers = ObjectHeaders(content_type=request.content_type or ObjectHeaders().content_type)
         try:
             NEW_KEY.check(request.key)
-            async with self._trying:
+            async with self._test_lock:
                 await try_rules(self._context, request.bucket, request.key, headers, request.size, request.head)
         except InvalidArgument as error:
-            return _refused(error)
+            return _describe_refusal(error)
         return pb.Verdict(accepted=True)
 
 
 async def rules_of(context: AdminContext, bucket: str) -> ContentRules:
-    """Raises NotFound objects.no_such_bucket."""
+    """Reads a bucket's content rules. Raises NotFound objects.no_such_bucket."""
     return decode_rules(await context.objects.document(OPERATOR, bucket, RULES, deadline=context.deadline()))
 
 
 async def change_rules(context: AdminContext, bucket: str, given: ContentRules, unset: Iterable[str]) -> ContentRules:
-    """Take out the rules named in `unset`, put in those `given`. Raises InvalidArgument for rules that could not be
-    used, NotFound objects.no_such_bucket.
+    """Removes the rules named in `unset`, and sets those in `given`.
+
+    Raises InvalidArgument for invalid rules, or NotFound objects.no_such_bucket.
     """
     rules = replace(without(await rules_of(context, bucket), unset), **given.changed())
     if len(rules.types) > TYPES_MAX:
@@ -119,8 +120,9 @@ async def change_rules(context: AdminContext, bucket: str, given: ContentRules, 
 async def try_rules(
     context: AdminContext, bucket: str, key: str, headers: ObjectHeaders, size: int, head: bytes
 ) -> None:
-    """Judge an object as if it were stored. `head`: its first bytes, or all up to DOCUMENT_BYTES_MAX. Raises as that
-    would.
+    """Checks an object against the bucket's rules without storing it. Raises the errors that an upload would.
+
+    `head` is its first bytes, or all of it if it fits in DOCUMENT_BYTES_MAX.
     """
     validator = await in_turns(build_validator(await rules_of(context, bucket)))
     validator.admit(key, headers)
@@ -130,17 +132,17 @@ async def try_rules(
         await in_turns(validator.admit_document(headers, head))
 
 
-def _field(one: Declared) -> pb.Field:
-    rules = [pb.FieldRule(name=name, allowed=allowed) for name, allowed in one.accepts]
-    return pb.Field(name=one.name, about=one.about, rules=rules)
+def _describe_field(field: Declared) -> pb.Field:
+    rules = [pb.FieldRule(name=name, allowed=allowed) for name, allowed in field.accepts]
+    return pb.Field(name=field.name, about=field.about, rules=rules)
 
 
-def _refused(error: InvalidArgument) -> pb.Verdict:
+def _describe_refusal(error: InvalidArgument) -> pb.Verdict:
     broken = pb.FieldRule(name=str(error.fields.get("rule", "")), allowed=str(error.fields.get("allowed", "")))
     return pb.Verdict(broken=broken, code=error.code, message=error.message)
 
 
-def _rules(rules: ContentRules) -> pb.BucketRules:
+def _describe_rules(rules: ContentRules) -> pb.BucketRules:
     return pb.BucketRules(
         max_size=rules.bytes_max,
         types=rules.types,

@@ -19,12 +19,12 @@ from dwd.pb.admin.v1 import admin_pb2, heal_pb2, settings_pb2
 
 
 async def take_snapshot(context: AdminContext) -> ClusterSnapshot:
-    """Asks every node, as `cluster status`, `heal status` and `settings explain` do."""
-    found, heal, settings = await asyncio.gather(
+    """Collects the status, repair progress and settings of every node."""
+    cluster, heal, settings = await asyncio.gather(
         status.cluster_status(context), healing.cluster_healing(context), all_on_nodes(context)
     )
-    snapshot = snapshot_of(found, heal, lambda node: context.host.last_contact(NodeId(parse_hex_id(node))))
-    return with_pending(snapshot, settings, context.meta.view.topology(), context.jobs.live(), found.now_unix_ms)
+    snapshot = snapshot_of(cluster, heal, lambda node: context.host.last_contact(NodeId(parse_hex_id(node))))
+    return with_pending(snapshot, settings, context.meta.view.topology(), context.jobs.live(), cluster.now_unix_ms)
 
 
 def with_pending(
@@ -35,9 +35,11 @@ def with_pending(
     now_ms: int,
 ) -> ClusterSnapshot:
     """Adds to each node the settings that have not taken effect there, and what autopilot means to do with it."""
-    behind = {one.node: one for one in settings if one.behind}
+    behind = {entry.node: entry for entry in settings if entry.behind}
     dead = dead_nodes(topology, live, now_ms) if AUTOPILOT.of(topology) else []
-    waits = {one.row.name: one.waits_for or "removal is due and starts once the safety check passes" for one in dead}
+    waits = {
+        entry.row.name: entry.waits_for or "removal is due and starts once the safety check passes" for entry in dead
+    }
     nodes = []
     for node in snapshot.nodes:
         reported = behind.get(node.name, settings_pb2.SettingOnNode())
@@ -49,13 +51,16 @@ def with_pending(
 def snapshot_of(
     found: admin_pb2.ClusterStatusReply, heal: heal_pb2.HealStatusReply, silence: Callable[[str], float]
 ) -> ClusterSnapshot:
-    """`silence` returns the seconds since the last contact with a node, or infinity if there was none."""
+    """Converts status replies to a snapshot.
+
+    `silence` returns the seconds since the last contact with a node, or infinity if there was none.
+    """
     names = {node.id: node.name or node.id for node in found.nodes}
     now_ms, degraded = found.now_unix_ms, found.redundancy
     return ClusterSnapshot(
         name=found.cluster_name or found.cluster_id,
         health=found.health,
-        nodes=tuple(_node(node, silence(node.id), now_ms) for node in found.nodes),
+        nodes=tuple(_convert_node(node, silence(node.id), now_ms) for node in found.nodes),
         devices=tuple(
             DeviceSnapshot(
                 id=device.id,
@@ -63,7 +68,9 @@ def snapshot_of(
                 node_name=names.get(device.node, device.node),
                 state=device.state,
                 reason=device.reason,
-                full_seconds=_ago(device.full_since_unix_ms, now_ms) if device.full_since_unix_ms else None,
+                full_seconds=_compute_age_seconds(device.full_since_unix_ms, now_ms)
+                if device.full_since_unix_ms
+                else None,
             )
             for device in found.devices
         ),
@@ -92,7 +99,7 @@ def snapshot_of(
     )
 
 
-def _node(node: admin_pb2.NodeInfo, silent: float, now_ms: int) -> NodeSnapshot:
+def _convert_node(node: admin_pb2.NodeInfo, silent: float, now_ms: int) -> NodeSnapshot:
     return NodeSnapshot(
         id=node.id,
         name=node.name or node.id,
@@ -103,7 +110,7 @@ def _node(node: admin_pb2.NodeInfo, silent: float, now_ms: int) -> NodeSnapshot:
         clock_offset_seconds=node.clock_offset_seconds,
         clock_off=node.clock_off,
         full=node.full,
-        full_seconds=_ago(node.full_since_unix_ms, now_ms),
+        full_seconds=_compute_age_seconds(node.full_since_unix_ms, now_ms),
         disk_slow=node.disk_slow,
         maintenance_until_unix_ms=node.maintenance_until_unix_ms,
         maintenance_reason=node.maintenance_reason,
@@ -111,5 +118,5 @@ def _node(node: admin_pb2.NodeInfo, silent: float, now_ms: int) -> NodeSnapshot:
     )
 
 
-def _ago(unix_ms: int, now_ms: int) -> float:
+def _compute_age_seconds(unix_ms: int, now_ms: int) -> float:
     return max(0.0, (now_ms - unix_ms) / 1000)

@@ -1,4 +1,4 @@
-"""Background workers of one node or of all."""
+"""Lists, pauses and throttles background workers, on one node or on all."""
 
 from __future__ import annotations
 
@@ -17,8 +17,8 @@ from dwd.runtime.pacing import PACE_FULL, PACE_MAX
 
 
 async def list_workers(context: AdminContext, *, local: bool) -> pb.ListWorkersReply:
-    """This node's, or those of every node that answers."""
-    mine = pb.ListWorkersReply(
+    """Lists the workers of every node that responds, or with `local` only this node's."""
+    result = pb.ListWorkersReply(
         workers=[
             pb.WorkerInfo(
                 node=hex_id(context.node),
@@ -31,24 +31,25 @@ async def list_workers(context: AdminContext, *, local: bool) -> pb.ListWorkersR
             for status in context.workers.snapshot()
         ],
         gateway_workers=[
-            pb.GatewayWorkerInfo(node=hex_id(context.node), **asdict(one) | {"state": one.state.value})
-            for one in context.gateway_workers()
+            pb.GatewayWorkerInfo(node=hex_id(context.node), **asdict(worker) | {"state": worker.state.value})
+            for worker in context.gateway_workers()
         ],
     )
     if local:
-        return mine
+        return result
     request = pb.ListWorkersRequest(local=True)
     for reply in (
-        await ask_nodes(context, lambda to: admin_pb2_grpc.AdminStub(to).ListWorkers, request, mine)
+        await ask_nodes(context, lambda to: admin_pb2_grpc.AdminStub(to).ListWorkers, request, result)
     ).values():
-        if reply is not mine:
-            mine.MergeFrom(reply)
-    return mine
+        if reply is not result:
+            result.MergeFrom(reply)
+    return result
 
 
 async def set_worker(context: AdminContext, request: pb.SetWorkerRequest) -> pb.SetWorkerReply:
-    """On the named node, or on all that can be reached. Raises InvalidArgument, NotFound; Unavailable when a node does
-    not answer, after all others were told.
+    """Pauses, resumes or throttles a worker on the named node, or on all. Raises InvalidArgument or NotFound.
+
+    If a node does not respond, the others are still changed, and then Unavailable is raised.
     """
     if request.HasField("pace") and not PACE_FULL <= request.pace <= PACE_MAX:
         raise InvalidArgument(
@@ -73,15 +74,15 @@ async def set_worker(context: AdminContext, request: pb.SetWorkerRequest) -> pb.
 
 
 async def _set(context: AdminContext, node: NodeId, request: pb.SetWorkerRequest) -> int | DwError:
-    own = pb.SetWorkerRequest()
-    own.CopyFrom(request)
-    own.node = hex_id(node)
+    node_request = pb.SetWorkerRequest()
+    node_request.CopyFrom(request)
+    node_request.node = hex_id(node)
     try:
         if node == context.node:
             _set_here(context, request)
             return 1
         stub = admin_pb2_grpc.AdminStub(context.channels.to(node))
-        return (await call(stub.SetWorker, own, seconds=PEER_SECONDS, mutation=True)).changed
+        return (await call(stub.SetWorker, node_request, seconds=PEER_SECONDS, mutation=True)).changed
     except DwError as error:
         return error
 
