@@ -1,8 +1,8 @@
-"""Confines operators to some buckets.
+"""Restricts operators to a set of buckets, called their scope.
 
-Invariants: a scope is kept before its operator is admitted, and belongs to a name together with a key. So there is no
-moment without it. The scope of a key that is known is never written again, so a failed attempt to add an operator
-changes nobody's scope. It outlasts a revocation, for `dwd operator-issue` may bring the operator back.
+Invariants: a scope belongs to an operator's name and key, and is stored before the operator is added. So the operator
+is never unrestricted. A known key's scope is never rewritten, so a failed attempt to add an operator changes no scope.
+A scope survives revocation, because `dwd operator-issue` may reinstate the operator.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from dwd.net.pki.peers import Peer, PeerKind
 
 KIND = "operator.scope"
 VERSION = 17
-"""From this version of control on, every node keeps to scopes."""
+"""The control group version from which every node enforces scopes."""
 BUCKETS_MAX = 64
 _PATTERN = re.compile(r"[a-z0-9][a-z0-9.-]{0,62}\*?")
 _WITHOUT_BUCKET = frozenset(
@@ -44,33 +44,35 @@ _WITHOUT_BUCKET = frozenset(
     }
 )
 _JOBS = frozenset({"object.delete", "bucket.empty"})
-"""These kinds touch nothing but the bucket that they name."""
+"""The job kinds that affect only the bucket that they name."""
 
 
 @frozen
 class Scope:
     buckets: tuple[str, ...]
-    """Names, of which those that end in a star stand for all that begin so."""
+    """Bucket names. A trailing `*` matches any suffix."""
 
 
 def scope_of(view: ControlView, name: str, key: bytes) -> tuple[str, ...]:
-    """Returns an operator's buckets. It is empty for one who is not confined."""
+    """Returns an operator's bucket patterns. An empty result means unrestricted."""
     rows = view.records(f"{KIND}/{name}/{key.hex()}") if key and view.topology_or_none() is not None else ()
     return from_json(Scope, rows[0].body).buckets if rows else ()
 
 
 def scope_of_caller(view: ControlView, request: Request) -> tuple[str, ...]:
-    """Returns the buckets of whoever sent the request. It is empty for all but confined operators."""
+    """Returns the caller's bucket patterns. The result is empty unless the caller is a restricted operator."""
     kind, _, name = request.who.partition("/")
     return scope_of(view, name, bytes.fromhex(request.certificate)) if kind == PeerKind.OPERATOR.value else ()
 
 
 def covers(scope: Sequence[str], bucket: str) -> bool:
-    return not scope or any(bucket.startswith(one[:-1]) if one.endswith("*") else bucket == one for one in scope)
+    return not scope or any(
+        bucket.startswith(pattern[:-1]) if pattern.endswith("*") else bucket == pattern for pattern in scope
+    )
 
 
 def require_scope(view: ControlView, request: Request) -> None:
-    """Is a check of the seam. Raises PermissionDenied access.scope."""
+    """Raises PermissionDenied access.scope for a request outside the caller's scope. The middleware calls it."""
     if not (scope := scope_of_caller(view, request)):
         return
     if request.action in _WITHOUT_BUCKET or request.effect is Effect.QUERY:
@@ -80,19 +82,19 @@ def require_scope(view: ControlView, request: Request) -> None:
     else:
         on_bucket = request.effect not in {Effect.ADMIN, Effect.INSPECT}
     if not (on_bucket and request.bucket and covers(scope, request.bucket)):
-        raise _outside(request.who.partition("/")[2], scope)
+        raise _make_scope_error(request.who.partition("/")[2], scope)
 
 
 def covers_job(scope: Sequence[str], job: JobRow) -> bool:
     """Returns whether an operator with this scope could have started the job, and so may look at it."""
-    bucket = next((one.value for one in job.arguments if one.name == "bucket"), "")
+    bucket = next((argument.value for argument in job.arguments if argument.name == "bucket"), "")
     return not scope or (job.kind in _JOBS and covers(scope, bucket))
 
 
 def require_job_in_scope(view: ControlView, peer: Peer, job: JobRow) -> None:
-    """Runs once the job is found, as the middleware sees only its name. Raises PermissionDenied access.scope."""
+    """Raises PermissionDenied access.scope for a job outside the scope. The middleware sees only the job's name."""
     if not covers_job(scope := scope_of(view, peer.name, peer.key), job):
-        raise _outside(peer.name, scope)
+        raise _make_scope_error(peer.name, scope)
 
 
 def require_unchanged(view: ControlView, operator: OperatorRow, buckets: Sequence[str]) -> None:
@@ -104,7 +106,7 @@ def require_unchanged(view: ControlView, operator: OperatorRow, buckets: Sequenc
 
 
 async def confine(context: AdminContext, name: str, key: bytes, role: Role, buckets: Sequence[str]) -> None:
-    """Sets the scope of a key that is about to be admitted. Without buckets it has none, whatever an attempt left.
+    """Stores the scope for a new operator key. Without buckets, it removes any scope left by a failed attempt.
 
     Raises InvalidArgument, and Conflict while some node runs a daemon that knows no scopes.
     """
@@ -121,19 +123,19 @@ async def confine(context: AdminContext, name: str, key: bytes, role: Role, buck
     if context.meta.version(CONTROL_GROUP) < VERSION:
         message = "some nodes run an older release that does not enforce scopes"
         raise Conflict("meta.version_needed", message, hint="upgrade every node first")
-    await _records(context).put(f"{name}/{key.hex()}", Scope(buckets=tuple(dict.fromkeys(buckets))))
+    await _open_records(context).put(f"{name}/{key.hex()}", Scope(buckets=tuple(dict.fromkeys(buckets))))
 
 
 async def forget(context: AdminContext, name: str, key: bytes) -> None:
     """Removes the scope of a key, if it has one."""
     if scope_of(context.meta.view, name, key):
-        await _records(context).remove(f"{name}/{key.hex()}")
+        await _open_records(context).remove(f"{name}/{key.hex()}")
 
 
-def _outside(name: str, scope: Sequence[str]) -> PermissionDenied:
+def _make_scope_error(name: str, scope: Sequence[str]) -> PermissionDenied:
     message = f"operator {name} can access only the buckets {', '.join(scope)} and their objects"
     return PermissionDenied("access.scope", message, hint="contact an operator who is not restricted to buckets")
 
 
-def _records(context: AdminContext) -> Records[Scope]:
+def _open_records(context: AdminContext) -> Records[Scope]:
     return Records(KIND, Scope, meta=context.meta, clock=context.clock)

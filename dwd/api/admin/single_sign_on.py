@@ -39,7 +39,7 @@ _log = structlog.get_logger("dwd.admin")
 
 @frozen
 class SignOn:
-    """`rules` have the form ROLE:CLAIM=PATTERN. Whoever matches several gets the role with the most rights."""
+    """A provider's sign-on settings. Rules have the form ROLE:CLAIM=PATTERN, and the most privileged match wins."""
 
     issuer: str
     client_id: str
@@ -61,31 +61,34 @@ class SingleSignOn:
         self._records = Records(SIGN_ON_RECORDS, SignOn, meta=context.meta, clock=context.clock)
 
     def providers(self) -> dict[str, SignOnProvider]:
-        """Returns those that operators can use now, by this node's copy of the control group."""
-        view, found = self._context.meta.view, {}
-        for kept in self._records.known(view) if view.topology_or_none() is not None else ():
-            attributes, settings = view.iam(Entity.PROVIDER, kept.name), kept.value
+        """Returns the providers that operators can sign in with, according to the local replica."""
+        view, usable = self._context.meta.view, {}
+        for record in self._records.known(view) if view.topology_or_none() is not None else ():
+            attributes, settings = view.iam(Entity.PROVIDER, record.name), record.value
             if attributes.get(ISSUER) == settings.issuer and not attributes.get(KEYS):
                 authority = attributes.get(AUTHORITY, "")
                 provider = Provider(issuer=settings.issuer, audiences=(settings.client_id,), authority=authority)
-                found[kept.name] = SignOnProvider(name=kept.name, settings=settings, provider=provider)
-        return found
+                usable[record.name] = SignOnProvider(name=record.name, settings=settings, provider=provider)
+        return usable
 
     def provider(self, name: str) -> SignOnProvider:
-        """An empty name stands for the only one. The result has the client secret. Raises NotFound."""
-        known = self.providers()
-        if found := known.get(name or (next(iter(known)) if len(known) == 1 else "")):
-            for kept in self._records.known(self._context.meta.view):
-                if kept.name == found.name and kept.sealed and kept.value == found.settings:
-                    return replace(found, client_secret=self._open_secret_records().secret(kept).decode())
-            return found
-        hint = f"choose a provider: {', '.join(known)}" if known else "an admin can enable it: `dwctl oidc sign-on`"
+        """Returns a provider with its client secret. The name may be empty if there is only one. Raises NotFound."""
+        usable = self.providers()
+        if selected := usable.get(name or (next(iter(usable)) if len(usable) == 1 else "")):
+            for record in self._records.known(self._context.meta.view):
+                if record.name == selected.name and record.sealed and record.value == selected.settings:
+                    return replace(selected, client_secret=self._open_secret_records().secret(record).decode())
+            return selected
+        hint = f"choose a provider: {', '.join(usable)}" if usable else "an admin can enable it: `dwctl oidc sign-on`"
         raise NotFound("sign_on.no_provider", "single sign-on is not enabled for that provider", hint=hint)
 
     async def enable(
         self, name: str, client_id: str, rules: list[str], scopes: list[str], *, by: str, client_secret: str = ""
     ) -> None:
-        """New settings, but not a new secret, sign out the provider's people. Raises InvalidArgument, NotFound."""
+        """Enables sign-on through a provider. Raises InvalidArgument or NotFound.
+
+        Changing any setting other than the secret signs out the provider's users.
+        """
         check_sign_on(client_id, rules, scopes)
         if len(client_secret) > SECRET_CHARACTERS_MAX or not client_secret.isprintable():
             raise InvalidArgument("sign_on.arguments", "the client secret is invalid", hint="check the file")
@@ -103,9 +106,9 @@ class SingleSignOn:
         await self._context.meta.refresh_view(deadline=self._context.deadline())
 
     async def disable(self, name: str, *, by: str) -> None:
-        """Also revokes the provider's tokens."""
+        """Disables sign-on through a provider and revokes its tokens."""
         _ = await self._records.remove(name)
-        for row in await self._active_tokens():
+        for row in await self._list_active_tokens():
             if row.created_by.startswith(f"{SINGLE_SIGN_ON}{name}/"):
                 _ = await revoke_token(self._context, row.token, by=by)
 
@@ -114,57 +117,63 @@ class SingleSignOn:
         context, subject, role = self._context, str(claims["sub"]), _role_of(claims, through.settings.rules)
         if len(subject) > SUBJECT_CHARACTERS_MAX or not subject.isprintable():
             raise PermissionDenied("sign_on.subject", "the provider's subject is too long or not printable")
-        person, made = f"{SINGLE_SIGN_ON}{through.name}/{subject}", new_api_token()
-        own = sorted((row for row in await self._active_tokens() if row.created_by == person), key=lambda r: -r.created)
-        for row in own[TOKENS_PER_PERSON_MAX - 1 :]:
+        person, issued = f"{SINGLE_SIGN_ON}{through.name}/{subject}", new_api_token()
+        existing = sorted(
+            (row for row in await self._list_active_tokens() if row.created_by == person), key=lambda r: -r.created
+        )
+        for row in existing[TOKENS_PER_PERSON_MAX - 1 :]:
             _ = await revoke_token(context, row.token, by=person)
         command = CreateApiToken(
-            token=made.id,
-            name=_shown_name(claims),
+            token=issued.id,
+            name=_choose_display_name(claims),
             role=role,
             user="",
             scopes=(),
-            digest=made.digest,
+            digest=issued.digest,
             expires_unix_ms=context.clock.unix_ms() + SIGNED_IN_SECONDS * 1_000,
             created_by=person,
         )
         await propose(context, command, deadline=context.deadline())
         await context.meta.refresh_view(deadline=context.deadline())
-        if self.providers().get(through.name) != through or (token := context.meta.view.api_token(made.id)) is None:
-            _ = await revoke_token(context, made.id, by=person)
+        if self.providers().get(through.name) != through or (token := context.meta.view.api_token(issued.id)) is None:
+            _ = await revoke_token(context, issued.id, by=person)
             raise PermissionDenied("sign_on.changed", "single sign-on was reconfigured", hint="sign in again")
-        _log.warning("operator signed in", id=made.id, role=role.name.lower(), person=person)
-        return token, made.word
+        _log.warning("operator signed in", id=issued.id, role=role.name.lower(), person=person)
+        return token, issued.word
 
     def _open_secret_records(self) -> Records[SignOn]:
         context = self._context
         return Records(SIGN_ON_RECORDS, SignOn, meta=context.meta, clock=context.clock, ring=context.keyring())
 
-    async def _active_tokens(self) -> list[ApiTokenRow]:
+    async def _list_active_tokens(self) -> list[ApiTokenRow]:
         now_ms = self._context.clock.unix_ms()
         return [row for row in await list_tokens(self._context) if state_of(row, now_ms) == "active"]
 
 
 def list_missing_claims(claims: Claims, rules: tuple[str, ...]) -> list[str]:
     """Returns the claims that the rules name and that have no value."""
-    return sorted({claim for _, claim, _ in map(_parts, rules) if not read_claim(claims, claim)})
+    return sorted({claim for _, claim, _ in map(_split_rule, rules) if not read_claim(claims, claim)})
 
 
 def _role_of(claims: Claims, rules: tuple[str, ...]) -> TokenRole:
-    matched = {role for role, claim, pattern in map(_parts, rules) if meets(claims, {claim: [pattern]})}
+    matched = {role for role, claim, pattern in map(_split_rule, rules) if meets(claims, {claim: [pattern]})}
     if best := next((role for role in RANKED_ROLES if role in matched), None):
         return ROLES[best]
     hint = "ask an admin to compare `dwctl oidc list` with the claims in your ID token"
     reasons = "".join(f"; {explain_missing(claims, name)}" for name in list_missing_claims(claims, rules))
-    raise PermissionDenied("sign_on.no_role", f"{_shown_name(claims)} has no operator role{reasons}", hint=hint)
+    raise PermissionDenied(
+        "sign_on.no_role", f"{_choose_display_name(claims)} has no operator role{reasons}", hint=hint
+    )
 
 
-def _shown_name(claims: Claims) -> str:
-    names = (claims.get(one) for one in ("preferred_username", "email", "sub"))
-    return next((one for one in names if isinstance(one, str) and one and one.isprintable()), "?")[:NAME_CHARACTERS_MAX]
+def _choose_display_name(claims: Claims) -> str:
+    names = (claims.get(name) for name in ("preferred_username", "email", "sub"))
+    return next((name for name in names if isinstance(name, str) and name and name.isprintable()), "?")[
+        :NAME_CHARACTERS_MAX
+    ]
 
 
-def _parts(rule: str) -> tuple[str, str, str]:
+def _split_rule(rule: str) -> tuple[str, str, str]:
     role, _, condition = rule.partition(":")
     claim, _, pattern = condition.partition("=")
     return role, claim, pattern
@@ -172,10 +181,10 @@ def _parts(rule: str) -> tuple[str, str, str]:
 
 def check_sign_on(client_id: str, rules: list[str], scopes: list[str]) -> None:
     texts = [client_id, *rules, *scopes]
-    if not rules or len(texts) > RULES_MAX or not all(0 < len(one) <= RULE_CHARACTERS_MAX for one in texts):
+    if not rules or len(texts) > RULES_MAX or not all(0 < len(text) <= RULE_CHARACTERS_MAX for text in texts):
         message = f"a client ID and at least one rule are required, with at most {RULES_MAX} values in all"
         raise InvalidArgument("sign_on.arguments", message, hint="pass --client-id and --role")
     for rule in rules:
-        if not all(parts := _parts(rule)) or parts[0] not in RANKED_ROLES:
+        if not all(parts := _split_rule(rule)) or parts[0] not in RANKED_ROLES:
             hint = f"use the form ROLE:CLAIM=PATTERN, with one of the roles {', '.join(RANKED_ROLES)}"
             raise InvalidArgument("sign_on.arguments", f"invalid rule: {rule[:64]!r}", hint=hint)

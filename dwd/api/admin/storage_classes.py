@@ -1,4 +1,4 @@
-"""Storage classes as operators see them: what each means here, and a profile of its own for one."""
+"""Lists storage classes, and assigns a redundancy profile or a remote tier to one."""
 
 from __future__ import annotations
 
@@ -22,13 +22,15 @@ from dwd.meta.core.shard.classes import DEPOTS_VERSION
 from dwd.meta.core.shard.commands import GetSchemeUse
 
 ON_THEIR_WAY_SECONDS = 120
-"""Longer than a block takes that was begun before a class got another place."""
+"""The grace period for block transfers that began before a storage class stopped using a remote tier."""
 
 
 @frozen
 class ClassView:
-    """A class, and what it means in a bucket as new ones are. `profile`: what an operator gave it; empty: nothing.
-    `depot`: where its blocks are kept; until they are there, and where there is none, `choice` says how.
+    """A storage class as it applies to a bucket with default settings.
+
+    `profile` is the operator's override, and `depot` is the remote tier; either may be empty. `choice` is the profile
+    of blocks that are stored locally, including those not yet moved to the remote tier.
     """
 
     name: str
@@ -38,7 +40,7 @@ class ClassView:
 
 
 def storage_classes(context: AdminContext) -> tuple[ClassView, ...]:
-    """All of them. Raises Unavailable while there is no layout."""
+    """Describes all storage classes. Raises Unavailable while there is no layout."""
     topology, domains = context.meta.view.topology(), profiles.domains(context)
     bucket = Policy(profile=profiles.default_profile(context))
     return tuple(
@@ -55,16 +57,18 @@ def storage_classes(context: AdminContext) -> tuple[ClassView, ...]:
 
 
 async def set_storage_class(context: AdminContext, name: str, profile: str, *, by: str) -> None:
-    """From now on; empty: what the class means by itself. Raises InvalidArgument."""
-    _check_own(name)
+    """Sets a storage class's profile. An empty one restores the default. Raises InvalidArgument."""
+    _require_configurable(name)
     await change(context, [parse_edit(CLASS_PLACES[name], profile or None)], by=by)
 
 
 async def set_remote_tier(context: AdminContext, name: str, text: str, *, by: str) -> None:
-    """Keep the blocks of the class there from now on. Raises InvalidArgument, NotFound (the remote), Conflict while
-    some node could not read them there, and what stands in the way of storing, reading and deleting there.
+    """Assigns a remote tier to a storage class, after testing that it can store, read and delete.
+
+    Raises InvalidArgument, NotFound for an unknown remote, Conflict if a node's release is too old, or the test's
+    error.
     """
-    _check_own(name)
+    _require_configurable(name)
     remote_tier = parse_remote_tier(text)
     await await_version(context, DEPOTS_VERSION)
     if context.meta.version(CONTROL_GROUP) < DEPOTS_VERSION:
@@ -79,8 +83,9 @@ async def set_remote_tier(context: AdminContext, name: str, text: str, *, by: st
 
 
 async def check_unused(context: AdminContext, remote: str) -> tuple[str, ...]:
-    """The depots on the remote, none of which has blocks. Raises Conflict meta.remote_in_use, and Busy where a class
-    ceased to use one so lately that blocks may still be on their way.
+    """Checks that no tier on the remote is in use, and returns those tiers.
+
+    Raises Conflict meta.remote_in_use, or Busy if a tier was used so recently that blocks may be in transit.
     """
     topology = await context.meta.read(GetTopology(), deadline=context.deadline())
     remote_tiers = {
@@ -100,12 +105,12 @@ async def check_unused(context: AdminContext, remote: str) -> tuple[str, ...]:
             await context.meta.read_group(group, GetSchemeUse(scheme=scheme), deadline=context.deadline())
             for group in context.meta.shards()
         ]
-        held, given_up = sum(one.blocks for one in use), sum(one.given_up for one in use)
-        if held or given_up:
+        live, garbage = sum(shard.blocks for shard in use), sum(shard.given_up for shard in use)
+        if live or garbage:
             raise Conflict(
                 "meta.remote_in_use",
-                f"{row.value} still stores {counted(held, 'block', commas=True)} in use and "
-                f"{counted(given_up, 'block', commas=True)} pending deletion",
+                f"{row.value} still stores {counted(live, 'block', commas=True)} in use and "
+                f"{counted(garbage, 'block', commas=True)} pending deletion",
                 hint=(
                     "run `dwctl bucket set-profile BUCKET PROFILE` to move a bucket's blocks back; deletion takes "
                     "a minute"
@@ -122,7 +127,7 @@ async def forget_tiers(context: AdminContext, remote_tiers: tuple[str, ...]) -> 
         await _set(context, scheme, "")
 
 
-def _check_own(name: str) -> None:
+def _require_configurable(name: str) -> None:
     if check_class(name) == STANDARD:
         raise InvalidArgument(
             "storage_class.standard",

@@ -1,4 +1,4 @@
-"""Tokens of the REST API: made, shown and revoked. The word itself is in the reply that makes it, and nowhere else."""
+"""Creates, lists and revokes API tokens. A token's secret appears only in the reply that creates it."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ _log = structlog.get_logger("dwd.admin")
 
 
 def parse_scope(bucket: str, prefix: str, access: str) -> TokenScope:
-    """Raises InvalidArgument."""
+    """Validates and builds a token's scope. Raises InvalidArgument."""
     BUCKET_NAME.check(bucket)
     KEY.check(prefix)
     if access not in ACCESSES:
@@ -44,15 +44,15 @@ async def create_token(
     days: int,
     created_by: str,
 ) -> tuple[ApiTokenRow, str]:
-    """The row, and the word that callers send. Raises InvalidArgument, NotFound, Conflict, Busy."""
+    """Creates a token, and returns its row and secret. Raises InvalidArgument, NotFound, Conflict or Busy."""
     if role not in ROLES:
         raise InvalidArgument(
             "token.role", f"unknown role {role[:32]!r}", hint=f"use one of {', '.join(sorted(ROLES))}"
         )
     if days > DAYS_MAX:
         raise InvalidArgument("token.too_long", f"a token can be valid for at most {DAYS_MAX} days")
-    wanted = ROLES[role]
-    if wanted in ACT_AS_USERS:
+    token_role = ROLES[role]
+    if token_role in ACT_AS_USERS:
         user = user or await first_admin(context)
     elif user or scopes:
         raise InvalidArgument(
@@ -60,60 +60,60 @@ async def create_token(
             f"tokens with the role {role} cannot be tied to a user or a bucket",
             hint="use the role writer or reader for an application or a bucket",
         )
-    made = new_api_token()
+    issued = new_api_token()
     command = CreateApiToken(
-        token=made.id,
+        token=issued.id,
         name=name,
-        role=wanted,
+        role=token_role,
         user=user,
         scopes=scopes,
-        digest=made.digest,
+        digest=issued.digest,
         expires_unix_ms=context.clock.unix_ms() + (days or DAYS_DEFAULT) * DAY_MS,
         created_by=created_by,
     )
     await propose(context, command, deadline=context.deadline())
-    _log.warning("token created", id=made.id, role=role, user=user, by=created_by)
-    return await find_token(context, made.id), made.word
+    _log.warning("token created", id=issued.id, role=role, user=user, by=created_by)
+    return await find_token(context, issued.id), issued.word
 
 
 async def find_token(context: AdminContext, token: str) -> ApiTokenRow:
-    """Raises NotFound."""
-    found = (await context.meta.read(GetApiToken(token=token), deadline=context.deadline())).token
-    if found is None:
+    """Returns the token with this id. Raises NotFound."""
+    row = (await context.meta.read(GetApiToken(token=token), deadline=context.deadline())).token
+    if row is None:
         raise NotFound(
             "token.not_found", f"token {token[:64]!r} not found", hint="run `dwctl token list` to list tokens"
         )
-    return found
+    return row
 
 
 async def list_tokens(context: AdminContext) -> list[ApiTokenRow]:
-    """All, by id."""
-    found: list[ApiTokenRow] = []
+    """Returns all tokens, sorted by id."""
+    rows: list[ApiTokenRow] = []
     more = True
     while more:
-        query = ListApiTokens(after=found[-1].token if found else "")
+        query = ListApiTokens(after=rows[-1].token if rows else "")
         answer = await context.meta.read(query, deadline=context.deadline())
-        found += answer.tokens
+        rows += answer.tokens
         more = answer.more
-    return found
+    return rows
 
 
 async def revoke_token(context: AdminContext, token: str, *, by: str) -> ApiTokenRow:
-    """Refuse the token from now on, on every node within seconds. Raises NotFound."""
+    """Revokes a token. Every node rejects it within seconds. Raises NotFound."""
     await propose(context, RevokeApiToken(token=token), deadline=context.deadline())
     _log.warning("token revoked", id=token, by=by)
     return await find_token(context, token)
 
 
 def state_of(row: ApiTokenRow, now_ms: int) -> str:
-    """In a word: "active", "expired", "revoked"."""
+    """Returns "active", "expired" or "revoked"."""
     if row.standing is not Standing.ENABLED:
         return "revoked"
     return "expired" if row.expires_unix_ms <= now_ms else "active"
 
 
 def operator_role(role: TokenRole) -> Role:
-    """What a token may do as an operator does. Raises PermissionDenied for one of an application."""
+    """Converts a token's role to an operator role. Raises PermissionDenied for an application's token."""
     if role in ACT_AS_USERS:
         raise PermissionDenied(
             "access.role",
@@ -124,7 +124,10 @@ def operator_role(role: TokenRole) -> Role:
 
 
 def role_of_bearer(view: ControlView, bearer: Peer) -> Role:
-    """As `operator_role`, by the newest rows known here. Raises PermissionDenied too when the token is gone."""
+    """Returns a bearer token's operator role from the local replica.
+
+    Raises PermissionDenied if the token is revoked, missing or meant for an application.
+    """
     row = view.api_token(bearer.name)
     if row is None or row.standing is not Standing.ENABLED:
         raise PermissionDenied("token.revoked", f"{bearer} was revoked")

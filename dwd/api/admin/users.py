@@ -1,4 +1,4 @@
-"""Users and their access keys. Secrets are made here, sealed before they leave this node, and shown once."""
+"""Manages users and access keys. Secrets are generated here, encrypted before they are stored, and shown once."""
 
 from __future__ import annotations
 
@@ -79,7 +79,7 @@ class UserView:
 
 
 async def create_user(context: AdminContext, name: str, *, admin: bool, no_new_buckets: bool = False) -> UserView:
-    """Raises InvalidArgument, AlreadyExists."""
+    """Creates an S3 user. Raises InvalidArgument or AlreadyExists."""
     USER_NAME.check(name)
     if no_new_buckets:
         require_limitable(context, admin=admin)
@@ -95,7 +95,7 @@ async def set_user(
     no_new_buckets: bool | None = None,
     minio_compatible: bool | None = None,
 ) -> UserView:
-    """Raises NotFound, InvalidArgument."""
+    """Updates the user's attributes that are not None. Raises NotFound or InvalidArgument."""
     if minio_compatible is not None and context.meta.version(CONTROL_GROUP) < MINIO_USER_VERSION:
         raise too_early("MinIO compatibility", MINIO_USER_VERSION)
     if no_new_buckets is not None:
@@ -117,12 +117,12 @@ def require_limitable(context: AdminContext, *, admin: bool) -> None:
 
 
 async def delete_user(context: AdminContext, name: str) -> None:
-    """Raises NotFound, Conflict meta.user_owns_buckets."""
+    """Deletes a user who owns no buckets. Raises NotFound or Conflict meta.user_owns_buckets."""
     await context.meta.control(DeleteUser(name=name), deadline=context.deadline())
 
 
 async def user_view(context: AdminContext, name: str) -> UserView:
-    """Raises NotFound."""
+    """Reads a user and their access keys. Raises NotFound."""
     answer = await context.meta.read(GetUser(name=name), deadline=context.deadline())
     if answer.user is None:
         raise NotFound("user.not_found", f"user {name[:63]!r} not found", hint="run `dwctl user list` to list users")
@@ -131,7 +131,7 @@ async def user_view(context: AdminContext, name: str) -> UserView:
 
 
 async def list_users(context: AdminContext) -> list[UserView]:
-    """All, by name."""
+    """Returns all users with their keys, sorted by name."""
     views: list[UserView] = []
     async for user in _read_users(context):
         keys = await context.meta.read(ListAccessKeys(user=user.name), deadline=context.deadline())
@@ -152,7 +152,7 @@ async def _read_users(context: AdminContext) -> AsyncIterator[UserRow]:
 async def create_access_key(
     context: AdminContext, user: str, *, given: AccessKey | None = None, expires_unix_ms: int = 0, policy: str = ""
 ) -> AccessKey:
-    """Raises InvalidArgument, NotFound, AlreadyExists, Busy."""
+    """Generates an access key, or imports `given`. Raises InvalidArgument, NotFound, AlreadyExists or Busy."""
     if user == STS_USER:
         raise InvalidArgument("user.bad_name", f"the user {user} belongs to the cluster", hint="name another user")
     if given is not None:
@@ -162,14 +162,14 @@ async def create_access_key(
         message = f"the key would have expired at {format_time(max(expires_unix_ms, 0))}"
         raise InvalidArgument("key.expired", message, hint="choose a time in the future")
     limits = {EXPIRES: str(expires_unix_ms or ""), DOCUMENT: policy and await iam.checked_policy(policy, context)}
-    made = given or new_access_key()
+    key = given or new_access_key()
     limits[GENERATION] = secrets.token_hex(8) if given else ""
-    command = CreateAccessKey(access_key=made.id, user=user, sealed_secret=encrypt_secret(context.keyring(), made))
+    command = CreateAccessKey(access_key=key.id, user=user, sealed_secret=encrypt_secret(context.keyring(), key))
     if any(limits.values()):
-        await iam.change(context, edit_of(Entity.KEY, made.id, limits), key=command)
+        await iam.change(context, edit_of(Entity.KEY, key.id, limits), key=command)
     else:
         await context.meta.control(command, deadline=context.deadline())
-    return made
+    return key
 
 
 def check_given_key(key: AccessKey) -> None:
@@ -180,7 +180,10 @@ def check_given_key(key: AccessKey) -> None:
 
 
 async def require_new_to_regions(context: AdminContext, access_key: str) -> None:
-    """A region on an earlier release that has missed the deletion would keep the old secret, and pass it on."""
+    """Raises AlreadyExists if the federation has used this key id before.
+
+    A region on an older release that missed the deletion would keep the old secret and replicate it.
+    """
     await context.meta.refresh_view(deadline=context.deadline())
     if context.meta.view.regions_knew_key(access_key):
         message = f"the id {access_key} is or was in use, and regions cannot use an id twice"
@@ -188,7 +191,7 @@ async def require_new_to_regions(context: AdminContext, access_key: str) -> None
 
 
 async def set_access_key(context: AdminContext, access_key: str, *, enabled: bool | None) -> AccessKeyRow:
-    """Raises NotFound."""
+    """Enables or disables a key, and returns its row. With None, it only reads. Raises NotFound."""
     if enabled is not None:
         status = Standing.ENABLED if enabled else Standing.DISABLED
         command = SetAccessKeyState(access_key=access_key, standing=status)
@@ -200,7 +203,10 @@ async def set_access_key(context: AdminContext, access_key: str, *, enabled: boo
 
 
 async def has_secret(context: AdminContext, access_key: str, secret: str) -> bool:
-    """Raises NotFound, or AlreadyExists for a deleted key whose id cannot be used again."""
+    """Returns whether `secret` is the key's secret.
+
+    Raises NotFound, or AlreadyExists for a deleted key whose id cannot be reused.
+    """
     try:
         row = await set_access_key(context, access_key, enabled=None)
     except NotFound:
@@ -211,14 +217,14 @@ async def has_secret(context: AdminContext, access_key: str, secret: str) -> boo
 
 
 async def delete_access_key(context: AdminContext, access_key: str) -> None:
-    """Raises NotFound."""
+    """Deletes an access key. Raises NotFound."""
     receipt = await context.meta.control(DeleteAccessKey(access_key=access_key), deadline=context.deadline())
     if not receipt.existed:
         raise NotFound("key.not_found", f"access key {access_key[:63]!r} not found")
 
 
 async def first_admin(context: AdminContext) -> str:
-    """The administrator who owns buckets that operators create for nobody in particular. Raises NotFound."""
+    """Returns the first administrator, who owns buckets created without an owner. Raises NotFound."""
     async for user in _read_users(context):
         if user.admin:
             return user.name

@@ -41,7 +41,7 @@ async def put_vault_key(context: AdminContext, name: str, transit: vault.Transit
     try:
         if transit.role_id:
             await logins.log_in(transit)
-        key = new_key() if row is None else await _material(context, row, transit, logins.get_token)
+        key = new_key() if row is None else await _unwrap_existing_key(context, row, transit, logins.get_token)
         wrapped = await vault.wrap(transit, key, cache_seconds=cache_seconds, tokens=logins.get_token)
     except Unavailable as error:  # a client would repeat the call
         hint = "check the address and the credentials, whose policy must allow encrypt and decrypt"
@@ -69,10 +69,10 @@ async def describe_expiry(transit: vault.Transit) -> str:
     return "the token expires at its maximum TTL, unless its role makes it periodic" if is_limited else ""
 
 
-async def _material(
+async def _unwrap_existing_key(
     context: AdminContext, row: NamedKeyRow, transit: vault.Transit, tokens: vault.TokenSource
 ) -> bytes:
-    """Tries the new connection first, because the old credentials may have expired."""
+    """Returns the key's plaintext. It tries the new Vault settings first, as the old credentials may have expired."""
     if not vault.is_in_vault(row.sealed_key):
         return context.keyring().for_purpose(NAMED_PURPOSE).open(row.sealed_key, context=row.name.encode())
     old = vault.open_vault_key(context.keyring(), row.name, row.sealed_key)

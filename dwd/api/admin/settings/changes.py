@@ -1,4 +1,4 @@
-"""Makes every operator change to settings: validates it against a version, and commits if that is still the latest.
+"""Validates a change of settings against one version, and commits it only if that version is still the latest.
 
 Invariants: a change is committed only on top of the version that it was validated against. So two operators cannot
 together create a contradiction that would have been rejected from either alone.
@@ -61,7 +61,7 @@ def parse_edit(
     region: RegionId | None = None,
     code: str = BAD_VALUE,
 ) -> SettingEdit:
-    """Returns the edit that gives a setting what an operator wrote; None unsets it.
+    """Parses an operator's value into an edit. None unsets the setting.
 
     Raises InvalidArgument with `code`. Calls that have a released code of their own for a bad value pass that.
     """
@@ -75,7 +75,10 @@ async def change(context: AdminContext, requested: Collection[SettingEdit], *, b
 
 
 def plan_edits(context: AdminContext, requested: Collection[SettingEdit], snapshot: Snapshot) -> Plan:
-    """Raises InvalidArgument settings.twice, settings.ineffective, and whatever `check_edits` raises."""
+    """Validates the edits and returns their plan.
+
+    Raises InvalidArgument settings.twice or settings.ineffective, and the errors of `check_edits`.
+    """
     edits = {edit.key: edit.value for edit in requested}
     if twice := [edit.key for edit in requested if edits[edit.key] != edit.value]:
         message = f"{key_words(context, twice[0])} is specified twice"
@@ -86,8 +89,9 @@ def plan_edits(context: AdminContext, requested: Collection[SettingEdit], snapsh
 
 
 def check_edits(context: AdminContext, edits: Mapping[str, str], snapshot: Snapshot) -> Proposal:
-    """Raises InvalidArgument settings.contradiction, what a feature's check raises, and what the check of a value
-    against the cluster raises.
+    """Checks the edits against other settings, the features' rules and the cluster's state.
+
+    Raises InvalidArgument settings.contradiction, or the error of the check that fails.
     """
     proposal = Proposal(CATALOGUE, snapshot.texts(), edits)
     proposal.require_consistent()
@@ -101,7 +105,7 @@ def check_edits(context: AdminContext, edits: Mapping[str, str], snapshot: Snaps
 
 
 async def make_plan(context: AdminContext, planner: Planner, *, expected: int | None = None) -> Plan:
-    """Changes nothing. Raises Conflict settings.changed unless the settings are at the `expected` version."""
+    """Plans a change without applying it. Raises Conflict settings.changed if the version is not `expected`."""
     snapshot = await read_snapshot(context)
     if expected is not None and expected != snapshot.version:
         raise _changed(context, snapshot, snapshot.after(expected))
@@ -112,7 +116,7 @@ async def make_plan(context: AdminContext, planner: Planner, *, expected: int | 
 async def apply_plan(
     context: AdminContext, planner: Planner, *, by: str, reason: str = "", expected: int | None = None
 ) -> tuple[Plan, int]:
-    """Returns the applied plan and the new version, once the local replica of the control group has it.
+    """Plans and commits a change. Returns the plan and the new version once the local replica has it.
 
     Raises Conflict settings.changed if someone else changed one of the same values concurrently, or any value since
     the `expected` version.
@@ -125,8 +129,10 @@ async def apply_plan(
         nonlocal plan
         if plan is not None:
             snapshot = await read_snapshot(context)
-            if same := [row for row in snapshot.after(plan.version) if plan.pinned or row.key in plan.proposal.edits]:
-                raise _changed(context, snapshot, same)
+            if conflicts := [
+                row for row in snapshot.after(plan.version) if plan.pinned or row.key in plan.proposal.edits
+            ]:
+                raise _changed(context, snapshot, conflicts)
         plan = await make_plan(context, planner, expected=expected)
         return plan, await _commit(context, plan, by=by, reason=reason or plan.reason)
 
@@ -144,7 +150,9 @@ def plan_rollback(context: AdminContext, to: int | None, name: str, skip: Collec
     With a name it does so for that setting alone, and never for those in `skip`. Raises NotFound
     settings.no_such_version or settings.no_history, and whatever `check_edits` raises.
     """
-    changes = [row for row in snapshot.changes if (one := split_key(row.key)[0]) not in skip and name in {"", one}]
+    changes = [
+        row for row in snapshot.changes if (setting := split_key(row.key)[0]) not in skip and name in {"", setting}
+    ]
     if to is None:
         if not changes:
             raise NotFound(
@@ -157,7 +165,7 @@ def plan_rollback(context: AdminContext, to: int | None, name: str, skip: Collec
     undone = [row for row in changes if row.version > to]
     switches = sorted({row.key for row in undone if any(stays(row.key) for stays in NOT_ROLLED_BACK.all())})
     undone = [row for row in undone if row.key not in switches]
-    edits = {row.key: row.before for row in undone if _has_its_owner(context, row)}
+    edits = {row.key: row.before for row in undone if _owner_still_exists(context, row)}
     gone = sorted({row.key for row in undone} - edits.keys())
     return Plan(
         version=snapshot.version,
@@ -177,7 +185,7 @@ async def _commit(context: AdminContext, plan: Plan, *, by: str, reason: str) ->
         return plan.version
     edits = tuple(SettingEdit(key=key, value=text) for key, text in proposal.edits.items())
     whole = ChangeSettings(edits=edits, by=by, reason=reason, expected=plan.version)
-    commands = (*commands_for(whole, meta.version(CONTROL_GROUP)), *_remote_tiers_left(proposal))
+    commands = (*commands_for(whole, meta.version(CONTROL_GROUP)), *_touch_released_tiers(proposal))
     receipts = [await meta.control(command, deadline=context.deadline()) for command in commands]
     for key, text in proposal.edits.items():
         changed(key, proposal.before.setting(key), text)
@@ -191,7 +199,7 @@ async def _commit(context: AdminContext, plan: Plan, *, by: str, reason: str) ->
     return receipts[0].count
 
 
-def _remote_tiers_left(proposal: Proposal) -> Iterable[SetSetting]:
+def _touch_released_tiers(proposal: Proposal) -> Iterable[SetSetting]:
     """Rewrites a tier's row when a storage class stops using it. That starts the grace period of its remote."""
     left = filter(is_remote_tier, map(proposal.before.setting, proposal.edits))
     return [SetSetting(name=scheme, value=proposal.before.setting(scheme)) for scheme in left]
@@ -216,8 +224,8 @@ def _changed(context: AdminContext, snapshot: Snapshot, changes: Collection[Sett
     )
 
 
-def _has_its_owner(context: AdminContext, row: SettingChangeRow) -> bool:
-    """A bucket that was made later only has the name of the one that was meant."""
+def _owner_still_exists(context: AdminContext, row: SettingChangeRow) -> bool:
+    """Returns whether the setting's bucket or node still exists. A recreated bucket does not count."""
     view, (_, scope) = context.meta.view, split_key(row.key)
     if scope.bucket:
         bucket = view.bucket(scope.bucket)

@@ -1,4 +1,4 @@
-"""Checks values against the cluster as it is: what a declaration alone cannot tell."""
+"""Validates setting values against the cluster's current state, which their declarations cannot check."""
 
 from __future__ import annotations
 
@@ -25,10 +25,10 @@ from dwd.meta.settings import VERSION_MAX
 from dwd.regions.replication.schedule import BANDWIDTH
 
 Check = Callable[[AdminContext, Values], None]
-"""Raises a DwError. It is given the values as they would be, in the scope for which one is being set."""
+"""Receives the proposed values in the scope being changed, and raises a DwError to refuse them."""
 
 
-def _can_be_stored(setting: AnySetting, context: AdminContext, values: Values) -> None:
+def _require_usable_profile(setting: AnySetting, context: AdminContext, values: Values) -> None:
     place = values[setting]
     if place in {None, AUTO}:
         return
@@ -42,8 +42,8 @@ def _can_be_stored(setting: AnySetting, context: AdminContext, values: Values) -
         )
 
 
-def _can_be_kept(context: AdminContext, values: Values) -> None:
-    """A goal of the cluster is checked for new buckets, and for all that have none of their own."""
+def _require_achievable_goal(context: AdminContext, values: Values) -> None:
+    """Checks that the survival goal can be met. A cluster-wide goal covers new buckets and those that inherit it."""
     goal, bucket, meta = values[GOAL], values.scope.bucket, context.meta
     if goal is Goal.NONE:
         return
@@ -59,13 +59,13 @@ def _can_be_kept(context: AdminContext, values: Values) -> None:
     require_achievable(aims, meta.view.topology(), context.topology.devices().values(), context.topology.layout())
 
 
-def _has_devices(setting: AnySetting, context: AdminContext, values: Values) -> None:
+def _require_devices(setting: AnySetting, context: AdminContext, values: Values) -> None:
     node, topology = values.scope.node, context.meta.view.topology()
     if node is not None and not any(row.node == node for row in topology.devices):
         raise without_effect(setting, f"{node_name(topology, node)} has no devices", hint="see `dwctl device list`")
 
 
-def _is_sent_to(context: AdminContext, values: Values) -> None:
+def _require_peer_region(context: AdminContext, values: Values) -> None:
     federation = context.meta.view.federation()
     if federation is None:
         raise without_effect(BANDWIDTH, "this cluster has no other regions", hint="see `dwctl region --help`")
@@ -73,7 +73,7 @@ def _is_sent_to(context: AdminContext, values: Values) -> None:
         raise without_effect(BANDWIDTH, "a region does not replicate to itself", hint="specify the destination region")
 
 
-def _is_not_past(context: AdminContext, values: Values) -> None:
+def _require_no_downgrade(context: AdminContext, values: Values) -> None:
     limit, active = values[VERSION_MAX], context.meta.version(CONTROL_GROUP)
     if limit is not None and limit < active:
         raise without_effect(
@@ -84,13 +84,13 @@ def _is_not_past(context: AdminContext, values: Values) -> None:
 
 
 CHECKED_WHEN_UNSET = frozenset({GOAL.name})
-"""A bucket that loses its own goal gets one that was never checked for it."""
+"""Settings that are also checked when unset, because the inherited value was never checked for that bucket."""
 CHECKS: Mapping[AnySetting, Check] = {
-    **{setting: partial(_can_be_stored, setting) for setting in CLASS_PLACES.values()},
-    BANDWIDTH: _is_sent_to,
-    DEFAULT_PROFILE: partial(_can_be_stored, DEFAULT_PROFILE),
-    GOAL: _can_be_kept,
-    PACE: partial(_has_devices, PACE),
-    PERIOD_DAYS: partial(_has_devices, PERIOD_DAYS),
-    VERSION_MAX: _is_not_past,
+    **{setting: partial(_require_usable_profile, setting) for setting in CLASS_PLACES.values()},
+    BANDWIDTH: _require_peer_region,
+    DEFAULT_PROFILE: partial(_require_usable_profile, DEFAULT_PROFILE),
+    GOAL: _require_achievable_goal,
+    PACE: partial(_require_devices, PACE),
+    PERIOD_DAYS: partial(_require_devices, PERIOD_DAYS),
+    VERSION_MAX: _require_no_downgrade,
 }

@@ -25,13 +25,13 @@ _IN_THE_BUCKET = {
 
 
 def setting_named(context: AdminContext, name: str) -> AnySetting:
-    """Raises NotFound settings.unknown, with the nearest name as its hint."""
+    """Looks up a setting. Raises NotFound settings.unknown, and suggests the closest name."""
     if name in CATALOGUE:
         return CATALOGUE[name]
     name = name[:NAME_CHARACTERS_SHOWN]
     if any(name == f"{row.section}.{row.key}" for row in context.settings()):
         hint = "set it in each node's dwd.toml, which is read at startup; see `dwctl config show`"
-    elif near := _nearest(name):
+    elif near := _find_closest_name(name):
         hint = f"did you mean {near}? Run `dwctl settings list` to list all settings"
     else:
         hint = "run `dwctl settings list` to list all settings"
@@ -39,7 +39,7 @@ def setting_named(context: AdminContext, name: str) -> AnySetting:
 
 
 def scope_named(context: AdminContext, *, node: str = "", bucket: str = "", region: str = "") -> Scope:
-    """Raises NotFound; InvalidArgument where more than one is named."""
+    """Resolves a node, bucket or region to a scope. Raises NotFound, or InvalidArgument if several are given."""
     view = context.meta.view
     if sum(map(bool, (node, bucket, region))) > 1:
         raise InvalidArgument(
@@ -88,7 +88,7 @@ def scope_words(context: AdminContext, scope: Scope) -> str:
 def key_words(context: AdminContext, key: str) -> str:
     """Returns "heal.pace" or "heal.pace of node n3"."""
     name, scope = split_key(key)
-    return f"{name} of {whose}" if (whose := scope_words(context, scope)) else name
+    return f"{name} of {owner}" if (owner := scope_words(context, scope)) else name
 
 
 def text_words(key: str, text: str) -> str:
@@ -97,7 +97,7 @@ def text_words(key: str, text: str) -> str:
     return setting.shown(text) if setting else text
 
 
-def _nearest(name: str) -> str:
-    """Looks at whole names and at their last parts, so that "tier" finds blocks.tier."""
+def _find_closest_name(name: str) -> str:
+    """Finds the closest setting by its full name or last component, so that "tier" finds blocks.tier."""
     words = {word: full for full in CATALOGUE for word in (full.lower(), full.rpartition(".")[2].lower())}
     return next((words[word] for word in get_close_matches(name.lower(), words, n=1)), "")

@@ -17,7 +17,7 @@ from dwd.meta.core.control.settings.commands import GetSettingsHistory, SettingC
 
 @frozen
 class Snapshot:
-    """`rows` are by key, and `changes` the newest first."""
+    """The settings at one version. `rows` are indexed by key, and `changes` are ordered newest first."""
 
     version: int
     rows: Mapping[str, SettingRow]
@@ -36,11 +36,11 @@ class Snapshot:
         return tuple(row for row in self.changes if row.version > version)
 
     def versions(self) -> Iterator[tuple[SettingChangeRow, ...]]:
-        """Yields the changes of one version after another, the newest first."""
+        """Yields the changes grouped by version, newest first."""
         return (tuple(rows) for _, rows in groupby(self.changes, key=lambda row: row.version))
 
     def last_moved(self, setting: AnySetting, scope: Scope) -> SettingChangeRow | None:
-        """Returns the change since which the value holds as it does. That may be one of the tier, or an unset."""
+        """Returns the last change that altered the effective value. It may be a tier change or an unset."""
         texts = self.texts()
         present = setting.resolve(Texts(texts), scope)
         for rows in self.versions():
@@ -51,9 +51,9 @@ class Snapshot:
 
 
 async def read_snapshot(context: AdminContext) -> Snapshot:
-    """Returns every change that was acknowledged before the call; this node's copy of control then has them too.
+    """Reads the settings with every acknowledged change, and refreshes the local replica.
 
-    The version is read first. So the rows may be newer than it, never older, and a change that expects it is safe.
+    The version is read first, so the rows are never older than it. This makes a compare-and-set on the version safe.
     """
     history = await context.meta.read(GetSettingsHistory(), deadline=context.deadline())
     topology = await context.meta.read(GetTopology(), deadline=context.deadline())

@@ -24,8 +24,9 @@ _REPAIRS = {
 
 @frozen
 class BlockSnapshot:
-    """A block as its row describes it. `devices` hold its fragments. `verdict` is None if no device has any, as in a
-    remote tier, or if this node does not know the block's layout yet.
+    """A block's metadata. `devices` hold its fragments, and `verdict` is its repair assessment.
+
+    `verdict` is None for a block without local fragments, as in a remote tier, or if its layout is not known yet.
     """
 
     id: str
@@ -63,9 +64,9 @@ def status_of(snapshot: ClusterSnapshot, block: BlockSnapshot) -> str:
 
 
 def away(snapshot: ClusterSnapshot, block: BlockSnapshot) -> tuple[str, ...]:
-    """Returns the subjects of the nodes whose devices keep a fragment away."""
-    found = (device for device in snapshot.devices if device.id in block.devices and device.state not in SERVING)
-    return tuple(dict.fromkeys(subjects.node(device.node_name) for device in found))
+    """Returns the event subjects of the nodes that hold the block's unavailable fragments."""
+    unavailable = (device for device in snapshot.devices if device.id in block.devices and device.state not in SERVING)
+    return tuple(dict.fromkeys(subjects.node(device.node_name) for device in unavailable))
 
 
 def reasons(snapshot: ClusterSnapshot, block: BlockSnapshot) -> Iterator[Reason]:
@@ -73,18 +74,20 @@ def reasons(snapshot: ClusterSnapshot, block: BlockSnapshot) -> Iterator[Reason]
     about = "the block"
     for device in snapshot.devices:
         if device.id in block.devices and device.state not in SERVING:
-            what = f"device {device.id[:8]} on {device.node_name}, which is {device.state.replace('_', ' ')}"
-            yield Reason(about=about, waits_for=what, next=f"dwctl why {device.id[:8]}")
+            blocker = f"device {device.id[:8]} on {device.node_name}, which is {device.state.replace('_', ' ')}"
+            yield Reason(about=about, waits_for=blocker, next=f"dwctl why {device.id[:8]}")
     assessment = block.verdict
-    parked = next((parked for parked in snapshot.parked if parked.block == block.id), None)
-    if parked is not None:
-        again = format_duration(parked.again_seconds)
-        what = f"repair, which failed {counted(parked.tries, 'time')} and retries in {again}: {parked.reason}"
-        yield Reason(about=about, waits_for=what, next=f"dwctl heal retry {block.id}")
+    deferred = next((deferred for deferred in snapshot.parked if deferred.block == block.id), None)
+    if deferred is not None:
+        retry_delay = format_duration(deferred.again_seconds)
+        blocker = (
+            f"repair, which failed {counted(deferred.tries, 'time')} and retries in {retry_delay}: {deferred.reason}"
+        )
+        yield Reason(about=about, waits_for=blocker, next=f"dwctl heal retry {block.id}")
     elif assessment is None or not block.is_readable(snapshot):
         return
     elif assessment.cause is not None:
         yield Reason(about=about, waits_for=_REPAIRS[assessment.cause], next="dwctl heal status")
     elif assessment.stranded or (assessment.degraded and not away(snapshot, block)):
-        what = "a writable device that has no other fragment of the block"
-        yield Reason(about=about, waits_for=what, next="add a device or a node, or start the ones that are down")
+        blocker = "a writable device that has no other fragment of the block"
+        yield Reason(about=about, waits_for=blocker, next="add a device or a node, or start the ones that are down")
