@@ -17,7 +17,7 @@ from dwd.features.sql.core.scans import OperatorTable, Scan
 from dwd.features.sql.core.tables import INTEGER, TEXT, TIME, table
 
 PAGE_RECORDS = 100
-"""So many of the largest records still fit a page."""
+"""Small enough that a page of the largest records still fits."""
 _COLUMN_OF = {field: "who" if field == "user" else field for field in TEXT_FIELDS}
 """`user` is a function in SQL."""
 
@@ -49,7 +49,7 @@ AUDIT = table(
 
 
 async def audit_rows(history: FullLog, nodes: Mapping[NodeId, str], scan: Scan) -> AsyncGenerator[Iterable[Row], None]:
-    """Raises what `FullLog` raises, and Unavailable while the trail has no quorum."""
+    """Yields pages of matching rows. Raises whatever `FullLog` raises, and Unavailable without a quorum."""
     since, until = scan.period()
     texts = {field: scan.only(_COLUMN_OF[field]) for field in MATCHED}
     query = Query(since_ms=since, until_ms=until, newest_first=True, **texts)

@@ -8,7 +8,7 @@ from dwd.meta.copy_status import LOSS_SECONDS_MAX
 from dwd.runtime.observability.query import NODE
 
 _DEPTHS = "catalogue|content|restore"
-"""The gauges of verifications tell of prunes too."""
+"""Excludes prunes, which the verification gauges also report."""
 
 RULES = (
     Rule(

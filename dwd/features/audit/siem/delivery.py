@@ -1,4 +1,4 @@
-"""Makes one attempt to give a sink some records, and chooses the port and message size where the operator gave none.
+"""Makes one attempt to send records to a sink, and chooses a sink's default port and message size.
 
 Syslog messages go over a TLS connection of their own, and delivery checks as far as it can that they were read.
 Syslog has no acknowledgement. But a receiver that closes with unread bytes resets the connection, and one that closed
@@ -37,7 +37,7 @@ ANSWER_BYTES_MAX = 256 * KIB
 READ_BYTES = 16_384
 MESSAGE_SIZE_VERSION = 19
 PROBE_SECONDS = DIAL_SECONDS + 1
-"""This leaves time for a second address of the name."""
+"""Long enough to try a second address of the host."""
 
 
 def cluster_name(view: ControlView) -> str:
@@ -52,16 +52,16 @@ def reach_of(sink: Sink) -> EgressPolicy:
 async def deliver(
     sink: Sink, secret: str, records: Sequence[Record], cluster: str, *, seconds: float = SEND_SECONDS
 ) -> Receipt:
-    """Raises nothing for what a sink does. `cluster` is the name by which the events go."""
+    """Sends the records, labeled with the cluster's name. Failures are returned in the receipt, not raised."""
     reach = reach_of(sink)
     try:
         if sink.kind not in OVER_SYSLOG:
             return await _post(sink, secret, records, cluster, reach, seconds)
         async with asyncio.timeout(seconds):
-            place = urlsplit(sink.endpoint)
+            url = urlsplit(sink.endpoint)
             context = await asyncio.to_thread(client_context, sink.authority, secret)
-            with await connected(place.hostname or "", place.port or 0, reach) as connection:
-                await send_all(connection, context, place.hostname or "", syslog.frames(sink, records, cluster))
+            with await connected(url.hostname or "", url.port or 0, reach) as connection:
+                await send_all(connection, context, url.hostname or "", syslog.frames(sink, records, cluster))
     except PermissionDenied as error:
         return Receipt(taken=0, failure=f"{error.message}; pass --allow-network to allow it")
     except DwError as error:
@@ -91,7 +91,10 @@ async def _post(
 
 
 def client_context(authority: bytes, identity: str) -> ssl.SSLContext:
-    """`identity` is empty, or a certificate and its key in PEM. It blocks. Raises ssl.SSLError."""
+    """Builds a TLS client context. Blocks, and raises ssl.SSLError.
+
+    `identity` is empty, or a certificate and its key in PEM.
+    """
     context = new_client_context(authority)
     if identity:
         load_pair(context, identity.encode(), identity.encode())
@@ -99,7 +102,10 @@ def client_context(authority: bytes, identity: str) -> ssl.SSLContext:
 
 
 async def send_all(connection: socket.socket, context: ssl.SSLContext, host: str, data: bytes) -> None:
-    """The caller sets the deadline and closes the socket. Raises OSError."""
+    """Sends the data over TLS and checks that the receiver read it. Raises OSError.
+
+    The caller sets the deadline and closes the socket.
+    """
     loop, incoming, outgoing = asyncio.get_running_loop(), ssl.MemoryBIO(), ssl.MemoryBIO()
     tls, sent = context.wrap_bio(incoming, outgoing, server_hostname=host), 0
 
@@ -108,7 +114,7 @@ async def send_all(connection: socket.socket, context: ssl.SSLContext, host: str
         sent += outgoing.pending
         await loop.sock_sendall(connection, outgoing.read())
 
-    while not _has_shaken_hands(tls):
+    while not _try_handshake(tls):
         await flush()
         if not (piece := await loop.sock_recv(connection, READ_BYTES)):
             raise ConnectionResetError
@@ -127,7 +133,7 @@ async def send_all(connection: socket.socket, context: ssl.SSLContext, host: str
         raise ConnectionResetError
 
 
-def _has_shaken_hands(tls: ssl.SSLObject) -> bool:
+def _try_handshake(tls: ssl.SSLObject) -> bool:
     try:
         tls.do_handshake()
     except ssl.SSLWantReadError:
@@ -145,7 +151,10 @@ async def with_port(sink: Sink, vendor_port: int, old: Sink | None) -> Sink:
 
 
 def with_message_size(sink: Sink, old: Sink | None, *, is_given: bool, active_version: int) -> Sink:
-    """A replaced sink keeps its size. Raises Conflict while some node may not obey a size that is given."""
+    """Applies the default message size, or that of the sink being replaced.
+
+    Raises Conflict if a size is given before every node supports it.
+    """
     if active_version < MESSAGE_SIZE_VERSION:
         if sink.message_bytes_max:
             raise too_early("setting a message size", MESSAGE_SIZE_VERSION)
@@ -157,10 +166,10 @@ def with_message_size(sink: Sink, old: Sink | None, *, is_given: bool, active_ve
 
 
 async def _is_open(sink: Sink) -> bool:
-    place = urlsplit(sink.endpoint)
+    url = urlsplit(sink.endpoint)
     try:
         async with asyncio.timeout(PROBE_SECONDS):
-            (await connected(place.hostname or "", place.port or 0, reach_of(sink))).close()
+            (await connected(url.hostname or "", url.port or 0, reach_of(sink))).close()
     except (DwError, OSError):
         return False
     return True

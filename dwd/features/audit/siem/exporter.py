@@ -64,7 +64,7 @@ class _Route(Destination):
 
 
 class SiemExporter:
-    """A worker. It starts a round for each sink that has none under way, and does not wait for them."""
+    """A worker that starts a background round of sending for each idle sink."""
 
     name = "siem.courier"
     idle_seconds = 1.0
@@ -76,19 +76,22 @@ class SiemExporter:
 
     async def work(self) -> Progress:
         self._worked_ms = self._clock.unix_ms()
-        known = {kept.name: kept for kept in self._store.known()} if self._outbox.leads() else {}
+        sinks = {entry.name: entry for entry in self._store.known()} if self._outbox.leads() else {}
         for name, route in list(self._routes.items()):
-            if name not in known or not _is_same(known[name].value, route.kept.value):
+            if name not in sinks or not _is_same(sinks[name].value, route.kept.value):
                 self._routes.pop(name).cancel()
         routes = (
             (kept, self._routes.setdefault(name, _Route(kept=kept, cursor=kept.value.cursor)))
-            for name, kept in known.items()
+            for name, kept in sinks.items()
         )
         start_rounds(routes, self._round, self._tasks, name=self.name)
         return Progress.IDLE
 
     def lags(self) -> Iterator[tuple[float, dict[str, str]]]:
-        """Yields each sink's lag. While the worker is paused, all lag from then on: they lack the pause's record."""
+        """Yields each sink's lag in seconds.
+
+        While the worker is paused every sink lags, because none has received the audit record of the pause.
+        """
         now_ms = self._clock.unix_ms()
         since = {name: route.waiting_since_ms for name, route in self._routes.items()}
         if now_ms - self._worked_ms > PAUSED_MS:
@@ -101,7 +104,7 @@ class SiemExporter:
         route.kept, began = kept, self._clock.monotonic()
         try:
             while route.due <= self._clock.monotonic() < began + ROUND_SECONDS:
-                if not await self._step(route):
+                if not await self._send_batch(route):
                     break
                 await asyncio.sleep(0)  # a sink that takes none of the records makes no step wait
         except DwError as error:
@@ -111,14 +114,14 @@ class SiemExporter:
             with suppress(DwError):  # sending goes on without control, and a later round saves the cursor
                 await self._store.advance(route.kept, route.cursor)
 
-    async def _step(self, route: _Route) -> bool:
+    async def _send_batch(self, route: _Route) -> bool:
         """Sends one batch. Returns whether there may be more."""
         records, sink = await self._next_records(route), route.kept.value
         route.waiting_since_ms = stamp_ms(records[0].stamp) if records else 0
         if not records:
             route.cursor = route.cursor.without_failure()
             return False
-        wanted, secret = [one for one in records if sink.takes(one.act)], self._store.secret(route.kept)
+        wanted, secret = [record for record in records if sink.takes(record.act)], self._store.secret(route.kept)
         receipt, form = await self._send(sink, secret, wanted) if wanted else Receipt(taken=0), "whole"
         if receipt.blames_event and len(wanted) == 1:
             receipt, form = await self._send(sink, secret, [shortened(wanted[0])]), "shortened"
@@ -128,9 +131,12 @@ class SiemExporter:
             route.cursor = Cursor(next=last.sequence + 1, previous=last.hash, taken_ms=stamp_ms(last.stamp))
             route.batch = min(BATCH_RECORDS, 2 * route.batch)
             return True
-        lacking = wanted[receipt.taken]
+        first_unsent = wanted[receipt.taken]
         route.cursor = replace(
-            route.cursor, next=lacking.sequence, previous=lacking.previous, taken_ms=stamp_ms(lacking.stamp)
+            route.cursor,
+            next=first_unsent.sequence,
+            previous=first_unsent.previous,
+            taken_ms=stamp_ms(first_unsent.stamp),
         )
         if receipt.blames_event and len(wanted) > 1:
             route.batch = 1  # the event that it objects to is found by sending it alone
@@ -139,11 +145,11 @@ class SiemExporter:
         return True
 
     async def _next_records(self, route: _Route) -> Sequence[Record]:
-        route.read = [one for one in route.read if one.sequence >= route.cursor.next]
+        route.read = [record for record in route.read if record.sequence >= route.cursor.next]
         if not route.read:
             route.cursor, route.read = await self._outbox.read(route.kept.name, route.cursor, route.batch)
         records = route.read[: route.batch]
-        fitting = sum(size <= BATCH_BYTES for size in accumulate(len(one.body) for one in records))
+        fitting = sum(size <= BATCH_BYTES for size in accumulate(len(record.body) for record in records))
         return records[: max(1, fitting)]
 
     def _fail(self, route: _Route, failure: str) -> None:
@@ -155,8 +161,8 @@ class SiemExporter:
         route.back_off(self._clock.monotonic(), 1.0, BACK_OFF_SECONDS_MAX)
 
 
-def _is_same(one: Sink, other: Sink) -> bool:
-    return replace(one, cursor=other.cursor) == other
+def _is_same(left: Sink, right: Sink) -> bool:
+    return replace(left, cursor=right.cursor) == right
 
 
 REWOUND_ACTION = "siem:SinkRewound"
@@ -174,7 +180,7 @@ class ArchivedRecords(Protocol):
 
 
 class Outbox:
-    """Every call raises what the trail and the segments raise."""
+    """Reads the records that a sink needs next. Raises whatever the audit log and its archive raise."""
 
     def __init__(self, audit: AuditLog, reader: AuditReader, sealed: ArchivedRecords, clock: Clock) -> None:
         self._audit, self._reader, self._sealed, self._clock = audit, reader, sealed, clock
@@ -183,20 +189,23 @@ class Outbox:
         return self._reader.leads()
 
     async def read(self, sink: str, cursor: Cursor, limit: int) -> tuple[Cursor, Sequence[Record]]:
-        """Returns the cursor to go by, and the next records. Those of a segment may be more than `limit`."""
+        """Returns the cursor, moved if records expired or were lost, and the next records.
+
+        A read from an archived segment may return more than `limit` records.
+        """
         head = await self._reader.head()
         if cursor.next > head.last + 1:
             head = await self._reader.head(fresh=True)
         if cursor.next < head.first and cursor.next < (oldest := await self._sealed.first()):
             why = f"records {cursor.next} to {oldest - 1} expired before they were delivered to the sink"
-            cursor = await self._move(sink, cursor, oldest, SKIPPED_ACTION, why)
+            cursor = await self._move_cursor(sink, cursor, oldest, SKIPPED_ACTION, why)
         records = await self._records(head, cursor.next, limit)
         previous = records[0].previous if records else head.hash
         if cursor.next <= head.last + 1 and cursor.previous in {b"", previous}:
             return cursor, records
         first = await self._first_since(head, cursor.taken_ms - REWIND_MS)
         why = f"the audit log has lost record {cursor.next - 1}, which the sink received; resending from record {first}"
-        cursor = await self._move(sink, cursor, first, REWOUND_ACTION, why)
+        cursor = await self._move_cursor(sink, cursor, first, REWOUND_ACTION, why)
         return cursor, await self._records(head, first, limit)
 
     async def _records(self, head: Head, first: int, limit: int) -> Sequence[Record]:
@@ -205,7 +214,7 @@ class Outbox:
         return await self._reader.read(first, limit) if first <= head.last else ()
 
     async def _first_since(self, head: Head, since_ms: int) -> int:
-        """Returns the first record that the trail took at that time or later. Stamps never fall."""
+        """Finds the first record logged at or after `since_ms`. Timestamps never decrease, so it bisects."""
         low, high = await self._sealed.first() if since_ms > 0 else head.first, head.last + 1
         while low < high:
             middle = (low + high) // 2
@@ -215,7 +224,7 @@ class Outbox:
                 high = middle
         return low
 
-    async def _move(self, sink: str, cursor: Cursor, to: int, action: str, why: str) -> Cursor:
+    async def _move_cursor(self, sink: str, cursor: Cursor, to: int, action: str, why: str) -> Cursor:
         now_ms = self._clock.unix_ms()
         await self._audit.record(
             AuditEvent(at_ms=now_ms, kind=Kind.SYSTEM, outcome=Outcome.FAILED, action=action, target=sink, detail=why)

@@ -1,4 +1,4 @@
-"""Keeps each sink with its cursor in one record of control. Its secret is sealed."""
+"""Stores each sink, its cursor and its encrypted secret in one record of the control group."""
 
 from __future__ import annotations
 
@@ -18,14 +18,14 @@ SINKS_MAX = 8
 
 
 class SinkStore:
-    """Calls that wait are linearizable, and raise what `Records` raises."""
+    """Stores sinks. The async methods are linearizable and raise whatever `Records` raises."""
 
     def __init__(self, meta: MetaClient, clock: Clock, ring: Keyring | None = None) -> None:
         self._view = meta.view
         self._records = Records(KIND, Sink, meta=meta, clock=clock, ring=ring)
 
     def known(self) -> tuple[Kept[Sink], ...]:
-        """Returns the sinks by this node's copy of control."""
+        """Returns the sinks from this node's copy of the control state."""
         return self._records.known(self._view)
 
     async def all(self) -> list[Sink]:
@@ -42,8 +42,8 @@ class SinkStore:
         return self._records.secret(kept).decode()
 
     async def add(self, sink: Sink, secret: str, *, replacing: bool, keeps_cursor: bool) -> Sink:
-        """Returns the sink as it is kept. Raises AlreadyExists, and InvalidArgument where there is no room."""
-        others = {one.name: one for one in await self.all()}
+        """Stores a sink and returns it as stored. Raises AlreadyExists, or InvalidArgument beyond SINKS_MAX."""
+        others = {existing.name: existing for existing in await self.all()}
         old = others.pop(sink.name, None)
         if old is not None and not replacing:
             message = f"sink {sink.name} already exists"
@@ -57,7 +57,7 @@ class SinkStore:
         return sink
 
     async def advance(self, kept: Kept[Sink], cursor: Cursor) -> None:
-        """Raises Conflict if the sink was changed or removed meanwhile."""
+        """Saves the sink's cursor. Raises Conflict if the sink was changed or removed meanwhile."""
         await self._records.put(kept.name, replace(kept.value, cursor=cursor), expected=kept.revision)
 
     async def remove(self, name: str) -> None:

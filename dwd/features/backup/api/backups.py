@@ -1,4 +1,4 @@
-"""The Backups service: messages in, messages out; the verbs stand in `dwd.features.backup.capture`."""
+"""The Backups gRPC service, which converts messages and calls `dwd.features.backup.capture`."""
 
 from __future__ import annotations
 
@@ -32,14 +32,14 @@ class BackupsServicer(backups_pb2_grpc.BackupsServicer):
     async def SetBackupPolicy(self, request: pb.SetBackupPolicyRequest, context: Context) -> pb.BackupPolicyInfo:
         dr, name = self._dr, request.name
         old, schedule = await policies(dr).find(name), await schedules(dr).find(schedule_name(name))
-        wanted = _settings(old.value if old else Policy(repo=""), schedule.value if schedule else None)
+        wanted = _settings_from_policy(old.value if old else Policy(repo=""), schedule.value if schedule else None)
         wanted.MergeFrom(request.settings)
         if not wanted.repo:
             raise InvalidArgument("backup.no_repo", "a backup policy requires a repository", hint="pass --repo")
         timetable = Timetable(cron=wanted.schedule, zone=wanted.zone, window_seconds=wanted.window_seconds)
-        policy = _policy(wanted)
+        policy = _policy_from_settings(wanted)
         await set_policy(dr, name, policy, timetable if wanted.schedule else None, by=str(peer_of(context)))
-        return await _info(dr, name, policy)
+        return await _describe_policy(dr, name, policy)
 
     async def ListBackupPolicies(
         self, request: pb.ListBackupPoliciesRequest, context: Context
@@ -48,7 +48,7 @@ class BackupsServicer(backups_pb2_grpc.BackupsServicer):
         if not request.name:
             return pb.ListBackupPoliciesReply(policies=await policy_infos(dr))
         policy = await require_policy(dr, request.name)
-        return pb.ListBackupPoliciesReply(policies=[await _info(dr, request.name, policy)])
+        return pb.ListBackupPoliciesReply(policies=[await _describe_policy(dr, request.name, policy)])
 
     async def RemoveBackupPolicy(
         self, request: pb.RemoveBackupPolicyRequest, context: Context
@@ -57,7 +57,7 @@ class BackupsServicer(backups_pb2_grpc.BackupsServicer):
         return pb.RemoveBackupPolicyReply()
 
 
-def _policy(settings: pb.BackupSettings) -> Policy:
+def _policy_from_settings(settings: pb.BackupSettings) -> Policy:
     return Policy(
         repo=settings.repo,
         scope=Scope(bucket=settings.bucket, prefix=settings.prefix),
@@ -78,7 +78,7 @@ def _policy(settings: pb.BackupSettings) -> Policy:
     )
 
 
-def _settings(policy: Policy, schedule: Schedule | None) -> pb.BackupSettings:
+def _settings_from_policy(policy: Policy, schedule: Schedule | None) -> pb.BackupSettings:
     keep = policy.retention
     return pb.BackupSettings(
         repo=policy.repo,
@@ -102,17 +102,17 @@ def _settings(policy: Policy, schedule: Schedule | None) -> pb.BackupSettings:
 
 
 async def policy_infos(dr: DrContext) -> list[pb.BackupPolicyInfo]:
-    """Tells how every policy stands. Raises what asking control raises."""
-    return [await _info(dr, kept.name, kept.value) async for kept in policies(dr).each()]
+    """Returns the status of every policy. Raises whatever reading the control group raises."""
+    return [await _describe_policy(dr, kept.name, kept.value) async for kept in policies(dr).each()]
 
 
-async def _info(dr: DrContext, name: str, policy: Policy) -> pb.BackupPolicyInfo:
+async def _describe_policy(dr: DrContext, name: str, policy: Policy) -> pb.BackupPolicyInfo:
     status, repo = await status_of(dr, name, policy), await repos(dr).find(policy.repo)
     verifications = await maintenance_status(dr, repo) if repo else []
     last, job = status.track.last, status.job
     return pb.BackupPolicyInfo(
         name=status.name,
-        settings=_settings(status.policy, status.schedule),
+        settings=_settings_from_policy(status.policy, status.schedule),
         last_backup=f"b{last.backup}" if last else "",
         last_backup_unix_ms=stamp_ms(last.cut) if last else 0,
         next_unix_ms=status.schedule.due_unix_ms if status.schedule else 0,
@@ -120,5 +120,5 @@ async def _info(dr: DrContext, name: str, policy: Policy) -> pb.BackupPolicyInfo
         rpo_seconds=status.rpo_seconds,
         recoverable_until_unix_ms=status.recoverable_unix_ms,
         held_bytes=status.held_bytes,
-        alarms=[*status.alarms, *(one.alarm for one in verifications if one.alarm)],
+        alarms=[*status.alarms, *(verification.alarm for verification in verifications if verification.alarm)],
     )

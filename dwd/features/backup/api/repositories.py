@@ -1,4 +1,4 @@
-"""The Repositories service. The work stands in `dwd.features.backup.maintenance`."""
+"""The Repositories gRPC service, which calls `dwd.features.backup.maintenance`."""
 
 from __future__ import annotations
 
@@ -37,8 +37,6 @@ _log = structlog.get_logger("dwd.admin")
 
 
 class RepositoriesServicer(repositories_pb2_grpc.RepositoriesServicer):
-    """Answers for one node."""
-
     def __init__(self, context: FeatureContext) -> None:
         self._context, self._dr = context, dr_context(context)
 
@@ -55,20 +53,20 @@ class RepositoriesServicer(repositories_pb2_grpc.RepositoriesServicer):
         )
         repository = await registry.add_repo(self._dr, spec, self._probe)
         _log.info("repository added", repo=spec.name, location=spec.location, taken_over=spec.take_over, by=spec.by)
-        return await self._info(spec.name, repository)
+        return await self._describe_repository(spec.name, repository)
 
     async def ListRepositories(self, request: pb.ListRepositoriesRequest, context: Context) -> pb.ListRepositoriesReply:
-        found = [await self._info(kept.name) async for kept in repos(self._dr).each()]
-        return pb.ListRepositoriesReply(repositories=found)
+        repositories = [await self._describe_repository(record.name) async for record in repos(self._dr).each()]
+        return pb.ListRepositoriesReply(repositories=repositories)
 
     async def ShowRepository(self, request: pb.ShowRepositoryRequest, context: Context) -> pb.RepositoryInfo:
         try:
             repository = await open_named(self._dr, request.name)
         except DwError as error:
-            info = await self._info(request.name)
+            info = await self._describe_repository(request.name)
             info.alarms.append(f"cannot open {request.name}: {error.message}")
             return info
-        return await self._info(request.name, repository)
+        return await self._describe_repository(request.name, repository)
 
     async def RemoveRepository(self, request: pb.RemoveRepositoryRequest, context: Context) -> pb.RemoveRepositoryReply:
         await registry.remove_repo(self._dr, request.name)
@@ -83,28 +81,32 @@ class RepositoriesServicer(repositories_pb2_grpc.RepositoriesServicer):
         for recipient in request.remove:
             await repository.remove_recipient(recipient)
             _log.info("recipient removed", repo=request.name, recipient=recipient, by=str(peer_of(context)))
-        return await self._info(request.name, repository)
+        return await self._describe_repository(request.name, repository)
 
     async def ScheduleUpkeep(self, request: pb.ScheduleUpkeepRequest, context: Context) -> pb.RepositoryInfo:
         zone, by = request.zone or "UTC", str(peer_of(context))
         await schedule_maintenance(self._dr, request.name, request.work, request.cron, zone=zone, by=by)
-        return await self._info(request.name)
+        return await self._describe_repository(request.name)
 
     async def ListBackups(self, request: pb.ListBackupsRequest, context: Context) -> pb.ListBackupsReply:
         repository = await open_named(self._dr, request.name)
-        made = {kept.value.backup: kept.value async for kept in runs(self._dr, request.name).each()}
+        runs_by_backup = {record.value.backup: record.value async for record in runs(self._dr, request.name).each()}
         reader, reply = Reader(repository), pb.ListBackupsReply()
         if request.backup:
             manifests = [await reader.manifest(request.backup)]
         else:
-            chain = await read_chain(repository, stubs=False, newest=max(made, default=0))
-            manifests = [one for one in chain.manifests if request.policy in {"", one.policy}][-LISTED_MAX:]
+            chain = await read_chain(repository, stubs=False, newest=max(runs_by_backup, default=0))
+            manifests = [manifest for manifest in chain.manifests if request.policy in {"", manifest.policy}][
+                -LISTED_MAX:
+            ]
             if request.policy and not (manifests or chain.damage):
                 await require_policy(self._dr, request.policy)
             reply.damage.extend(error.message for error in chain.damage[:LISTED_MAX])
             await self._add_spans(reply, request, await reader.windows(request.policy))
         for manifest in manifests:
-            reply.backups.append(_backup(manifest, made.get(manifest.number), await legal_hold(repository, manifest)))
+            reply.backups.append(
+                _describe_backup(manifest, runs_by_backup.get(manifest.number), await legal_hold(repository, manifest))
+            )
         return reply
 
     async def HoldBackup(self, request: pb.HoldBackupRequest, context: Context) -> pb.HoldBackupReply:
@@ -118,7 +120,10 @@ class RepositoriesServicer(repositories_pb2_grpc.RepositoriesServicer):
         return pb.ProbeDirectoryReply()
 
     async def _probe(self, location: str, file: str) -> None:
-        """Asks the other nodes. One that is down must not keep anybody from a backup or a restore."""
+        """Checks that the other nodes can access the directory.
+
+        Nodes that are down are skipped, so that they cannot block a backup or restore.
+        """
         context, request = self._context, pb.ProbeDirectoryRequest(location=location, file=file)
 
         async def ask(row: NodeRow) -> None:
@@ -137,42 +142,42 @@ class RepositoriesServicer(repositories_pb2_grpc.RepositoriesServicer):
     async def _add_spans(
         self, reply: pb.ListBackupsReply, request: pb.ListBackupsRequest, windows: Sequence[Window]
     ) -> None:
-        for window in [one for one in windows if one.first < one.last][-LISTED_MAX:]:
+        for window in [span for span in windows if span.first < span.last][-LISTED_MAX:]:
             reply.windows.add(
                 policy=window.policy, from_unix_ms=stamp_ms(window.first), to_unix_ms=stamp_ms(window.last)
             )
-        async for kept in gaps(self._dr, request.name).each(request.policy and f"{request.policy}/"):
-            gap = kept.value
+        async for record in gaps(self._dr, request.name).each(request.policy and f"{request.policy}/"):
+            gap = record.value
             end = min(
-                (stamp_ms(one.first) for one in windows if one.policy == gap.policy and one.first > gap.since),
+                (stamp_ms(span.first) for span in windows if span.policy == gap.policy and span.first > gap.since),
                 default=0,
             )
             reply.gaps.add(policy=gap.policy, from_unix_ms=stamp_ms(gap.since), to_unix_ms=end, reason=gap.reason)
         del reply.gaps[:-LISTED_MAX]
 
-    async def _info(self, name: str, opened: Repository | None = None) -> pb.RepositoryInfo:
-        kept = await require_repo(self._dr, name)
-        repo, works = kept.value, await maintenance_status(self._dr, kept)
+    async def _describe_repository(self, name: str, opened: Repository | None = None) -> pb.RepositoryInfo:
+        record = await require_repo(self._dr, name)
+        repo, works = record.value, await maintenance_status(self._dr, record)
         info = pb.RepositoryInfo(
             name=name,
             location=repo.location,
             read_only=repo.read_only,
             added_unix_ms=repo.added_unix_ms,
             added_by=repo.added_by,
-            upkeep=map(_upkeep, works),
-            alarms=[one.alarm for one in works if one.alarm],
+            upkeep=map(_describe_maintenance, works),
+            alarms=[status.alarm for status in works if status.alarm],
         )
         if opened is not None:
             config = opened.config
             info.fingerprint, info.owner, info.lock_days = opened.fingerprint, config.owner, config.lock_days
-            for one in config.recipients:
-                (info.escrows if one.escrow else info.recipients).append(one.recipient)
+            for entry in config.recipients:
+                (info.escrows if entry.escrow else info.recipients).append(entry.recipient)
             if not repo.read_only and config.owner != self._context.cluster:
                 info.alarms.append(f"cluster {config.owner} has taken over {name}")
         return info
 
 
-def _upkeep(status: MaintenanceStatus) -> pb.UpkeepInfo:
+def _describe_maintenance(status: MaintenanceStatus) -> pb.UpkeepInfo:
     info = pb.UpkeepInfo(work=status.work, overdue=status.overdue)
     if schedule := status.schedule:
         info.schedule, info.next_unix_ms = f"{schedule.timetable.cron} {schedule.timetable.zone}", schedule.due_unix_ms
@@ -182,7 +187,7 @@ def _upkeep(status: MaintenanceStatus) -> pb.UpkeepInfo:
     return info
 
 
-def _backup(manifest: Manifest, run: Run | None, held: str) -> pb.StoredBackup:
+def _describe_backup(manifest: Manifest, run: Run | None, held: str) -> pb.StoredBackup:
     info = pb.StoredBackup(
         backup=manifest.id,
         policy=manifest.policy,

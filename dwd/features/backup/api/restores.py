@@ -1,4 +1,4 @@
-"""The Restores service: what a restore brought back, and its proof."""
+"""The Restores gRPC service, which reports what a restore recovered and how it was verified."""
 
 from __future__ import annotations
 

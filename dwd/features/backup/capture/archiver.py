@@ -62,9 +62,9 @@ RETRY_SECONDS = 2.0
 RUN_AGAIN_SECONDS = 60.0
 AUTOMATIC_AGAIN_SECONDS = 3600.0
 UNSCHEDULED_MS = DAY_MS
-"""A policy without a schedule gets a backup so often, because only the archive before a backup can be pruned."""
+"""The backup interval of a policy without a schedule. Only changes older than a backup can be pruned."""
 HEARTBEAT_MS = 300_000
-"""While nothing changes, the repository is told so this often."""
+"""How often the archive's end is advanced while nothing changes."""
 SEGMENT_BYTES = 8 * MIB
 SEGMENT_SECONDS = 10.0
 COPIED_AT_ONCE = 128
@@ -82,7 +82,7 @@ class _PolicyTask:
 
 
 class Archiver:
-    """Gives each continuous policy that has a backup a turn every second."""
+    """A worker that ships changes every second for each continuous policy that has a backup."""
 
     name = "backup.archive"
     idle_seconds = 1.0
@@ -101,21 +101,23 @@ class Archiver:
         for name, (policy, track) in wanted.items():
             state = self._tasks.setdefault(name, _PolicyTask())
             if (state.task is None or state.task.done()) and self._dr.clock.monotonic() >= state.not_before:
-                state.task = self._dr.objects.tasks.spawn(self._turn(state, name, policy, track), name=self.name)
+                state.task = self._dr.objects.tasks.spawn(
+                    self._archive_policy(state, name, policy, track), name=self.name
+                )
         return Progress.IDLE
 
     async def _wanted(self) -> dict[str, tuple[Policy, PolicyCursor]]:
         revision = self._dr.meta.view.revision({Part.RECORDS})
         if self._known[0] != revision:
-            begun = {kept.name: kept.value async for kept in self._cursors.each() if kept.value.last}
-            found = [kept async for kept in policies(self._dr).each() if kept.value.continuous]
+            cursors = {record.name: record.value async for record in self._cursors.each() if record.value.last}
+            continuous = [record async for record in policies(self._dr).each() if record.value.continuous]
             self._known = (
                 revision,
-                {kept.name: (kept.value, begun[kept.name]) for kept in found if kept.name in begun},
+                {record.name: (record.value, cursors[record.name]) for record in continuous if record.name in cursors},
             )
         return self._known[1]
 
-    async def _turn(self, state: _PolicyTask, name: str, policy: Policy, track: PolicyCursor) -> None:
+    async def _archive_policy(self, state: _PolicyTask, name: str, policy: Policy, track: PolicyCursor) -> None:
         trouble, blocked, full = "", False, False
         try:
             if track.archive:
@@ -147,7 +149,7 @@ class Archiver:
             pass
 
     async def _start_automatic_run(self, state: _PolicyTask, name: str, track: PolicyCursor) -> None:
-        """Starts a backup if the archive is long and no schedule ends it, or if it would not outlive a split."""
+        """Starts a backup if the archive is old and has no scheduled backup, or would not survive a shard split."""
         dr, outdated = self._dr, is_outdated(self._dr, track.source)
         long = track.last is not None and stamp_ms(track.last.cut) + UNSCHEDULED_MS < dr.clock.unix_ms()
         due = outdated or (long and track.source.shard_map_epoch == ANY_MAP)
@@ -162,8 +164,8 @@ class Archiver:
         """Starts the backup with which a new archive begins."""
         dr = self._dr
         if dr.clock.monotonic() >= state.next_run and not live_runs(dr, name):
-            kept = await self._cursors.find(name)  # a run may just have ended
-            if kept is not None and not kept.value.archive:
+            record = await self._cursors.find(name)  # a run may just have ended
+            if record is not None and not record.value.archive:
                 await dr.jobs.start(RUN_KIND, {"policy": name}, asked_by="archiver", deadline=dr.deadline())
                 state.next_run = dr.deadline(RUN_AGAIN_SECONDS)
 
@@ -191,7 +193,7 @@ class Shipper:
         self._marked: ArchiveEnd | None = None
 
     async def ship(self, last_backup: Stamp, wanted: int = 0) -> bool:
-        """Makes one shipment if one is due, or ends the archive with a gap. Returns whether a backlog is left."""
+        """Ships pending changes if due, or ends the archive with a gap. Returns whether a backlog remains."""
         await self._watcher.look()
         self._hold, rows = await hold_of(self._dr, self._track)
         since = min((row.since for row in rows.values()), default=last_backup)
@@ -224,33 +226,33 @@ class Shipper:
     async def _ship_all(self, rows: dict[GroupId, HoldRow], last_backup: Stamp) -> bool:
         dr, repo, before = self._dr, self._policy.repo, self._watcher.revision
         shipped, self._shipped = self._shipped, None  # after a failure nobody knows which shards have got how far
-        async with repo_lock.repo_lease(dr, repo, f"{self._name}@{dr.node}") as visit:
-            if self._opened is None or self._opened[0] != visit.generation or shipped is None:
-                self._opened = (visit.generation, await open_named(dr, repo))
+        async with repo_lock.repo_lease(dr, repo, f"{self._name}@{dr.node}") as lease:
+            if self._opened is None or self._opened[0] != lease.generation or shipped is None:
+                self._opened = (lease.generation, await open_named(dr, repo))
             await settle(dr, repo, self._opened[1])
             writer = await open_writer(self._opened[1], dr.cluster, refresh=False)
             cut = await self._hold.cut()
-            kept = await policy_cursors(dr).find(self._name)
-            if kept is None or kept.value.archive != self._track.archive:
+            record = await policy_cursors(dr).find(self._name)
+            if record is None or record.value.archive != self._track.archive:
                 return False  # the hold may serve a newer archive, which would lack what is trimmed here
             await self._watcher.look()
             control = self._watcher.control
-            digest = kept.value.control
+            digest = record.value.control
             if shipped != (last_backup, control):
                 await writer.ship_control(self._name, self._track.archive, cut, saved := to_json(control))
                 digest = control_digest(saved)
             reached: dict[GroupId, Stamp] = {}
             for stream, shards in streams_of(self._track.source, self._hold.shards).items():
                 since = max(rows[shard].since for shard in shards)  # a trim may have reached only some of them
-                reached |= dict.fromkeys(shards, await self._ship_stream(visit, writer, stream, shards, since, cut))
+                reached |= dict.fromkeys(shards, await self._ship_stream(lease, writer, stream, shards, since, cut))
             end = ArchiveEnd(hold=self._track.archive, stamp=min(reached.values()))
-            visit.shipped[hold_folder(self._name, end.hold)] = end.stamp
+            lease.shipped[hold_folder(self._name, end.hold)] = end.stamp
             await mark_end(writer.repository, self._name, end, self._marked)
             self._marked = end
         for through in set(reached.values()):
             shards = tuple(shard for shard, stamp in reached.items() if stamp == through)
             await self._hold.send(TrimHistory(hold=self._hold.name, through=through), shards)
-        if digest != kept.value.control:
+        if digest != record.value.control:
             await update_cursor(
                 dr, self._name, end.hold, lambda old: replace(old, control=digest, control_changed_unix_ms=0)
             )
@@ -261,7 +263,7 @@ class Shipper:
 
     async def _ship_stream(
         self,
-        visit: repo_lock.RepoLease,
+        lease: repo_lock.RepoLease,
         writer: Writer,
         stream: int,
         shards: tuple[GroupId, ...],
@@ -273,17 +275,19 @@ class Shipper:
         images, reached = await self._hold.changes(shards, since, cut, SEGMENT_BYTES)
         changes: list[SavedChange] = []
         due = self._dr.deadline(SEGMENT_SECONDS)
-        while batch := [one for one in images[len(changes) : len(changes) + COPIED_AT_ONCE] if one.stamp <= reached]:
+        while batch := [
+            image for image in images[len(changes) : len(changes) + COPIED_AT_ONCE] if image.stamp <= reached
+        ]:
             changes += await copier.saved(batch)
             if self._dr.clock.monotonic() >= due and len(changes) < len(images):
                 reached = changes[-1].stamp
-        if loss := loss_among(one.after for one in changes if one.after):
+        if loss := loss_among(change.after for change in changes if change.after):
             # This raises if a later leader has shipped them, after which the keys of deleted buckets go.
             await self._hold.changes(shards, since, reached, 1)
         segment = Segment(
             policy=self._name, hold=self._track.archive, shard=stream, after=since, last=reached, watermark=reached
         )
-        await writer.ship(segment, changes, partial(repo_lock.announce, self._dr, self._policy.repo, visit))
+        await writer.ship(segment, changes, partial(repo_lock.announce, self._dr, self._policy.repo, lease))
         if loss:
             await update_cursor(self._dr, self._name, segment.hold, lambda old: replace(old, loss=old.loss or loss))
         return reached

@@ -1,6 +1,6 @@
-"""Turns the images of a shard into saved versions, and copies the blocks that the repository lacks.
+"""Converts a shard's version images to saved versions, and copies the blocks that the repository lacks.
 
-Invariant: bytes are given up only after the shard has confirmed that they were sought where they belong.
+Invariant: a block counts as unreadable only after the shard confirms that the location tried is current.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ BLOCKS_AT_ONCE = 4
 BLOCKS_A_ROUND = 256
 READ_SECONDS = 60.0
 ABSENCE_SECONDS = 300.0
-"""A copier waits so long for devices that are away, and then goes on without their blocks."""
+"""How long a copier waits for unavailable devices before it skips their blocks."""
 AGAIN_SECONDS = 1.0
 _EXTENT = struct.Struct(">III")
 
@@ -44,12 +44,12 @@ _COPIED = counter("dwd.backup.copied", "Bytes of block data read for backups", "
 
 
 class Copier:
-    """Copies for one run or shipment. Raises Conflict HISTORY_LOST, and what reading and the target raise."""
+    """Copies data for one backup or shipment. Raises Conflict HISTORY_LOST, and read and target errors."""
 
     def __init__(self, dr: DrContext, watcher: ScopeWatcher, blobs: BlobWriter, pace: Pace) -> None:
         self._dr, self._watcher, self._blobs, self._pace = dr, watcher, blobs, pace
-        self._alone = asyncio.Lock()
-        self._patient_until: float | None = None
+        self._serial_lock = asyncio.Lock()
+        self._wait_deadline: float | None = None
 
     async def saved(self, images: Sequence[VersionImage]) -> list[SavedChange]:
         """Returns a change for each image. Their blobs are durable after the writer's next flush."""
@@ -63,7 +63,7 @@ class Copier:
                 content, inline = row or (replace(image.content, sealing=b""), None if image.content.size else b"")
                 blocks = [next(copied) for _ in image.blocks] if row else []
                 if row and image.manifest:
-                    blocks = await self._listed(image, content.size)
+                    blocks = await self._copy_manifest_blocks(image, content.size)
                 whole = tuple(filter(None, blocks)) if all(blocks) else ()
                 after = SavedVersion(name=name, content=content, versioned=image.versioned, inline=inline, blocks=whole)
                 if after.unsaved:
@@ -72,7 +72,7 @@ class Copier:
         await self._pace.spend(sum(len(image.inline or b"") for image in images))
         return changes
 
-    async def _listed(self, image: VersionImage, size: int) -> list[SavedBlock | None]:
+    async def _copy_manifest_blocks(self, image: VersionImage, size: int) -> list[SavedBlock | None]:
         blocks: list[SavedBlock | None] = []
         offset = 0
         while offset < size:
@@ -95,33 +95,33 @@ class Copier:
         return blocks
 
     async def _copy(self, extents: Sequence[PlacedBlock]) -> list[SavedBlock | None]:
-        """Returns None in place of an extent that cannot be read.
+        """Copies the extents that the repository lacks. An unreadable extent is None in the result.
 
-        An extent that is less than its block is always read: only then its length and checksum are known.
+        An extent that covers only part of its block is always read, to learn its length and checksum.
         """
         if not extents:
             return []
-        saved = [_described(placed, placed.content) for placed in extents]
-        lacking = await self._blobs.lacking([one.blob for one in saved])
+        saved = [_to_saved_block(placed, placed.content) for placed in extents]
+        lacking = await self._blobs.lacking([block.blob for block in saved])
         unreadable: set[bytes] = set()
 
-        async def copy(at: int) -> None:
-            placed = extents[at]
-            if not placed.length and saved[at].blob not in lacking:
+        async def copy(index: int) -> None:
+            placed = extents[index]
+            if not placed.length and saved[index].blob not in lacking:
                 return
-            lacking.discard(saved[at].blob)
-            async with self._alone if self._pace.gentle else nullcontext():
+            lacking.discard(saved[index].blob)
+            async with self._serial_lock if self._pace.gentle else nullcontext():
                 if (piece := await self._read(placed)) is None:
-                    unreadable.add(saved[at].blob)
+                    unreadable.add(saved[index].blob)
                     return
-                saved[at] = _described(placed, piece)
-                if not placed.length or await self._blobs.lacking([saved[at].blob]):
-                    await self._blobs.put(saved[at].blob, piece.data)
+                saved[index] = _to_saved_block(placed, piece)
+                if not placed.length or await self._blobs.lacking([saved[index].blob]):
+                    await self._blobs.put(saved[index].blob, piece.data)
                 _COPIED.add(piece.length)
                 await self._pace.spend(piece.length)
 
         await for_each_concurrent(range(len(extents)), copy, at_once=BLOCKS_AT_ONCE)
-        return [None if one.blob in unreadable else one for one in saved]
+        return [None if block.blob in unreadable else block for block in saved]
 
     async def _read(self, placed: PlacedBlock) -> Piece | None:
         dr, waited = self._dr, False
@@ -131,31 +131,31 @@ class Copier:
                 async with dr.objects.budgets.reading.holding(length, deadline=deadline, line=__name__):
                     piece = await read_extent(dr.objects, placed, deadline=deadline)
             except (Corrupt, Unavailable) as error:
-                sought, placed = placed, await self._relocated(placed)
+                sought, placed = placed, await self._refresh_location(placed)
                 if placed != sought:
                     continue
                 if isinstance(error, Corrupt):
                     return None
-                self._patient_until, waited = self._patient_until or dr.deadline(ABSENCE_SECONDS), True
-                if dr.clock.monotonic() >= self._patient_until:
+                self._wait_deadline, waited = self._wait_deadline or dr.deadline(ABSENCE_SECONDS), True
+                if dr.clock.monotonic() >= self._wait_deadline:
                     return None
                 await asyncio.sleep(AGAIN_SECONDS)
             else:
                 if waited:
-                    self._patient_until = None
+                    self._wait_deadline = None
                 return piece
 
-    async def _relocated(self, placed: PlacedBlock) -> PlacedBlock:
-        """Returns where an extent lies now. Raises Unavailable if its block has gone, so that rows are read anew."""
+    async def _refresh_location(self, placed: PlacedBlock) -> PlacedBlock:
+        """Returns an extent's current location. Raises Unavailable if its block is gone, so rows are reread."""
         meta, owned = self._dr.meta, placed.owned
         query = FindBlocks(blocks=(owned.stored.block,))
-        found = await meta.read_key(owned.bucket, owned.key, query, deadline=self._dr.deadline())
-        if not found.blocks:
+        reply = await meta.read_key(owned.bucket, owned.key, query, deadline=self._dr.deadline())
+        if not reply.blocks:
             raise Unavailable("backup.moved", "a block was rewritten while it was being copied", hint="try again")
-        return replace(placed, owned=found.blocks[0])
+        return replace(placed, owned=reply.blocks[0])
 
 
-def _described(placed: PlacedBlock, stored: StoredBlock | BundleMember | Piece) -> SavedBlock:
+def _to_saved_block(placed: PlacedBlock, stored: StoredBlock | BundleMember | Piece) -> SavedBlock:
     return SavedBlock(
         blob=placed.content.block + _EXTENT.pack(placed.start, placed.length, stored.crc32c),
         length=stored.length,

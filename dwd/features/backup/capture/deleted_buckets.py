@@ -1,6 +1,6 @@
-"""Keeps the key of a deleted bucket for as long as an archive may lack changes of it.
+"""Retains a deleted bucket's encryption key until every archive has the bucket's changes.
 
-Invariant: the key is recorded after the bucket's last change and before its row goes. No clock takes part.
+Invariant: the key is recorded after the bucket's last change and before its row is deleted. This relies on no clock.
 """
 
 from __future__ import annotations
@@ -27,11 +27,14 @@ def deleted_keys(dr: DrContext) -> DeletedKeys:
 
 
 async def keep_key(dr: DrContext, row: BucketRow, deadline: float) -> None:
-    """Is a finalizer of `dwd.meta.deletion`. Raises Unavailable backup.deleted_keys."""
+    """Retains the bucket's key if it has unarchived changes. Raises Unavailable backup.deleted_keys.
+
+    `dwd.meta.deletion` calls this as a finalizer.
+    """
     meta = dr.meta
     if meta.version(CONTROL_GROUP) < VERSION or not meta.view.has_records(TRACK_KIND):
         return
-    if not (holds := await _unshipped(dr, row.name, {}, deadline)):
+    if not (holds := await _find_unshipped_holds(dr, row.name, {}, deadline)):
         return
     if len(meta.view.records(f"{KIND}/")) >= KEYS_MAX and await sweep_keys(dr) >= KEYS_MAX:
         raise Unavailable(
@@ -39,7 +42,7 @@ async def keep_key(dr: DrContext, row: BucketRow, deadline: float) -> None:
             f"continuous backup has a backlog of {KEYS_MAX:,} deleted buckets to archive; see `dwctl backup status`",
             hint="retry after it catches up, run a backup of the policy, or remove the policy",
         )
-    await deleted_keys(dr).keep(row, max(one.newest for one in holds))
+    await deleted_keys(dr).keep(row, max(hold.newest for hold in holds))
 
 
 async def sweep_keys(dr: DrContext) -> int:
@@ -47,27 +50,32 @@ async def sweep_keys(dr: DrContext) -> int:
     if not dr.meta.view.has_records(KIND):
         return 0
     records, known, left = deleted_keys(dr).records, dict[GroupId, list[HoldRow]](), 0
-    for kept in [kept async for kept in records.each()]:  # all are listed before the first shard is asked
-        holds = await _unshipped(dr, kept.value.bucket, known, dr.deadline())
-        if any(one.oldest <= kept.value.through for one in holds):
+    for record in [record async for record in records.each()]:  # all are listed before the first shard is asked
+        holds = await _find_unshipped_holds(dr, record.value.bucket, known, dr.deadline())
+        if any(hold.oldest <= record.value.through for hold in holds):
             left += 1
         else:
-            await records.remove(kept.name)
+            await records.remove(record.name)
     return left
 
 
-async def _unshipped(dr: DrContext, bucket: str, known: dict[GroupId, list[HoldRow]], deadline: float) -> list[HoldRow]:
+async def _find_unshipped_holds(
+    dr: DrContext, bucket: str, known: dict[GroupId, list[HoldRow]], deadline: float
+) -> list[HoldRow]:
     """Returns the holds over a bucket whose changes wait for an archive. `known` caches them by shard."""
     shards = dr.meta.holders(bucket)
     for shard in shards:
         if shard not in known:
             holds = (await dr.meta.read_group(shard, GetHolds(), deadline=deadline)).holds
-            known[shard] = [one for one in holds if one.newest and not one.broken and await _is_archived(dr, one)]
-    return [one for shard in shards for one in known[shard] if one.bucket in {"", bucket}]
+            known[shard] = [hold for hold in holds if hold.newest and not hold.broken and await _is_archived(dr, hold)]
+    return [hold for shard in shards for hold in known[shard] if hold.bucket in {"", bucket}]
 
 
 async def _is_archived(dr: DrContext, hold: HoldRow) -> bool:
-    """A policy that is no longer continuous can resume its archive until its next run."""
+    """Returns whether an archive needs the hold.
+
+    A policy that is no longer continuous can resume its archive until its next run.
+    """
     name, _ = hold_origin(hold.hold)
     if (policy := await policies(dr).find(name)) is None:
         return False

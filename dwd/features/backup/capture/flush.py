@@ -31,11 +31,13 @@ async def force_flush(dr: DrContext, policy: str, track: PolicyCursor, stamp: St
 async def force_flush_all(dr: DrContext, repo: str, stamp: Stamp) -> None:
     """Flushes every archive that this cluster keeps in a repository, unless the stamp is in the future."""
 
-    async def urge_one(policy: str) -> None:
-        kept = await policy_cursors(dr).find(policy)
-        if kept is not None and 0 < kept.value.archive < stamp:
-            await force_flush(dr, policy, kept.value, stamp)
+    async def flush_policy(policy: str) -> None:
+        record = await policy_cursors(dr).find(policy)
+        if record is not None and 0 < record.value.archive < stamp:
+            await force_flush(dr, policy, record.value, stamp)
 
-    names = [kept.name async for kept in policies(dr).each() if kept.value.continuous and kept.value.repo == repo]
+    names = [
+        record.name async for record in policies(dr).each() if record.value.continuous and record.value.repo == repo
+    ]
     if names and stamp_ms(stamp) <= dr.clock.unix_ms() + SKEW_SECONDS_MAX * 1000:
-        await for_each_concurrent(names, urge_one, at_once=len(names))
+        await for_each_concurrent(names, flush_policy, at_once=len(names))

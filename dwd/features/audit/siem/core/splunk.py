@@ -1,4 +1,4 @@
-"""Splunk's HTTP Event Collector.
+"""Formats requests for Splunk's HTTP Event Collector and parses its responses.
 
 Source: Splunk Enterprise, "Format events for HTTP Event Collector" and its table of error codes.
 Hazard: a success says that the collector has the events, not that they are indexed.
@@ -12,9 +12,9 @@ from dwd.base.formats.audit.records import Record
 from dwd.features.audit.siem.core.events import ecs_event, json_line, json_object
 from dwd.features.audit.siem.core.sinks import Receipt, Sink
 
-_TAKEN = (0, 24, 25)
+_ACCEPTED_CODES = (0, 24, 25)
 """The last two warn that a queue is nearly full. The collector has the events all the same."""
-_OF_EVENT = (6, 12, 13, 15)
+_BAD_EVENT_CODES = (6, 12, 13, 15)
 _MEANINGS = {
     1: "the token is disabled",
     4: "the token is invalid",
@@ -37,19 +37,20 @@ def body(sink: Sink, records: Sequence[Record], cluster: str) -> bytes:
     if sink.index:
         shared["index"] = sink.index
     return b"".join(
-        json_line({"time": one.act.at_ms / 1000, **shared, "event": ecs_event(one, cluster)}) for one in records
+        json_line({"time": record.act.at_ms / 1000, **shared, "event": ecs_event(record, cluster)})
+        for record in records
     )
 
 
 def receipt(status: int, answer: bytes, count: int) -> Receipt:
-    said = json_object(answer)
-    code, number = said.get("code"), said.get("invalid-event-number")
+    response = json_object(answer)
+    code, number = response.get("code"), response.get("invalid-event-number")
     if type(code) is not int:
         failure = f"the server returned {status}, but not a valid collector response"
         return Receipt(taken=0, failure=failure, blames_event=status == 413)
-    if status == 200 and code in _TAKEN:
+    if status == 200 and code in _ACCEPTED_CODES:
         return Receipt(taken=count)
     # Collectors count the event at which they stopped from 0 or from 1. To send one twice is the lesser harm.
     taken = number - 1 if type(number) is int and 0 < number <= count else 0
     failure = f"the server returned {status}: {_MEANINGS.get(code, f'code {code % 1000}')}"
-    return Receipt(taken=taken, failure=failure, blames_event=status == 413 or code in _OF_EVENT)
+    return Receipt(taken=taken, failure=failure, blames_event=status == 413 or code in _BAD_EVENT_CODES)

@@ -29,22 +29,22 @@ _SEQUENCE_MAX = 2**31 - 1
 
 
 def frames(sink: Sink, records: Sequence[Record], cluster: str) -> bytes:
-    messages = (_fitted(sink, one, cluster) for one in records)
+    messages = (_format_within_limit(sink, record, cluster) for record in records)
     return b"".join(b"%d %s" % (len(message), message) for message in messages)
 
 
-def _fitted(sink: Sink, record: Record, cluster: str) -> bytes:
+def _format_within_limit(sink: Sink, record: Record, cluster: str) -> bytes:
     """Cuts the longest texts of a record until its message fits, so that it stays valid JSON or CEF."""
-    message, length = _message(sink, record, cluster), sink.message_bytes_max
+    message, length = _format_message(sink, record, cluster), sink.message_bytes_max
     while length and len(message) > sink.message_bytes_max:
         length = length * 3 // 4
         texts = ((name, text) for name, text in asdict(record.act).items() if type(text) is str)
         cut: dict[str, Any] = {name: text[:length] + CUT for name, text in texts if len(text) > length + len(CUT)}
-        message = _message(sink, replace(record, body=encode_event(replace(record.act, **cut))), cluster)
+        message = _format_message(sink, replace(record, body=encode_event(replace(record.act, **cut))), cluster)
     return message
 
 
-def _message(sink: Sink, record: Record, cluster: str) -> bytes:
+def _format_message(sink: Sink, record: Record, cluster: str) -> bytes:
     act = record.act
     severity = _WARNING if is_finding(act) else _SEVERITIES.get(act.outcome, _INFORMATIONAL)
     head = (
