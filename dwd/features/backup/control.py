@@ -1,4 +1,4 @@
-"""Reads what a backup holds of control."""
+"""Reads the control group's state that a backup saves."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ _MIRROR = "bucket.mirror"
 
 
 async def save_control(dr: DrContext, scope: Scope) -> SavedControl:
-    """Returns control with every change that was acknowledged before the call. Raises what asking control raises.
+    """Returns the control state, including every change acknowledged before the call. Raises metadata read errors.
 
     The scope of one bucket holds that bucket, its owner's name and the names of the named keys. It holds no secret,
     because the owner's access keys open other buckets too.
@@ -58,7 +58,7 @@ async def save_control(dr: DrContext, scope: Scope) -> SavedControl:
     keys = SavedControl(
         named_keys=named_keys, vault_keys=tuple(k.name for k in named.keys if is_in_vault(k.sealed_key))
     )
-    portable, local = _settings(dr)
+    portable, local = _split_settings(dr)
     if scope.bucket:
         bucket = view.bucket(scope.bucket)
         if bucket is None:
@@ -70,25 +70,25 @@ async def save_control(dr: DrContext, scope: Scope) -> SavedControl:
     return replace(
         keys,
         buckets=tuple(await in_turns(collect(buckets, BUCKETS_A_TURN))),
-        tokens=tuple([token async for token in _tokens(dr)]),
-        users=tuple([user async for user in _users(dr)]),
-        entities=tuple(await in_turns(collect(_entities(view), BUCKETS_A_TURN))),
+        tokens=tuple([token async for token in _list_tokens(dr)]),
+        users=tuple([user async for user in _save_users(dr)]),
+        entities=tuple(await in_turns(collect(_save_entities(view), BUCKETS_A_TURN))),
         settings=tuple(portable[""]),
         deleted_buckets=tuple((name, tuple(own)) for name, own in portable.items() if name and not view.bucket(name)),
         local_settings=tuple(local),
         records=await save_records(dr),
-        remotes=tuple(_remote(dr, row) for row in remotes.remotes),
+        remotes=tuple(_save_remote(dr, row) for row in remotes.remotes),
     )
 
 
 async def save_records(dr: DrContext) -> SavedRecords:
-    """Returns the records that backups hold, by this node's copy of control."""
+    """Returns the records to back up, from this node's copy of the control state."""
     _ = await load_kinds()
-    records, left_out = list[SavedRecord](), list(_left_out(dr.meta.view))
-    for kind, fate in collect_saved_records().items():
+    records, left_out = list[SavedRecord](), list(_list_omissions(dr.meta.view))
+    for kind, rule in collect_saved_records().items():
         async for row in record_rows(dr, kind):
             try:
-                records.append(opened_record(dr, row, fate))
+                records.append(opened_record(dr, row, rule))
             except (Corrupt, VersionRefused, ValueError):  # one damaged record must not stop every backup
                 left_out.append(f"the damaged record {row.path}")
     return SavedRecords(records=tuple(records), left_out=tuple(left_out))
@@ -103,28 +103,28 @@ async def record_rows(dr: DrContext, kind: str) -> AsyncIterator[RecordRow]:
 
 
 def opened_record(dr: DrContext, row: RecordRow, fate: Saved | None = None) -> SavedRecord:
-    """Returns a record with its secret, and without its progress. Raises Corrupt, VersionRefused, ValueError."""
+    """Decrypts a record's secret and drops its progress fields. Raises Corrupt, VersionRefused, ValueError."""
     body = row.body
     if fate and fate.progress:
-        kept = {name: value for name, value in dict(json.loads(body)).items() if name not in fate.progress}
-        body = json.dumps(kept).encode()
+        fields = {name: value for name, value in dict(json.loads(body)).items() if name not in fate.progress}
+        body = json.dumps(fields).encode()
     secret = row.sealed and dr.ring.for_purpose(RECORD_PURPOSE).open(row.sealed, context=row.path.encode())
     return SavedRecord(path=row.path, body=body, secret=secret)
 
 
-def _left_out(view: ControlView) -> Iterator[str]:
+def _list_omissions(view: ControlView) -> Iterator[str]:
     if len(view.operators().operators) > 1:
         yield "operators"
     if view.federation():
         yield "charter"
     if any(job.kind == _MIRROR for job in view.live_jobs()):
         yield "jobs"
-    for kind, fate in collect_record_rules().items():
-        if isinstance(fate, LeftOut) and fate.to_do and view.has_records(kind):
+    for kind, rule in collect_record_rules().items():
+        if isinstance(rule, LeftOut) and rule.to_do and view.has_records(kind):
             yield kind
 
 
-def _settings(dr: DrContext) -> tuple[dict[str, list[tuple[str, str]]], list[tuple[str, str]]]:
+def _split_settings(dr: DrContext) -> tuple[dict[str, list[tuple[str, str]]], list[tuple[str, str]]]:
     """Returns the portable values by bucket, the cluster's under "", and the keys and values of all others."""
     portable, local = defaultdict[str, list[tuple[str, str]]](list), []
     for row in dr.meta.view.topology().settings:
@@ -149,21 +149,21 @@ def _bucket(view: ControlView, row: BucketRow, settings: list[tuple[str, str]]) 
     )
 
 
-async def _users(dr: DrContext) -> AsyncIterator[SavedUser]:
+async def _save_users(dr: DrContext) -> AsyncIterator[SavedUser]:
     after, more = "", True
     while more:
         page = await dr.meta.read(ListUsers(after=after), deadline=dr.deadline())
         more = page.more
         for row in page.users:
             after = row.name
-            yield await _user(dr, row)
+            yield await _save_user(dr, row)
 
 
-async def _user(dr: DrContext, row: UserRow) -> SavedUser:
+async def _save_user(dr: DrContext, row: UserRow) -> SavedUser:
     ring = dr.ring.for_purpose(access_keys.PURPOSE)
-    found = await dr.meta.read(ListAccessKeys(user=row.name), deadline=dr.deadline())
+    listing = await dr.meta.read(ListAccessKeys(user=row.name), deadline=dr.deadline())
     view = dr.meta.view
-    if any(view.access_key(key.access_key).key is None for key in found.keys):  # else a new key would lack its limits
+    if any(view.access_key(key.access_key).key is None for key in listing.keys):  # else a new key would lack its limits
         await dr.meta.refresh_view(deadline=dr.deadline())
     keys = tuple(
         SavedAccessKey(
@@ -172,21 +172,21 @@ async def _user(dr: DrContext, row: UserRow) -> SavedUser:
             standing=key.standing,
             iam=tuple(view.iam(Entity.KEY, key.access_key).items()),
         )
-        for key in found.keys
+        for key in listing.keys
         if view.access_key(key.access_key).key is not None
     )
     quota, iam = view.quota(Holder.USER, row.name), tuple(view.iam(Entity.USER, row.name).items())
     return SavedUser(name=row.name, admin=row.admin, standing=row.standing, quota=quota, keys=keys, iam=iam)
 
 
-def _entities(view: ControlView) -> Iterator[SavedEntity]:
+def _save_entities(view: ControlView) -> Iterator[SavedEntity]:
     for kind in Entity:
         for name in view.iam_names(kind):
             if attributes := view.iam(kind, name):
                 yield SavedEntity(kind=kind, name=name, iam=tuple(attributes.items()))
 
 
-async def _tokens(dr: DrContext) -> AsyncIterator[ApiTokenRow]:
+async def _list_tokens(dr: DrContext) -> AsyncIterator[ApiTokenRow]:
     after, more = "", True
     while more:
         page = await dr.meta.read(ListApiTokens(after=after), deadline=dr.deadline())
@@ -197,7 +197,7 @@ async def _tokens(dr: DrContext) -> AsyncIterator[ApiTokenRow]:
                 yield row
 
 
-def _remote(dr: DrContext, row: RemoteRow) -> SavedRemote:
+def _save_remote(dr: DrContext, row: RemoteRow) -> SavedRemote:
     ring = dr.ring.for_purpose(remote_keys.PURPOSE)
     keys = row.sealed_keys and ring.open(row.sealed_keys, context=remote_keys.context_of(row.name))
     return SavedRemote(row=replace(row, sealed_keys=b""), keys=keys)

@@ -30,12 +30,12 @@ class Backup:
 async def _gather(context: FeatureContext) -> tuple[Backup, ...]:
     return tuple(
         Backup(
-            name=one.name,
-            bucket=one.settings.bucket,
-            automatic=bool(one.settings.schedule) or one.settings.continuous,
-            alarms=tuple(one.alarms),
+            name=policy.name,
+            bucket=policy.settings.bucket,
+            automatic=bool(policy.settings.schedule) or policy.settings.continuous,
+            alarms=tuple(policy.alarms),
         )
-        for one in await policy_infos(dr_context(context))
+        for policy in await policy_infos(dr_context(context))
     )
 
 

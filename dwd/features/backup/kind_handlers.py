@@ -126,8 +126,8 @@ class RepositoryHandler(Handler[RepositoryEntry]):
             require_unchanged(wanted, current, "location", hint="add a repository with another name")
             if current.recipients is None and any(getattr(wanted, key) is not None for key in _ON_TARGET):
                 current = await self._inspect(current, repos(self._dr).secret(await require_repo(self._dr, name)))
-        elif (other := self._by_location.setdefault(wanted.location.rstrip("/"), name)) != name:
-            raise InvalidField("location", f"repository {other} has the same location", hint="choose another")
+        elif (existing := self._by_location.setdefault(wanted.location.rstrip("/"), name)) != name:
+            raise InvalidField("location", f"repository {existing} has the same location", hint="choose another")
         if current is None or wanted.take_over:
             current = await self._check_addition(wanted)
             keys = {"identity": reveal(wanted.identity), "take_over": wanted.take_over}
@@ -162,7 +162,7 @@ class RepositoryHandler(Handler[RepositoryEntry]):
         return await self._inspect(wanted, identity) if self.may_call("Repositories/AddRepository") else wanted
 
     async def _inspect(self, entry: RepositoryEntry, key: Identity | bytes | None) -> RepositoryEntry:
-        """Returns the entry with what its target holds. Without a key, a repository must be creatable there."""
+        """Fills in the entry from its target. Without a key, checks that a repository can be created there."""
         with blaming("location"):
             remote, bucket_name, prefix = parse_location(entry.location)
         if remote:

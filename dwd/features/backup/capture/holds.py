@@ -1,4 +1,4 @@
-"""Works with one hold in all shards of its scope."""
+"""Manages a changelog hold, which makes every shard in a scope retain its changes until they are backed up."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ _STAMP = attrgetter("stamp")
 
 
 def hold_name(policy: str, job: JobId) -> str:
-    """Returns the name of the hold under which this job takes a base."""
+    """Returns the name of the hold that this job sets for a base backup."""
     return f"{policy}/{job}"
 
 
@@ -45,7 +45,7 @@ def hold_origin(hold: str) -> tuple[str, JobId]:
 
 
 def history_lost(reason: str) -> Conflict:
-    """Returns the error after which only a new backup helps."""
+    """Builds the error for a lost changelog, which only a new backup resolves."""
     return Conflict(
         HISTORY_LOST, reason, hint="run the backup again; if the error persists, increase the policy's --hold-bytes"
     )
@@ -53,7 +53,10 @@ def history_lost(reason: str) -> Conflict:
 
 @frozen(kw_only=False)
 class Hold:
-    """Every call raises what asking and proposing raise. A job passes its `fence`."""
+    """One changelog hold across shards. A job passes its `fence`.
+
+    Methods raise whatever metadata reads and proposals raise.
+    """
 
     dr: DrContext
     name: str
@@ -61,22 +64,22 @@ class Hold:
     fence: Fence | None = None
 
     async def send(self, command: HistoryCommand, shards: Iterable[GroupId] | None = None) -> dict[GroupId, Stamp]:
-        """Has the shards carry out a command to its end, and returns the stamps at which they were done."""
+        """Repeats a command on each shard until it completes, and returns each shard's final stamp."""
         stamps = {}
 
-        async def tell(shard: GroupId) -> None:
+        async def send_to_shard(shard: GroupId) -> None:
             more = True
             while more:
                 receipt = await self.dr.meta.shard(shard, command, deadline=self.dr.deadline(), fence=self.fence)
                 stamps[shard], more = receipt.stamp, receipt.more
 
-        await for_each_concurrent(self.shards if shards is None else shards, tell, at_once=SHARDS_AT_ONCE)
+        await for_each_concurrent(self.shards if shards is None else shards, send_to_shard, at_once=SHARDS_AT_ONCE)
         return stamps
 
     async def cut(self) -> Stamp:
-        """Returns a stamp that is above every write acknowledged so far, and below every write that is yet to come.
+        """Returns a stamp that separates all acknowledged writes from all future writes.
 
-        Shards have their own clocks. So each gets a command that does nothing, until all have passed the foremost.
+        Each shard has its own clock, so no-op commands are sent until every shard reaches the highest stamp.
         """
         mark, deadline = TrimHistory(hold=self.name, through=Stamp(0)), self.dr.deadline()
         stamps = await self.send(mark)
@@ -92,15 +95,15 @@ class Hold:
         return cut
 
     async def rows(self) -> dict[GroupId, HoldRow]:
-        """Returns the hold as each shard has it. Shards that lack it are left out."""
-        found: dict[GroupId, HoldRow] = {}
+        """Returns the hold's row from each shard that has one."""
+        by_shard: dict[GroupId, HoldRow] = {}
 
-        async def ask(shard: GroupId) -> None:
+        async def read_shard(shard: GroupId) -> None:
             answer = await self.dr.meta.read_group(shard, GetHolds(), deadline=self.dr.deadline())
-            found.update((shard, row) for row in answer.holds if row.hold == self.name)
+            by_shard.update((shard, row) for row in answer.holds if row.hold == self.name)
 
-        await for_each_concurrent(self.shards, ask, at_once=SHARDS_AT_ONCE)
-        return found
+        await for_each_concurrent(self.shards, read_shard, at_once=SHARDS_AT_ONCE)
+        return by_shard
 
     def is_whole(self, rows: dict[GroupId, HoldRow]) -> bool:
         """Returns whether these rows say that every shard still keeps the changes."""
@@ -109,9 +112,9 @@ class Hold:
     async def changes(
         self, shards: Iterable[GroupId], after: Stamp, cut: Stamp, bytes_max: int
     ) -> tuple[list[VersionImage], Stamp]:
-        """Returns about so many bytes of the shards' next changes, in order, and the stamp up to which none is lacking.
+        """Returns about `bytes_max` of the next changes, in order, and the stamp up to which they are complete.
 
-        That stamp is above `after`, if the cut is. Raises Conflict HISTORY_LOST.
+        That stamp is above `after` if the cut is. Raises Conflict HISTORY_LOST.
         """
         images: list[VersionImage] = []
         for shard in shards:
@@ -119,7 +122,7 @@ class Hold:
             while more:
                 page = await self._page(shard, query)
                 images = sorted([*images, *page.images], key=_STAMP)
-                if (full := bisect_left(list(accumulate(map(_weight, images))), bytes_max)) < len(images):
+                if (full := bisect_left(list(accumulate(map(_estimate_bytes, images))), bytes_max)) < len(images):
                     cut = images[full].stamp
                     del images[bisect_right(images, cut, key=_STAMP) :]
                 if more := page.more and page.images[-1].stamp <= cut:
@@ -127,7 +130,10 @@ class Hold:
         return images, cut
 
     async def _page(self, shard: GroupId, query: HistoryPage) -> ImagesAnswer:
-        """A change from before a split may name another shard's block, which goes with that shard's history."""
+        """Reads one page of a shard's changelog.
+
+        A change from before a split may reference another shard's block, which is freed with that shard's changelog.
+        """
         try:
             return await self.dr.meta.read_group(shard, query, deadline=self.dr.deadline())
         except Unavailable as error:
@@ -138,5 +144,5 @@ class Hold:
             raise
 
 
-def _weight(image: VersionImage) -> int:
+def _estimate_bytes(image: VersionImage) -> int:
     return _CHANGE_BYTES + len(image.inline or b"") + len(image.content.headers if image.content else b"")

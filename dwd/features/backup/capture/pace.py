@@ -1,4 +1,4 @@
-"""Keeps a backup within its bandwidth, and out of the way of clients."""
+"""Limits a backup's bandwidth, and slows it down while clients are busy."""
 
 from __future__ import annotations
 
@@ -10,33 +10,35 @@ from dwd.runtime.pacing import Pacer, TokenBucket
 
 LOOK_SECONDS = 0.25
 BUSY_A_SECOND = 10
-"""From so many requests and commands a second on, a backup gives way."""
+"""The rate of requests and commands at which a backup slows down."""
 PACE = 3.0
 _REQUESTS = frozenset({"dwd.gateway.requests", "dwd.rest.requests"})
 
 
 class Pace:
-    """Rests three times as long as it worked while clients are busy. So the slower the node, the longer the rests.
+    """Pauses three times as long as it worked while clients are busy, so a slower node pauses longer.
 
     It sees the requests that this node answers, and the commands of the shards that this node has a copy of.
     """
 
     def __init__(self, dr: DrContext, *, bytes_per_second: int, gives_way: bool) -> None:
         self.gentle = False
-        """Clients are busy: pieces of work are to be small, and to come one after another."""
+        """Whether clients are busy, so that work should be done serially and in small pieces."""
         self._dr, self._gives_way = dr, gives_way
         rate = bytes_per_second
         self._tokens = TokenBucket(dr.clock, rate=rate, burst=rate) if rate else None
         self._pacer = Pacer(PACE)
-        self._counters = [one for one in instruments() if isinstance(one, Counter) and one.name in _REQUESTS]
+        self._counters = [
+            metric for metric in instruments() if isinstance(metric, Counter) and metric.name in _REQUESTS
+        ]
         self._rested_at = self._looked_at = dr.clock.monotonic()
-        self._seen = self._activity()
+        self._seen = self._count_activity()
 
     async def spend(self, size: int) -> None:
-        """Returns when the next piece of work may begin, after one of so many bytes."""
+        """Accounts for `size` bytes of work, and waits until more may begin."""
         now = self._dr.clock.monotonic()
         if self._gives_way and now - self._looked_at >= LOOK_SECONDS:
-            seen = self._activity()
+            seen = self._count_activity()
             self.gentle = seen - self._seen >= BUSY_A_SECOND * (now - self._looked_at)
             self._seen, self._looked_at = seen, now
         await asyncio.sleep(self._pacer.pause_after(now - self._rested_at) if self.gentle else 0)
@@ -44,6 +46,8 @@ class Pace:
             await asyncio.sleep(pause)
         self._rested_at = self._dr.clock.monotonic()
 
-    def _activity(self) -> float:
+    def _count_activity(self) -> float:
         meta = self._dr.meta
-        return sum(sum(one.values().values()) for one in self._counters) + sum(map(meta.position, meta.shards()))
+        return sum(sum(counter.values().values()) for counter in self._counters) + sum(
+            map(meta.position, meta.shards())
+        )

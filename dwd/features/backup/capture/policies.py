@@ -28,21 +28,21 @@ def schedule_name(policy: str) -> str:
 
 async def require_policy(dr: DrContext, name: str) -> Policy:
     """Returns a policy. Raises NotFound."""
-    kept = await policies(dr).find(name)
-    if kept is None:
+    record = await policies(dr).find(name)
+    if record is None:
         hint = "run `dwctl backup policy list`"
         raise NotFound("backup.no_such_policy", f"backup policy {name[:64]!r} not found", hint=hint)
-    return kept.value
+    return record.value
 
 
 async def set_policy(dr: DrContext, name: str, policy: Policy, timetable: Timetable | None, *, by: str) -> None:
-    """Keeps a policy in place of the one of that name. Raises InvalidArgument, NotFound, Conflict."""
+    """Creates or replaces a policy and its schedule. Raises InvalidArgument, NotFound, Conflict."""
     check_name(name, "policy")
     check_policy(policy)
     for times in filter(None, (timetable, Timetable(cron="daily", zone=policy.retention.zone))):
         _ = times.next_after(dr.clock.unix_ms())
     await require_repo(dr, policy.repo, writable=True)
-    known = {kept.name: kept.value async for kept in policies(dr).each()}
+    known = {record.name: record.value async for record in policies(dr).each()}
     if len(known.keys() | {name}) > POLICIES_MAX:
         raise Conflict(
             "backup.policies", f"at most {POLICIES_MAX} backup policies are allowed", hint="remove a policy first"

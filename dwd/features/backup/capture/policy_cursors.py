@@ -52,11 +52,11 @@ class Loss:
 
 
 def loss_among(versions: Iterable[SavedVersion]) -> Loss | None:
-    """Returns None if all these versions were saved with their bytes."""
-    if not (found := [one for one in versions if one.unsaved]):
+    """Summarizes the versions saved without their data, or returns None if there are none."""
+    if not (unsaved := [version for version in versions if version.unsaved]):
         return None
-    names = ", ".join(str(one.name) for one in found[:UNSAVED_NAMES_MAX])
-    return Loss(since=min(one.content.modified for one in found), names=names)
+    names = ", ".join(str(version.name) for version in unsaved[:UNSAVED_NAMES_MAX])
+    return Loss(since=min(version.content.modified for version in unsaved), names=names)
 
 
 @frozen
@@ -101,11 +101,11 @@ def policy_cursors(dr: DrContext) -> Records[PolicyCursor]:
 def source_of(dr: DrContext, policy: Policy) -> Source:
     """Returns the source that a new base of the policy gets."""
     inherited = dr.meta.version(CONTROL_GROUP) >= INHERITED_VERSION
-    epoch = ANY_MAP if inherited else _epoch(dr)
-    return Source(repo=policy.repo, scope=policy.scope, shard_map_epoch=epoch, recoveries=len(_recoveries(dr)))
+    epoch = ANY_MAP if inherited else _get_shard_map_epoch(dr)
+    return Source(repo=policy.repo, scope=policy.scope, shard_map_epoch=epoch, recoveries=len(_list_recoveries(dr)))
 
 
-def _recoveries(dr: DrContext) -> list[Stamp]:
+def _list_recoveries(dr: DrContext) -> list[Stamp]:
     """Returns when the cluster was recovered from the loss of a quorum."""
     return [row.changed for row in dr.meta.view.topology().settings if row.name.startswith("recovery.")]
 
@@ -115,15 +115,15 @@ def is_recovered_since_base(dr: DrContext, track: PolicyCursor) -> bool:
     if track.last is None:
         return False
     if track.source.recoveries is not None:
-        return track.source.recoveries < len(_recoveries(dr))
+        return track.source.recoveries < len(_list_recoveries(dr))
     base = dr.meta.view.job(hold_origin(track.hold)[1]) if track.hold else None
-    return any(base is None or base.created < stamp for stamp in _recoveries(dr))
+    return any(base is None or base.created < stamp for stamp in _list_recoveries(dr))
 
 
 def is_current(dr: DrContext, policy: Policy, source: Source) -> bool:
     """Returns whether a hold that was set for the source still serves the policy."""
     same = (source.repo, source.scope) == (policy.repo, policy.scope)
-    return same and source.shard_map_epoch in {ANY_MAP, _epoch(dr)}
+    return same and source.shard_map_epoch in {ANY_MAP, _get_shard_map_epoch(dr)}
 
 
 def is_outdated(dr: DrContext, source: Source) -> bool:
@@ -131,7 +131,7 @@ def is_outdated(dr: DrContext, source: Source) -> bool:
     return source.shard_map_epoch != ANY_MAP and dr.meta.version(CONTROL_GROUP) >= INHERITED_VERSION
 
 
-def _epoch(dr: DrContext) -> int:
+def _get_shard_map_epoch(dr: DrContext) -> int:
     return dr.meta.view.topology().shard_map.epoch
 
 
@@ -143,11 +143,11 @@ def streams_of(source: Source, shards: tuple[GroupId, ...]) -> dict[int, tuple[G
 async def hold_of(dr: DrContext, track: PolicyCursor) -> tuple[Hold, dict[GroupId, HoldRow]]:
     """Returns the cursor's hold in the current shards, and its rows."""
 
-    async def look() -> tuple[Hold, dict[GroupId, HoldRow]]:
+    async def read_hold() -> tuple[Hold, dict[GroupId, HoldRow]]:
         hold = Hold(dr, track.hold, shards_of(dr, track.source.scope))
         return hold, await hold.rows()
 
-    return await dr.meta.following(look, deadline=dr.deadline())
+    return await dr.meta.following(read_hold, deadline=dr.deadline())
 
 
 def shards_of(dr: DrContext, scope: Scope) -> tuple[GroupId, ...]:
@@ -168,12 +168,12 @@ def runs_of(jobs: Iterable[JobRow], policy: str) -> list[JobRow]:
 
 async def end_archive(dr: DrContext, policy: str, archive: int, since: Stamp, reason: str) -> None:
     """Records a gap and stops the archiver, unless the policy has left that archive already."""
-    kept = await policy_cursors(dr).find(policy)
-    if kept is None or not archive or kept.value.archive != archive:
+    record = await policy_cursors(dr).find(policy)
+    if record is None or not archive or record.value.archive != archive:
         return
     _log.warning("the archive has a gap until the next backup", policy=policy, reason=reason)
     gap = Gap(policy=policy, since=since, reason=reason)
-    await gaps(dr, kept.value.source.repo).put(f"{policy}/{numbered(since)}", gap)
+    await gaps(dr, record.value.source.repo).put(f"{policy}/{numbered(since)}", gap)
     await update_cursor(dr, policy, archive, lambda old: replace(old, archive=0))
 
 

@@ -61,11 +61,11 @@ _log = structlog.get_logger("dwd.dr")
 
 SPEAK_SECONDS = 5.0
 BASES_MAX = 3
-"""A run gives up when it has lost its history in so many bases."""
+"""A run fails after losing its changelog during this many base backups."""
 
 
 class RunKind:
-    """Takes the arguments `policy`, `full` = "true" for a base in any case, and `automatic` as `Manifest` has it."""
+    """The backup job. Its arguments are `policy`, `full` ("true" forces a base) and `automatic` (see `Manifest`)."""
 
     name = RUN_KIND
 
@@ -81,7 +81,7 @@ class RunKind:
         return JobPlan(steps=("back up",), lines=(f"Back up {what} to repository {policy.repo}.",), unit="versions")
 
     async def run(self, job: RunningJob) -> None:
-        """Gives signs of life meanwhile: one large object may take hours, though each call has a deadline."""
+        """Runs the backup while sending heartbeats, because one large object may take hours."""
         done = asyncio.Event()
 
         async def work() -> None:
@@ -89,18 +89,18 @@ class RunKind:
                 await self._run(job)
             except DwError as error:
                 if is_blocked(error):
-                    await self._give_way(job, error)
+                    await self._handle_blocked_target(job, error)
                 raise
             done.set()
 
-        async def speak() -> None:
+        async def send_heartbeats() -> None:
             while not done.is_set():
                 await job.wait(0)
                 with suppress(TimeoutError):
                     async with asyncio.timeout(SPEAK_SECONDS):
                         await done.wait()
 
-        await for_each_concurrent((work, speak), lambda act: act(), at_once=2)
+        await for_each_concurrent((work, send_heartbeats), lambda act: act(), at_once=2)
 
     async def _run(self, job: RunningJob) -> None:
         dr, name = self._dr, job.arguments["policy"]
@@ -121,7 +121,9 @@ class RunKind:
         await repository.keep_reserve()
         cursor = from_json(Cursor, job.cursor) if job.cursor else None
         if cursor is None or not is_current(dr, policy, cursor.source):
-            cursor = await self._follow(job, policy, track, writer.repository) or await self._base(job, policy, None)
+            cursor = await self._start_incremental(job, policy, track, writer.repository) or await self._start_base(
+                job, policy, None
+            )
         while True:
             await job.report(cursor=to_json(cursor), flush=True)
             try:
@@ -131,13 +133,13 @@ class RunKind:
                 if not (error.code == HISTORY_LOST or inherited) or cursor.bases >= BASES_MAX:
                     raise
                 _log.warning("backup is restarting with a new base", policy=name, reason=error.message)
-                if cursor.archive and (previous := await _last_manifest(writer.repository, track)):
+                if cursor.archive and (previous := await _read_last_manifest(writer.repository, track)):
                     covered, _ = await reach(writer.repository, previous)
                     await end_archive(dr, name, cursor.archive, covered, error.message)
-            cursor = await self._base(job, policy, cursor)
+            cursor = await self._start_base(job, policy, cursor)
 
-    async def _give_way(self, job: RunningJob, error: DwError) -> None:
-        """Raises the alarm. On a full target it also lets a prune in, and asks for one once."""
+    async def _handle_blocked_target(self, job: RunningJob, error: DwError) -> None:
+        """Records the alarm. If the target is full, also releases the repository lock and starts one prune."""
         dr, name = self._dr, job.arguments["policy"]
         repo = (await require_policy(dr, name)).repo
         track = await self._cursors.update(
@@ -145,7 +147,7 @@ class RunKind:
         )
         if not is_full(error):
             return
-        await job.report(blocker=error.message, flush=True)  # whoever goes on has the cursor whose files are spared
+        await job.report(blocker=error.message, flush=True)  # saves the cursor whose files the prune will spare
         cursor = from_json(Cursor, job.cursor) if job.cursor else None
         await repo_lock.leave(dr, repo, job, tuple(filter(None, (cursor.tree, cursor.control))) if cursor else ())
         if track.pruned_for != job.id:
@@ -155,36 +157,36 @@ class RunKind:
             )
 
     async def verify(self, job: RunningJob) -> None:
-        """Reads the manifest back. Fails if it lacks other bytes than the backup before it did."""
-        kept = await self._cursors.find(job.arguments["policy"])
-        if kept is None or (run := kept.value.last) is None:
+        """Reads the manifest back. Fails if data is missing, unless the previous backup lacked the same data."""
+        record = await self._cursors.find(job.arguments["policy"])
+        if record is None or (run := record.value.last) is None:
             raise Conflict(
                 "backup.policy_removed", "the policy was removed during the backup", hint="see `dwctl backup list`"
             )
-        found = await _last_manifest(await open_named(self._dr, kept.value.source.repo), kept.value)
-        if found is None:
+        manifest = await _read_last_manifest(await open_named(self._dr, record.value.source.repo), record.value)
+        if manifest is None:
             raise Corrupt(
                 "backup.not_kept", "the manifest is missing from the target", hint="run `dwctl backup verify`"
             )
-        caveat = self._of_strong_buckets(found.scope.bucket)
-        if found.unsaved:
-            loss = kept.value.loss
+        caveat = self._of_strong_buckets(manifest.scope.bucket)
+        if manifest.unsaved:
+            loss = record.value.loss
             names = f", such as {loss.names}" if loss else ""
-            unsaved = counted(found.unsaved, "unreadable version", commas=True)
-            message = f"backup {found.id} is missing the data of {unsaved}{names}"
+            unsaved = counted(manifest.unsaved, "unreadable version", commas=True)
+            message = f"backup {manifest.id} is missing the data of {unsaved}{names}"
             if loss is None or loss.found_by == job.id:
                 raise Corrupt(
                     "backup.incomplete", message, hint="repair or delete these versions, then run the backup again"
                 )
             job.conclude(f"As in the previous run, {message}.{caveat}")
             return
-        held, added = format_bytes(found.object_bytes), format_bytes(run.added_bytes)
+        held, added = format_bytes(manifest.object_bytes), format_bytes(run.added_bytes)
         job.conclude(
-            f"Backup {found.id} contains {counted(found.versions, 'version')} ({held}); {added} written.{caveat}"
+            f"Backup {manifest.id} contains {counted(manifest.versions, 'version')} ({held}); {added} written.{caveat}"
         )
 
     def _of_strong_buckets(self, bucket: str) -> str:
-        """A majority of regions acknowledges a strong write, and this region need not be among them."""
+        """Returns a warning about strong buckets, whose writes may commit without reaching this region."""
         view = self._dr.meta.view
         if view.federation() is None:
             return ""
@@ -203,15 +205,15 @@ class RunKind:
     async def cancelled(self, job: RunningJob) -> None:
         """Leaves its hold to `HoldSweeper`, and its files to the next run or prune."""
 
-    async def _follow(
+    async def _start_incremental(
         self, job: RunningJob, policy: Policy, track: PolicyCursor, repository: Repository
     ) -> Cursor | None:
-        """Returns the beginning of a run that builds on the last, if there is one to build on."""
+        """Returns the initial cursor of an incremental backup, or None if a base backup is needed."""
         if job.arguments.get("full") == "true" or track.loss:
             return None
         if not is_current(self._dr, policy, track.source) or is_outdated(self._dr, track.source):
             return None
-        if (previous := await _last_manifest(repository, track)) is None:
+        if (previous := await _read_last_manifest(repository, track)) is None:
             return None
         if track.archive and not policy.continuous:
             name = job.arguments["policy"]
@@ -228,11 +230,11 @@ class RunKind:
             tree=previous.tree,
         )
 
-    async def _base(self, job: RunningJob, policy: Policy, failed: Cursor | None) -> Cursor:
-        """Sets a new hold, and returns the beginning of a scan."""
+    async def _start_base(self, job: RunningJob, policy: Policy, failed: Cursor | None) -> Cursor:
+        """Sets a new hold, and returns the initial cursor of a base backup."""
         dr, scope, source = self._dr, policy.scope, source_of(self._dr, policy)
-        kept = await self._cursors.find(job.arguments["policy"])
-        if kept and job.arguments.get("full") != "true" and is_recovered_since_base(dr, kept.value):
+        record = await self._cursors.find(job.arguments["policy"])
+        if record and job.arguments.get("full") != "true" and is_recovered_since_base(dr, record.value):
             source = replace(source, recoveries=0)  # only a base that an operator asks for ends the alarm
         hold = Hold(dr, hold_name(job.arguments["policy"], job.id), shards_of(dr, scope), job.fence)
         await hold.send(ReleaseHold(hold=hold.name))
@@ -250,7 +252,7 @@ class RunKind:
         pace = Pace(dr, bytes_per_second=policy.bytes_per_second, gives_way=not policy.urgent)
         builder = TreeBuilder(dr, job, writer, pace, cursor)
         cursor, control = await builder.gather()
-        if (kept := await self._cursors.find(name)) and not kept.value.blocked:  # repacking needs room first
+        if (record := await self._cursors.find(name)) and not record.value.blocked:  # repacking needs room first
             cursor = await builder.repack()
         if not is_current(dr, policy, cursor.source):
             raise history_lost("the shard map changed")
@@ -279,9 +281,9 @@ class RunKind:
             added_bytes=cursor.added_bytes,
         )
         await runs(dr, policy.repo).put(numbered(run.backup), run, fence=job.fence)
-        loss, kept = await _loss_in(writer.repository, manifest, job.id), await self._cursors.find(name)
-        if kept is not None and kept.value.loss == loss:
-            loss = kept.value.loss
+        loss, record = await _find_loss(writer.repository, manifest, job.id), await self._cursors.find(name)
+        if record is not None and record.value.loss == loss:
+            loss = record.value.loss
         if cursor.archive:
             await self._cursors.update(
                 name,
@@ -299,7 +301,7 @@ class RunKind:
                 archive=archive,
                 loss=loss,
                 control=control_digest(control),
-                control_changed_unix_ms=kept.value.control_changed_unix_ms if kept else 0,
+                control_changed_unix_ms=record.value.control_changed_unix_ms if record else 0,
             )
             await self._cursors.put(name, track, fence=job.fence)
         _log.info("backup completed", policy=name, backup=manifest.id, versions=manifest.versions)
@@ -310,8 +312,8 @@ class RunKind:
         Readers follow the newest manifest. If the job ends right after writing that, nobody would find later shipments.
         """
         name = job.arguments["policy"]
-        kept = await self._cursors.find(name)
-        if kept is None or not (track := kept.value).archive:
+        record = await self._cursors.find(name)
+        if record is None or not (track := record.value).archive:
             return
         if policy.continuous and is_current(self._dr, policy, track.source):
             reached = await force_flush(self._dr, name, track, cursor.cut)
@@ -326,20 +328,20 @@ class RunKind:
         await self._cursors.update(name, lambda old: replace(old or PolicyCursor(), archive=0), fence=job.fence)
 
 
-async def _loss_in(repository: Repository, manifest: values.Manifest, job: JobId) -> Loss | None:
+async def _find_loss(repository: Repository, manifest: values.Manifest, job: JobId) -> Loss | None:
     if not manifest.unsaved:
         return None
-    page = next(one for one in (await repository.tree(manifest.tree)).pages if one.unsaved)
+    page = next(page for page in (await repository.tree(manifest.tree)).pages if page.unsaved)
     loss = await asyncio.to_thread(loss_among, starmap(decode_row, await repository.rows(page.path)))
     return loss and replace(loss, versions=manifest.unsaved, found_by=job)
 
 
-async def _last_manifest(repository: Repository, track: PolicyCursor) -> values.Manifest | None:
+async def _read_last_manifest(repository: Repository, track: PolicyCursor) -> values.Manifest | None:
     """Returns the policy's last manifest, if the repository has it as it was written."""
     if track.last is None:
         return None
     try:
-        found, digest = await read_link(repository, values.numbered("manifests", track.last.backup))
+        link, digest = await read_link(repository, values.numbered("manifests", track.last.backup))
     except Corrupt:
         return None
-    return found if isinstance(found, values.Manifest) and digest == track.last.digest.hex() else None
+    return link if isinstance(link, values.Manifest) and digest == track.last.digest.hex() else None

@@ -26,7 +26,7 @@ _SAVED = frozenset({Part.TOPOLOGY, Part.BUCKETS, Part.USERS, Part.API_TOKENS, Pa
 
 
 class ScopeWatcher:
-    """`control` is the state at the last `look`, plus every bucket seen since `forget_deleted`.
+    """Tracks control state in `control`: that of the last `look`, plus every bucket seen since `forget_deleted`.
 
     One `look` before a cut and one after it therefore find every bucket that has versions at the cut.
     """
@@ -57,12 +57,12 @@ class ScopeWatcher:
             self.forget_deleted()
         self._latest = latest = await save_control(self._dr, self._scope)
         await for_each_concurrent(latest.vault_keys, self._keys.load, at_once=KEYS_AT_ONCE)
-        for row in filter(None, (meta.view.bucket(one.name) for one in latest.buckets)):
+        for row in filter(None, (meta.view.bucket(bucket.name) for bucket in latest.buckets)):
             self._rows.setdefault(row.name, {})[row.created] = row
         self._deleted = sum(map(len, self._rows.values())) - len(latest.buckets)
-        buckets = {one.name: one for one in (*self.control.buckets, *latest.buckets)}
-        owners = {one.owner for one in buckets.values()} - {one.name for one in latest.users}
-        users = (*latest.users, *(one for one in self.control.users if one.name in owners))
+        buckets = {bucket.name: bucket for bucket in (*self.control.buckets, *latest.buckets)}
+        owners = {saved.owner for saved in buckets.values()} - {saved.name for saved in latest.users}
+        users = (*latest.users, *(user for user in self.control.users if user.name in owners))
         self.control = replace(latest, users=users, buckets=tuple(buckets[name] for name in sorted(buckets)))
         self.revision = revision
 
@@ -70,8 +70,8 @@ class ScopeWatcher:
         """Keeps only the buckets that the last `look` found."""
         self.control = self._latest
         if self._deleted:
-            known = ((one, self._rows.get(one.name, {}).get(one.created)) for one in self._latest.buckets)
-            self._rows, self._deleted = {one.name: {one.created: row} for one, row in known if row}, 0
+            known = ((bucket, self._rows.get(bucket.name, {}).get(bucket.created)) for bucket in self._latest.buckets)
+            self._rows, self._deleted = {bucket.name: {bucket.created: row} for bucket, row in known if row}, 0
 
     def named_key(self, name: str) -> NamedKeyRow | None:
         """Returns a key as enabled, so that its objects are backed up. The control state records its real status."""
@@ -84,8 +84,8 @@ class ScopeWatcher:
         Returns None if the row is damaged. Raises Conflict HISTORY_LOST for a change whose bucket left no key, so that
         a run takes a new base. While archiving, that counts as damage: a gap would affect all other buckets.
         """
-        kept = self._deleted_keys.rows(image.bucket, image.stamp) if image.stamp else ()
-        for row in chain(kept, self._rows.get(image.bucket, {}).values()):
+        deleted_rows = self._deleted_keys.rows(image.bucket, image.stamp) if image.stamp else ()
+        for row in chain(deleted_rows, self._rows.get(image.bucket, {}).values()):
             try:
                 owner = owner_of(row.name, image.key)
                 inline = image.inline and self._keys.bucket(row).inline.open(image.inline, context=owner)
@@ -96,7 +96,7 @@ class ScopeWatcher:
         if (
             self._archiving
             or not image.stamp
-            or any(one.name == image.bucket and one.created <= image.stamp for one in self._latest.buckets)
+            or any(bucket.name == image.bucket and bucket.created <= image.stamp for bucket in self._latest.buckets)
         ):
             return None
         raise history_lost(f"no key can decrypt {image.bucket}/{image.key}: its bucket was deleted")

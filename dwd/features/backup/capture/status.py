@@ -41,8 +41,9 @@ JOBS_LOOKED_AT = 100
 
 @frozen
 class Status:
-    """`rpo_seconds` is the age of the oldest change that the repository lacks: 0 if there is none, None before the
-    first backup. `job` is the newest run, however it went.
+    """The status of one policy. `job` is its newest run, whatever the outcome.
+
+    `rpo_seconds` is the age of the oldest unsaved change: 0 if there is none, None before the first backup.
     """
 
     name: str
@@ -55,11 +56,11 @@ class Status:
     held_bytes: int = 0
     alarms: tuple[str, ...] = ()
     blocked: str = ""
-    """Why the target kept the last run from going on."""
+    """Why the target blocked the last run."""
 
 
 async def status_of(dr: DrContext, name: str, policy: Policy) -> Status:
-    """Raises what asking control raises. A shard that does not answer is an alarm."""
+    """Returns a policy's status. Control group errors are raised, but an unreachable shard becomes an alarm."""
     track, schedule = await policy_cursors(dr).find(name), await schedules(dr).find(schedule_name(name))
     jobs = await dr.jobs.page(over=True, kind=RUN_KIND, limit=JOBS_LOOKED_AT, deadline=dr.deadline())
     status = Status(
@@ -70,12 +71,12 @@ async def status_of(dr: DrContext, name: str, policy: Policy) -> Status:
         job=next(iter(runs_of(jobs.jobs, name)), None),
         blocked=track.value.blocked if track else "",
     )
-    status = await _measured(dr, status)
-    own = (f"policy {name}: {alarm}" for alarm in (*status.alarms, *_alarms(status, dr.clock.unix_ms())))
+    status = await _measure_rpo(dr, status)
+    own = (f"policy {name}: {alarm}" for alarm in (*status.alarms, *_find_alarms(status, dr.clock.unix_ms())))
     return replace(status, alarms=tuple(own))
 
 
-async def _measured(dr: DrContext, status: Status) -> Status:
+async def _measure_rpo(dr: DrContext, status: Status) -> Status:
     track, now = status.track, dr.clock.unix_ms()
     if track.last is None:
         return status
@@ -89,19 +90,21 @@ async def _measured(dr: DrContext, status: Status) -> Status:
             f"then run `dwctl backup run {status.name} --full`"
         )
         status = replace(status, alarms=(*status.alarms, alarm))
-    lacking = until = stamp_ms(max(track.last.cut, min((row.since for row in rows.values()), default=track.last.cut)))
+    unsaved_ms = until = stamp_ms(
+        max(track.last.cut, min((row.since for row in rows.values()), default=track.last.cut))
+    )
     if hold and hold.is_whole(rows):
         waiting = (stamp_ms(row.oldest) for row in rows.values() if row.newest > track.last.cut)
-        lacking = max(until, min(waiting, default=now))
+        unsaved_ms = max(until, min(waiting, default=now))
     if track.control_changed_unix_ms > until:
-        lacking = min(lacking, track.control_changed_unix_ms)
+        unsaved_ms = min(unsaved_ms, track.control_changed_unix_ms)
     if track.loss:
-        lacking = min(lacking, stamp_ms(track.loss.since))
+        unsaved_ms = min(unsaved_ms, stamp_ms(track.loss.since))
     held = sum(row.bytes_held for row in rows.values())
-    return replace(status, rpo_seconds=max(0, now - lacking) / 1000, recoverable_unix_ms=until, held_bytes=held)
+    return replace(status, rpo_seconds=max(0, now - unsaved_ms) / 1000, recoverable_unix_ms=until, held_bytes=held)
 
 
-def _alarms(status: Status, now_unix_ms: int) -> Iterator[str]:
+def _find_alarms(status: Status, now_unix_ms: int) -> Iterator[str]:
     policy, track, schedule, job = status.policy, status.track, status.schedule, status.job
     if job is not None and job.state is JobState.FAILED:
         yield f"the last run failed; see `dwctl job show {job_name(job.job)}`"
@@ -141,19 +144,21 @@ class BackupWatch:
         _watches.add(self)
 
     async def work(self) -> Progress:
-        dr, found = self._dr, []
+        dr, statuses = self._dr, []
         try:
             if dr.meta.leads(CONTROL_GROUP) and dr.meta.view.has_records(POLICY_KIND):
-                found = [await status_of(dr, kept.name, kept.value) async for kept in policies(dr).each()]
+                statuses = [await status_of(dr, record.name, record.value) async for record in policies(dr).each()]
         finally:
-            self.found = found
-        compared = [one for one in found if one.track.control]
-        self._digests = {scope: await self._digest_of(scope) for scope in {one.policy.scope for one in compared}}
+            self.found = statuses
+        compared = [status for status in statuses if status.track.control]
+        self._digests = {
+            scope: await self._compute_digest(scope) for scope in {status.policy.scope for status in compared}
+        }
         for status in compared:
             await self._compare_control(status, self._digests[status.policy.scope][1])
         return Progress.IDLE
 
-    async def _digest_of(self, scope: Scope) -> tuple[ScopeWatcher, bytes]:
+    async def _compute_digest(self, scope: Scope) -> tuple[ScopeWatcher, bytes]:
         known = self._digests.pop(scope, None)
         watcher, digest = known or (ScopeWatcher(self._dr, scope), b"")
         before = watcher.control
@@ -162,18 +167,18 @@ class BackupWatch:
         return watcher, digest if digest and watcher.control == before else control_digest(to_json(watcher.control))
 
     async def _compare_control(self, status: Status, digest: bytes) -> None:
-        """Control keeps no history, so a change is dated by the look that finds it."""
+        """Records when the control state was first seen to differ from the saved one, since it has no changelog."""
         track, differs = status.track, digest != status.track.control
         if differs == (track.control_changed_unix_ms > status.recoverable_unix_ms):
             return
-        if (kept := await policy_cursors(self._dr).find(status.name)) and kept.value == track:
+        if (record := await policy_cursors(self._dr).find(status.name)) and record.value == track:
             dated = replace(track, control_changed_unix_ms=self._dr.clock.unix_ms() if differs else 0)
             with suppress(Conflict):  # the next look compares the new track
-                await policy_cursors(self._dr).put(status.name, dated, expected=kept.revision)
+                await policy_cursors(self._dr).put(status.name, dated, expected=record.revision)
 
 
 def _watched() -> list[tuple[Status, dict[str, str]]]:
-    return [(one, {"policy": one.name}) for watch in list(_watches) for one in watch.found]
+    return [(status, {"policy": status.name}) for watch in list(_watches) for status in watch.found]
 
 
 _watches: WeakSet[BackupWatch] = WeakSet()
@@ -181,7 +186,7 @@ RPO = gauge(
     "dwd.backup.rpo",
     "Age of the oldest change that is not yet in a policy's repository",
     "s",
-    lambda: [(one.rpo_seconds, labels) for one, labels in _watched() if one.rpo_seconds is not None],
+    lambda: [(status.rpo_seconds, labels) for status, labels in _watched() if status.rpo_seconds is not None],
     labels=("policy",),
     needed_by=Audience.ON_CALL,
 )
@@ -189,7 +194,7 @@ ALARMS = gauge(
     "dwd.backup.policy_alarms",
     "Active alarms of a backup policy, excluding repository alarms",
     "{alarm}",
-    lambda: [(len(one.alarms), labels) for one, labels in _watched()],
+    lambda: [(len(status.alarms), labels) for status, labels in _watched()],
     labels=("policy",),
     needed_by=Audience.ON_CALL,
 )
@@ -198,8 +203,8 @@ BLOCKED = gauge(
     "1 if a policy's target is full or not mounted",
     "1",
     lambda: [
-        (int(bool(one.blocked) or (one.policy.continuous and one.track.archiver_blocked)), labels)
-        for one, labels in _watched()
+        (int(bool(status.blocked) or (status.policy.continuous and status.track.archiver_blocked)), labels)
+        for status, labels in _watched()
     ],
     labels=("policy",),
     needed_by=Audience.ON_CALL,

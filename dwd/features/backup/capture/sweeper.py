@@ -1,4 +1,4 @@
-"""The worker that releases the holds and bucket keys which serve nobody, and gives other holds their policy's bound."""
+"""Releases unused changelog holds and bucket keys, and applies each policy's size limit to its hold."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from dwd.runtime.worker import Progress
 
 
 class HoldSweeper:
-    """Works on the leader of control. A removed policy's track goes last, so that a crash forgets no hold."""
+    """A worker on the control group's leader. It deletes a removed policy's cursor last, so a crash leaks no hold."""
 
     name = "backup.holds"
     idle_seconds = 10.0
@@ -39,27 +39,30 @@ class HoldSweeper:
         if not meta.view.has_records(TRACK_KIND):
             return Progress.IDLE
         orphans = [
-            kept
-            async for kept in self._cursors.each()
-            if await self._policies.find(kept.name) is None and not live_runs(dr, kept.name)
+            record
+            async for record in self._cursors.each()
+            if await self._policies.find(record.name) is None and not live_runs(dr, record.name)
         ]
-        bounds = {kept.name: kept.value.hold_bytes async for kept in self._policies.each()}
+        bounds = {record.name: record.value.hold_bytes async for record in self._policies.each()}
         for shard in meta.shards():
             for row in (await meta.read_group(shard, GetHolds(), deadline=dr.deadline())).holds:
-                if command := await self._due(shard, row):
+                if command := await self._choose_command(shard, row):
                     await Hold(dr, row.hold, (shard,)).send(command)
-        for kept in orphans:
-            await self._cursors.remove(kept.name, expected=kept.revision)
+        for record in orphans:
+            await self._cursors.remove(record.name, expected=record.revision)
         for name, bound in bounds.items():
-            await self._note_bound(name, bound)
+            await self._record_limit(name, bound)
         return Progress.IDLE
 
-    async def _note_bound(self, name: str, bound: int) -> None:
-        if (kept := await self._cursors.find(name)) and kept.value.hold_bytes != bound:
+    async def _record_limit(self, name: str, bound: int) -> None:
+        if (record := await self._cursors.find(name)) and record.value.hold_bytes != bound:
             await self._cursors.update(name, lambda old: replace(old or PolicyCursor(), hold_bytes=bound))
 
-    async def _due(self, shard: GroupId, row: HoldRow) -> ReleaseHold | SetHold | None:
-        """Asks for the job before the track: a job hands its hold to the track before it is over."""
+    async def _choose_command(self, shard: GroupId, row: HoldRow) -> ReleaseHold | SetHold | None:
+        """Returns the command that releases or resizes the hold, if one is needed.
+
+        The job is read before the cursor, because a job records its hold in the cursor before it ends.
+        """
         name, made_by = hold_origin(row.hold)
         job = (await self._dr.meta.read(GetJob(job=made_by), deadline=self._dr.deadline())).job
         if job is not None and not job.over:
@@ -70,7 +73,7 @@ class HoldSweeper:
         if shard not in shards_of(self._dr, track.value.source.scope):
             # A split has left it here. It may keep blocks for the sibling's changes, until those are saved.
             _, rows = await hold_of(self._dr, track.value)
-            return ReleaseHold(hold=row.hold) if all(one.since >= row.newest for one in rows.values()) else None
+            return ReleaseHold(hold=row.hold) if all(sibling.since >= row.newest for sibling in rows.values()) else None
         if row.broken:  # the archiver reads from it where the gap begins
             return None if policy.value.continuous and track.value.archive else ReleaseHold(hold=row.hold)
         bound = policy.value.hold_bytes

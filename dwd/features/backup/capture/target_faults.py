@@ -1,4 +1,4 @@
-"""Says when a target keeps runs and shipments from going on, and makes room on one that is full."""
+"""Detects a full or unmounted backup target, and prunes a full one."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def is_blocked(error: DwError) -> bool:
 
 
 async def start_prune(dr: DrContext, repo: str) -> None:
-    """Starts the scheduled prune ahead of its time. Without a schedule, people decide when backups go."""
+    """Starts the scheduled prune early. Without a schedule it does nothing, and leaves deletion to operators."""
     if await schedules(dr).find(prune_schedule(repo)) is None:
         return
     try:

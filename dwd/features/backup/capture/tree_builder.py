@@ -90,7 +90,7 @@ class TreeBuilder:
                 await self._scan(bucket.name)
             await self._fix_cut()
         control = await self._writer.repository.load(self._cursor.control)
-        buckets = {one.name for one in from_json(SavedControl, control).buckets}
+        buckets = {bucket.name for bucket in from_json(SavedControl, control).buckets}
         for stream in list(self.streams)[self._cursor.shards_done :]:
             await self._catch_up(stream, buckets)
             self._cursor = replace(self._cursor, shards_done=self._cursor.shards_done + 1, reached=NEVER)
@@ -116,10 +116,10 @@ class TreeBuilder:
                     limit=ROWS_A_GENTLE_PAGE if self._pace.gentle else ROWS_A_PAGE,
                 )
                 page = await self._dr.meta.read_group(shard, query, deadline=self._dr.deadline())
-                found, more = await self._copier.saved(page.images), page.more
-                if found:
-                    await self._draft.add([one.after for one in found if one.after])
-                    await self._advance(replace(self._cursor, scanned=found[-1].name), len(found))
+                changes, more = await self._copier.saved(page.images), page.more
+                if changes:
+                    await self._draft.add([change.after for change in changes if change.after])
+                    await self._advance(replace(self._cursor, scanned=changes[-1].name), len(changes))
 
     async def _fix_cut(self) -> None:
         await self._watcher.look()
@@ -147,8 +147,10 @@ class TreeBuilder:
         images, reached = await self.hold.changes(self.streams[stream], self._reached, self._cursor.cut, CHANGES_BYTES)
         # A bucket that is gone at the cut has lost its key, and all its versions.
         last = {
-            (one.bucket, one.key, one.version): one if one.bucket in buckets else replace(one, content=None, blocks=())
-            for one in images
+            (image.bucket, image.key, image.version): image
+            if image.bucket in buckets
+            else replace(image, content=None, blocks=())
+            for image in images
         }
         await self._draft.apply(await self._copier.saved(list(last.values())))
         await self._advance(replace(self._cursor, reached=reached), len(images))
@@ -182,22 +184,20 @@ class TreeBuilder:
 
 
 async def repacked(writer: Writer, tree: str, spend: Callable[[int], Awaitable[None]]) -> str:
-    """Moves a tree's blobs out of packs of which the tree uses little.
+    """Moves a tree's blobs out of packs of which it uses less than half, and returns the resulting tree's path.
 
-    Only the tree changes, because pages name blobs, not packs. An old pack is pruned with the last backup that names
-    it.
+    Only the tree changes, because pages reference blobs, not packs. An old pack is pruned with the last backup that
+    references it.
 
-    Returns the path of a tree with the same pages that needs at least half of its packs' bytes.
-
-    It can be repeated, and then copies only what is left. `spend` is told the bytes that are read.
+    A repeated call copies only what is left. `spend` is called with the number of bytes read.
     """
     repository, blobs = writer.repository, writer.blobs
     old = (await repository.tree(tree)).pages
     blobs.prefer(Tree(pages=old).packs)
-    pages = [page if len(page.pack_bytes) == len(page.packs) else await _placed(writer, page) for page in old]
-    sparse = await _sparse(writer, pages)
+    pages = [page if len(page.pack_bytes) == len(page.packs) else await _refresh_packs(writer, page) for page in old]
+    sparse = await _find_sparse_packs(writer, pages)
     blobs.avoid(sparse)
-    touched = [at for at, page in enumerate(pages) if sparse.intersection(page.packs)]
+    touched = [index for index, page in enumerate(pages) if sparse.intersection(page.packs)]
     window, pacing = RequestWindow(most=REPACKED_AT_ONCE_MAX), asyncio.Lock()
 
     async def copy(places: Sequence[BlobPlace]) -> None:
@@ -213,14 +213,14 @@ async def repacked(writer: Writer, tree: str, spend: Callable[[int], Awaitable[N
                     async with pacing:  # a rest holds up the whole window
                         await spend(place.length)
 
-    for at in touched:
+    for index in touched:
         by_blob: dict[bytes, list[BlobPlace]] = {}
-        for place in await repository.index.find(await blobs.lacking(await _blobs_in(writer, pages[at]))):
+        for place in await repository.index.find(await blobs.lacking(await _list_blobs(writer, pages[index]))):
             by_blob.setdefault(place.blob, []).append(place)
         await window.run(by_blob.values(), copy)
     await blobs.flush()
-    for at in touched:
-        pages[at] = await _placed(writer, pages[at])
+    for index in touched:
+        pages[index] = await _refresh_packs(writer, pages[index])
     if tuple(pages) == old:
         return tree
     return await writer.store("trees", await asyncio.to_thread(to_json, Tree(pages=tuple(pages))))
@@ -232,7 +232,7 @@ async def _read_blob(writer: Writer, place: BlobPlace) -> bytes:
     return await asyncio.to_thread(repository.key.unbox, place.pack, box, context=BLOB_CONTEXT + place.blob)
 
 
-async def _sparse(writer: Writer, pages: Sequence[Page]) -> set[str]:
+async def _find_sparse_packs(writer: Writer, pages: Sequence[Page]) -> set[str]:
     needed: Counter[str] = Counter()
     for page in pages:
         needed.update(dict(zip(page.packs, page.pack_bytes, strict=False)))
@@ -249,12 +249,12 @@ async def _sparse(writer: Writer, pages: Sequence[Page]) -> set[str]:
     return chosen
 
 
-async def _placed(writer: Writer, page: Page) -> Page:
+async def _refresh_packs(writer: Writer, page: Page) -> Page:
     """Returns the page with the packs that hold its blobs now."""
-    held = await writer.blobs.bytes_by_pack(await _blobs_in(writer, page))
+    held = await writer.blobs.bytes_by_pack(await _list_blobs(writer, page))
     return replace(page, packs=tuple(held), pack_bytes=tuple(held.values()))
 
 
-async def _blobs_in(writer: Writer, page: Page) -> set[bytes]:
+async def _list_blobs(writer: Writer, page: Page) -> set[bytes]:
     rows = await writer.repository.rows(page.path)
     return await asyncio.to_thread(lambda: {block.blob for row in rows for block in decode_row(*row).blocks})

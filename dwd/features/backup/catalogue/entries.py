@@ -26,7 +26,7 @@ _NAME = re.compile(r"[a-z0-9][a-z0-9_-]{0,47}")
 
 @frozen
 class Repo:
-    """A repository that the cluster knows. The secret of the record opens it."""
+    """A registered repository. The record's secret is its decryption key."""
 
     location: str
     read_only: bool = False
@@ -43,10 +43,10 @@ class Policy:
     continuous: bool = False
     retention: Retention = field(default_factory=Retention)
     urgent: bool = False
-    """Its runs do not give way to clients."""
+    """Whether its runs keep their full speed while clients are busy."""
     bytes_per_second: int = 0
     hold_bytes: int = 8 * GIB
-    """Each shard keeps so much for changes that are not saved yet."""
+    """The most that each shard retains for unsaved changes."""
     rpo_seconds: int = 0
     """A change that stays unsaved for longer is an alarm."""
 
@@ -67,7 +67,7 @@ class Run:
 
 @frozen
 class Gap:
-    """A time to which a continuous policy cannot restore. It ends with the policy's next backup."""
+    """A period to which a continuous policy cannot restore. It ends with the policy's next backup."""
 
     policy: str
     since: Stamp
@@ -122,7 +122,7 @@ def runs(dr: DrContext, repo: str) -> Records[Run]:
 
 async def written(dr: DrContext, repo: str) -> dict[int, str]:
     """Returns the digests of the manifests that this cluster wrote and has not pruned, by their numbers."""
-    return {kept.value.backup: kept.value.digest.hex() async for kept in runs(dr, repo).each()}
+    return {record.value.backup: record.value.digest.hex() async for record in runs(dr, repo).each()}
 
 
 def gaps(dr: DrContext, repo: str) -> Records[Gap]:
@@ -131,12 +131,12 @@ def gaps(dr: DrContext, repo: str) -> Records[Gap]:
 
 
 def verify_results(dr: DrContext, repo: str) -> Records[VerifyResult]:
-    """Returns the last verdicts on a repository, by depth, and that of its last prune."""
+    """Returns a repository's last verification result at each depth, and the result of its last prune."""
     return dr.records(f"backup.verdict/{repo}", VerifyResult)
 
 
 def target_locks(dr: DrContext, repo: str) -> Records[TargetLock]:
-    """Returns the legal holds that this cluster has passed on, by the numbers of their backups."""
+    """Returns the legal holds that this cluster has applied to the target, by backup number."""
     return dr.records(f"backup.locked/{repo}", TargetLock)
 
 

@@ -1,4 +1,4 @@
-"""Looks up the cluster's repositories by name, opens them, and compares their ends with what was written to them."""
+"""Opens repositories by name, and detects the loss of their newest backups or segments."""
 
 from __future__ import annotations
 
@@ -26,21 +26,21 @@ _LOCATION = re.compile(r"/.{1,1000}|(?P<remote>[^:/]+):(?P<bucket>[A-Za-z0-9._-]
 
 async def require_repo(dr: DrContext, name: str, *, writable: bool = False) -> Kept[Repo]:
     """Returns the record of a repository. Raises NotFound, and Conflict backup.read_only."""
-    kept = await repos(dr).find(name)
-    if kept is None:
+    record = await repos(dr).find(name)
+    if record is None:
         hint = "run `dwctl backup repo list`"
         raise NotFound("backup.no_such_repo", f"repository {name[:64]!r} not found", hint=hint)
-    if writable and kept.value.read_only:
+    if writable and record.value.read_only:
         hint = "attach it again with --take-over"
         raise Conflict("backup.read_only", f"repository {name} is attached read-only", hint=hint)
-    return kept
+    return record
 
 
 async def open_named(dr: DrContext, name: str, *, writable: bool = False) -> Repository:
     """Opens a repository with the key in its record. Raises as `require_repo`, `open_repository` and `check_owner`."""
-    kept = await require_repo(dr, name, writable=writable)
-    target = await target_at(dr, kept.value.location)
-    repository = await open_repository(target, repos(dr).secret(kept), scratch=dr.scratch)
+    record = await require_repo(dr, name, writable=writable)
+    target = await target_at(dr, record.value.location)
+    repository = await open_repository(target, repos(dr).secret(record), scratch=dr.scratch)
     if writable:
         await repository.check_owner(dr.cluster)
     return repository
@@ -48,11 +48,11 @@ async def open_named(dr: DrContext, name: str, *, writable: bool = False) -> Rep
 
 def parse_location(location: str) -> tuple[str, str, str]:
     """Returns the remote, bucket and prefix, which are empty for a directory. Raises InvalidArgument."""
-    found = _LOCATION.fullmatch(location)
-    if found is None or not location.isprintable():
+    match = _LOCATION.fullmatch(location)
+    if match is None or not location.isprintable():
         hint = "specify an absolute path, or REMOTE:bucket/prefix with a remote from `dwctl remote list`"
         raise InvalidArgument("repository.bad_location", "invalid repository location", hint=hint)
-    return found["remote"] or "", found["bucket"] or "", found["prefix"] or ""
+    return match["remote"] or "", match["bucket"] or "", match["prefix"] or ""
 
 
 async def target_at(dr: DrContext, location: str) -> Target:
@@ -79,17 +79,17 @@ async def lacks_directory(dr: DrContext, arguments: Mapping[str, str]) -> bool:
 
 async def lost_ends(dr: DrContext, repo: str, reader: Reader) -> list[str]:
     """Returns a sentence for each policy whose newest backups or segments are gone."""
-    repository, said = reader.repository, list[str]()
+    repository, warnings = reader.repository, list[str]()
     marked, shipped = await marked_ends(repository), await repo_lock.archive_stamps(dr, repo)
-    cuts = {kept.value.policy: kept.value.cut async for kept in runs(dr, repo).each()}
-    for policy, last in {one.policy: one for one in await reader.manifests()}.items():
+    cuts = {record.value.policy: record.value.cut async for record in runs(dr, repo).each()}
+    for policy, last in {manifest.policy: manifest for manifest in await reader.manifests()}.items():
         ends = filter(None, (marked.get(policy), *archive_ends(shipped, policy)))
         first_hold = last.hold + await is_ended(repository, last)  # an archive that was pruned is no loss
         written = Stamp(max([cuts.get(policy, 0), *(end.stamp for end in ends if end.hold >= first_hold)]))
-        if written > last.cut and (found := (await reach(repository, last, written))[0]) < written:
-            since, until = (format_instant(stamp_ms(stamp)) for stamp in (found, written))
-            said.append(
+        if written > last.cut and (reached := (await reach(repository, last, written))[0]) < written:
+            since, until = (format_instant(stamp_ms(stamp)) for stamp in (reached, written))
+            warnings.append(
                 f"repository {repo} HAS LOST the data that policy {policy} saved from {since} to {until}: "
                 "recover its files from a copy, then restore again"
             )
-    return said
+    return warnings

@@ -38,7 +38,7 @@ PENDING_MAX = 64
 
 @frozen
 class Withdrawal:
-    """The numbers of backups to remove and of those that lose their archive, and packs that may be deleted any time."""
+    """A prune's decisions: the backups to remove, the backups whose archive ends, and the packs to delete."""
 
     remove: tuple[int, ...] = ()
     end: tuple[int, ...] = ()
@@ -88,8 +88,8 @@ def repo_locks(dr: DrContext) -> Records[RepoLock]:
 
 async def claims(dr: DrContext, repo: str) -> RepoLock:
     """Returns the claims that are still valid."""
-    kept = await repo_locks(dr).find(repo)
-    return _living(dr, kept.value, await _over(dr, kept.value)) if kept else RepoLock()
+    record = await repo_locks(dr).find(repo)
+    return _drop_stale_claims(dr, record.value, await _find_ended_jobs(dr, record.value)) if record else RepoLock()
 
 
 def evicted_ends(dr: DrContext, repo: str) -> Records[ArchiveEnd]:
@@ -100,29 +100,31 @@ def evicted_ends(dr: DrContext, repo: str) -> Records[ArchiveEnd]:
 async def archive_stamps(dr: DrContext, repo: str) -> dict[str, int]:
     """Returns the stamps that archives are known to have reached, by their folders."""
     shipped, ends = (await claims(dr, repo)).shipped, evicted_ends(dr, repo).each()
-    return _highest(shipped, {hold_folder(kept.name, kept.value.hold): kept.value.stamp async for kept in ends})
+    return _merge_highest(
+        shipped, {hold_folder(record.name, record.value.hold): record.value.stamp async for record in ends}
+    )
 
 
 async def enter(dr: DrContext, repo: str, job: RunningJob) -> None:
     """Claims a repository until the job ends. Raises Busy during an exclusive lock, so the step is retried."""
 
-    def entered(gate: RepoLock) -> RepoLock:
-        _require_open(gate, repo)
-        waiting = {other: files for other, files in gate.waiting.items() if other != job.id}
-        return replace(gate, jobs=tuple(sorted({*gate.jobs, job.id})), waiting=waiting)
+    def add_claim(lock: RepoLock) -> RepoLock:
+        _require_open(lock, repo)
+        waiting = {job_id: files for job_id, files in lock.waiting.items() if job_id != job.id}
+        return replace(lock, jobs=tuple(sorted({*lock.jobs, job.id})), waiting=waiting)
 
     if job.id not in (await claims(dr, repo)).jobs:
-        await _change(dr, repo, entered, fence=job.fence)
+        await _change(dr, repo, add_claim, fence=job.fence)
 
 
 async def leave(dr: DrContext, repo: str, job: RunningJob, files: tuple[str, ...]) -> None:
     """Gives up a claim until the job enters again. A prune spares the `files`, and all that a tree among them names."""
 
-    def left(gate: RepoLock) -> RepoLock:
-        others = tuple(other for other in gate.jobs if other != job.id)
-        return replace(gate, jobs=others, waiting={**gate.waiting, job.id: files})
+    def drop_claim(lock: RepoLock) -> RepoLock:
+        others = tuple(job_id for job_id in lock.jobs if job_id != job.id)
+        return replace(lock, jobs=others, waiting={**lock.waiting, job.id: files})
 
-    await _change(dr, repo, left, fence=job.fence)
+    await _change(dr, repo, drop_claim, fence=job.fence)
 
 
 @asynccontextmanager
@@ -133,118 +135,123 @@ async def repo_lease(dr: DrContext, repo: str, visitor: str) -> AsyncIterator[Re
     must then be repeated, so its source may be trimmed only after this block.
     """
 
-    def came(gate: RepoLock) -> RepoLock:
-        _require_open(gate, repo)
-        return replace(gate, visitors={**gate.visitors, visitor: dr.clock.unix_ms() + VISIT_MS})
+    def acquire(lock: RepoLock) -> RepoLock:
+        _require_open(lock, repo)
+        return replace(lock, visitors={**lock.visitors, visitor: dr.clock.unix_ms() + VISIT_MS})
 
-    def went(gate: RepoLock) -> RepoLock:
-        path = stay.pending.path if stay.pending else ""
-        overtaken = any(path.startswith(folder) for folder, _ in gate.shipped.items() - entered.shipped.items())
-        if gate.generation == stay.generation and not overtaken:  # or else a prune may have passed the segment's place
-            gate = _without(gate, [stay.pending])
-        return replace(gate, visitors={name: until for name, until in gate.visitors.items() if name != visitor})
+    def release(lock: RepoLock) -> RepoLock:
+        path = lease.pending.path if lease.pending else ""
+        overtaken = any(path.startswith(folder) for folder, _ in lock.shipped.items() - entered.shipped.items())
+        if lock.generation == lease.generation and not overtaken:  # or else a prune may have passed the segment's place
+            lock = _drop_pending(lock, [lease.pending])
+        return replace(lock, visitors={name: until for name, until in lock.visitors.items() if name != visitor})
 
-    def finished(gate: RepoLock) -> RepoLock:
-        if gate.generation != stay.generation:
-            return went(gate)
-        highest = _highest(gate.shipped, stay.shipped)
-        return replace(went(gate), shipped={folder: at for folder, at in highest.items() if evicted.get(folder) != at})
+    def commit(lock: RepoLock) -> RepoLock:
+        if lock.generation != lease.generation:
+            return release(lock)
+        highest = _merge_highest(lock.shipped, lease.shipped)
+        return replace(
+            release(lock), shipped={folder: stamp for folder, stamp in highest.items() if evicted.get(folder) != stamp}
+        )
 
-    entered = await _change(dr, repo, came)
-    stay = RepoLease(entered.generation, visitor)
+    entered = await _change(dr, repo, acquire)
+    lease = RepoLease(entered.generation, visitor)
     renewing = dr.objects.tasks.spawn(_renew(dr, repo, visitor), name="backup.visit")
     try:
         try:
-            yield stay
-            evicted = await _evict(dr, repo, entered.shipped, stay.shipped)
+            yield lease
+            evicted = await _evict(dr, repo, entered.shipped, lease.shipped)
         finally:
             _ = renewing.cancel()
     except Exception:
-        await _change(dr, repo, went)
+        await _change(dr, repo, release)
         raise
-    _require_unpruned(await _change(dr, repo, finished), repo, stay)
+    _require_unpruned(await _change(dr, repo, commit), repo, lease)
 
 
 async def announce(dr: DrContext, repo: str, stay: RepoLease, path: str, files: tuple[str, ...]) -> None:
     """Protects the next segment's files from prunes. Raises Busy if an exclusive lock was taken during the lease."""
     new = PendingSegment(visitor=stay.visitor, path=path, files=files)
 
-    def announced(gate: RepoLock) -> RepoLock:
-        _require_unpruned(gate, repo, stay)
-        return replace(gate, pending=(*_without(gate, [stay.pending, new]).pending, new)[-PENDING_MAX:])
+    def add_pending(lock: RepoLock) -> RepoLock:
+        _require_unpruned(lock, repo, stay)
+        return replace(lock, pending=(*_drop_pending(lock, [stay.pending, new]).pending, new)[-PENDING_MAX:])
 
-    await _change(dr, repo, announced)
+    await _change(dr, repo, add_pending)
     stay.pending = new
 
 
 async def forget_pending(dr: DrContext, repo: str, job: RunningJob, segments: Collection[PendingSegment]) -> None:
     """Drops announcements of segments that no backup would need."""
     if segments:
-        await _change(dr, repo, lambda gate: _without(gate, segments), fence=job.fence)
+        await _change(dr, repo, lambda lock: _drop_pending(lock, segments), fence=job.fence)
 
 
 async def close(dr: DrContext, repo: str, job: RunningJob) -> None:
     """Takes the exclusive lock until `reopen` or the job's end. Raises Busy while other jobs use the repository."""
 
-    def barred(gate: RepoLock) -> RepoLock:
-        if others := sorted({*gate.jobs, gate.closed_by or job.id} - {job.id}):
+    def lock_exclusively(lock: RepoLock) -> RepoLock:
+        if others := sorted({*lock.jobs, lock.closed_by or job.id} - {job.id}):
             raise Busy(
                 "backup.repo_in_use",
                 f"repository {repo} is in use by job {job_name(others[0])}",
                 hint="wait for it to finish",
             )
-        return replace(gate, closed_by=job.id, generation=gate.generation + (not gate.visitors))
+        return replace(lock, closed_by=job.id, generation=lock.generation + (not lock.visitors))
 
-    while (await _change(dr, repo, barred, fence=job.fence)).visitors:
+    while (await _change(dr, repo, lock_exclusively, fence=job.fence)).visitors:
         await job.report(blocker="the archiver to finish an upload")
         await job.wait(0.5)
 
 
 async def reopen(dr: DrContext, repo: str, job: RunningJob) -> bool:
     """Releases the job's exclusive lock. Returns whether it was still held, so that nobody entered since `close`."""
-    kept = await repo_locks(dr).find(repo)
-    if kept is None or kept.value.closed_by != job.id:
+    record = await repo_locks(dr).find(repo)
+    if record is None or record.value.closed_by != job.id:
         return False
     held = False
 
-    def opened(gate: RepoLock) -> RepoLock:
+    def unlock(lock: RepoLock) -> RepoLock:
         nonlocal held
-        held = gate.closed_by == job.id
-        return replace(gate, closed_by=None) if held else gate
+        held = lock.closed_by == job.id
+        return replace(lock, closed_by=None) if held else lock
 
-    await _change(dr, repo, opened, fence=job.fence)
+    await _change(dr, repo, unlock, fence=job.fence)
     return held
 
 
 async def defer_withdrawal(dr: DrContext, repo: str, job: RunningJob, owed: Withdrawal | None) -> None:
     """Records what the holder of the exclusive lock still has to write. Raises Busy if it has lost the lock."""
 
-    def noted(gate: RepoLock) -> RepoLock:
-        if gate.closed_by != job.id:
+    def set_withdrawal(lock: RepoLock) -> RepoLock:
+        if lock.closed_by != job.id:
             raise Busy(
                 "backup.repo_in_use",
                 f"repository {repo} was used by another operation in the meantime",
                 hint="try again",
             )
-        return replace(gate, owed=owed)
+        return replace(lock, owed=owed)
 
-    await _change(dr, repo, noted, fence=job.fence)
+    await _change(dr, repo, set_withdrawal, fence=job.fence)
 
 
 async def clear_withdrawal(dr: DrContext, repo: str, generation: int) -> None:
     """Clears the deferred withdrawal of that generation."""
-    await _change(dr, repo, lambda gate: replace(gate, owed=None) if gate.generation == generation else gate)
+    await _change(dr, repo, lambda lock: replace(lock, owed=None) if lock.generation == generation else lock)
 
 
-def _highest(some: Mapping[str, int], others: Mapping[str, int]) -> dict[str, int]:
+def _merge_highest(some: Mapping[str, int], others: Mapping[str, int]) -> dict[str, int]:
     return dict(sorted([*some.items(), *others.items()]))
 
 
 async def _evict(dr: DrContext, repo: str, known: Mapping[str, int], added: Mapping[str, int]) -> dict[str, int]:
-    """Returns the stamps to drop from the lock. That of a policy's newest archive gets a record: no manifest has it."""
-    highest = _highest(known, added)
+    """Returns the stamps to drop from the lock.
+
+    The stamp of a policy's newest archive moves to its own record, because no manifest has it.
+    """
+    highest = _merge_highest(known, added)
     newest = set({folder.split("/")[1]: folder for folder in highest}.values())
-    ranked = sorted(highest.items(), key=lambda one: (one[0] in newest, one[1]))
+    ranked = sorted(highest.items(), key=lambda entry: (entry[0] in newest, entry[1]))
     evicted = dict(ranked[:-ARCHIVES_MAX])
     for folder in sorted(evicted.keys() & newest):
         policy = folder.split("/")[1]
@@ -253,56 +260,58 @@ async def _evict(dr: DrContext, repo: str, known: Mapping[str, int], added: Mapp
 
 
 async def _renew(dr: DrContext, repo: str, visitor: str) -> None:
-    def renewed(gate: RepoLock) -> RepoLock:
-        longer = {visitor: dr.clock.unix_ms() + VISIT_MS} if visitor in gate.visitors else {}
-        return replace(gate, visitors={**gate.visitors, **longer})
+    def extend(lock: RepoLock) -> RepoLock:
+        longer = {visitor: dr.clock.unix_ms() + VISIT_MS} if visitor in lock.visitors else {}
+        return replace(lock, visitors={**lock.visitors, **longer})
 
     while True:
         await asyncio.sleep(RENEW_SECONDS)
         with suppress(DwError):  # releasing the lease shows whether the claim was lost
-            if visitor not in (await _change(dr, repo, renewed)).visitors:
+            if visitor not in (await _change(dr, repo, extend)).visitors:
                 return
 
 
 async def _change(
     dr: DrContext, repo: str, change: Callable[[RepoLock], RepoLock], *, fence: Fence | None = None
 ) -> RepoLock:
-    kept = await repo_locks(dr).find(repo)
-    over = await _over(dr, kept.value) if kept else set()
-    return await repo_locks(dr).update(repo, lambda old: change(_living(dr, old or RepoLock(), over)), fence=fence)
-
-
-async def _over(dr: DrContext, gate: RepoLock) -> set[JobId]:
-    """Returns the lock's ended jobs and any paused prune. The local replica may be too stale to tell."""
-    named = (*gate.jobs, *gate.waiting, *([gate.closed_by] if gate.closed_by else []))
-    rows = {job: (await dr.meta.read(GetJob(job=job), deadline=dr.deadline())).job for job in named}
-    paused = {job for job, row in rows.items() if row and row.state is JobState.PAUSED and job == gate.closed_by}
-    return paused | {job for job, row in rows.items() if row is None or row.over}
-
-
-def _living(dr: DrContext, gate: RepoLock, over: set[JobId]) -> RepoLock:
-    return replace(
-        gate,
-        jobs=tuple(job for job in gate.jobs if job not in over),
-        waiting={job: files for job, files in gate.waiting.items() if job not in over},
-        visitors={name: until for name, until in gate.visitors.items() if until > dr.clock.unix_ms()},
-        closed_by=None if gate.closed_by in over else gate.closed_by,
+    record = await repo_locks(dr).find(repo)
+    over = await _find_ended_jobs(dr, record.value) if record else set()
+    return await repo_locks(dr).update(
+        repo, lambda old: change(_drop_stale_claims(dr, old or RepoLock(), over)), fence=fence
     )
 
 
-def _without(gate: RepoLock, segments: Collection[PendingSegment | None]) -> RepoLock:
-    return replace(gate, pending=tuple(one for one in gate.pending if one not in segments))
+async def _find_ended_jobs(dr: DrContext, lock: RepoLock) -> set[JobId]:
+    """Returns the lock's ended jobs and any paused prune. The local replica may be too stale to tell."""
+    named = (*lock.jobs, *lock.waiting, *([lock.closed_by] if lock.closed_by else []))
+    rows = {job: (await dr.meta.read(GetJob(job=job), deadline=dr.deadline())).job for job in named}
+    paused = {job for job, row in rows.items() if row and row.state is JobState.PAUSED and job == lock.closed_by}
+    return paused | {job for job, row in rows.items() if row is None or row.over}
 
 
-def _require_unpruned(gate: RepoLock, repo: str, stay: RepoLease) -> None:
-    if gate.generation != stay.generation:
+def _drop_stale_claims(dr: DrContext, lock: RepoLock, over: set[JobId]) -> RepoLock:
+    return replace(
+        lock,
+        jobs=tuple(job for job in lock.jobs if job not in over),
+        waiting={job: files for job, files in lock.waiting.items() if job not in over},
+        visitors={name: until for name, until in lock.visitors.items() if until > dr.clock.unix_ms()},
+        closed_by=None if lock.closed_by in over else lock.closed_by,
+    )
+
+
+def _drop_pending(lock: RepoLock, segments: Collection[PendingSegment | None]) -> RepoLock:
+    return replace(lock, pending=tuple(segment for segment in lock.pending if segment not in segments))
+
+
+def _require_unpruned(lock: RepoLock, repo: str, lease: RepoLease) -> None:
+    if lock.generation != lease.generation:
         raise Busy("backup.pruning", f"repository {repo} was pruned in the meantime", hint="try again")
 
 
-def _require_open(gate: RepoLock, repo: str) -> None:
-    if gate.closed_by is not None:
+def _require_open(lock: RepoLock, repo: str) -> None:
+    if lock.closed_by is not None:
         raise Busy(
             "backup.pruning",
-            f"repository {repo} is locked by job {job_name(gate.closed_by)}",
+            f"repository {repo} is locked by job {job_name(lock.closed_by)}",
             hint="wait for it to finish",
         )

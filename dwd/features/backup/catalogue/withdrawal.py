@@ -1,7 +1,8 @@
-"""Writes the files by which a prune withdraws backups, windows and packs.
+"""Writes the markers by which a prune retires backups, point-in-time windows and packs.
 
-A prune on a full target deletes before it writes them, and leaves them as a debt at the gate.
-Invariant: whoever writes to a repository calls `settle` first, so nothing builds on a file that may yet be deleted.
+On a full target, a prune deletes first and records the unwritten markers in the repository lock.
+
+Invariant: every writer calls `settle` first, so nothing builds on a file that may yet be deleted.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ from dwd.features.backup.repository.repository import Repository
 
 
 async def withdraw(repository: Repository, what: Withdrawal, tick: Callable[[], Awaitable[None]] | None = None) -> None:
-    """Writes `ended/N`, the stubs and the marks. It can be repeated. `tick` may raise to end it."""
+    """Writes `ended/N`, the stubs and the packs' deletion marks. It is idempotent, and `tick` may raise to stop it."""
     for number in what.end:
         if tick:
             await tick()
@@ -34,14 +35,17 @@ async def withdraw(repository: Repository, what: Withdrawal, tick: Callable[[], 
 
 
 async def settle(dr: DrContext, repo: str, repository: Repository) -> None:
-    """Writes what an interrupted prune still owes. The caller has a claim. Raises what the target raises."""
-    kept = await repo_lock.repo_locks(dr).find(repo)
-    if kept is not None and (owed := kept.value.owed) is not None:
+    """Writes the markers that an interrupted prune left unwritten.
+
+    The caller must hold the repository lock. Raises whatever the target raises.
+    """
+    record = await repo_lock.repo_locks(dr).find(repo)
+    if record is not None and (owed := record.value.owed) is not None:
         await repository.check_owner(dr.cluster)
         await withdraw(repository, owed)
         with suppress(Conflict):  # another writer has just made the next generation
             await repository.rename_from_now(dr.cluster)
-        await repo_lock.clear_withdrawal(dr, repo, kept.value.generation)
+        await repo_lock.clear_withdrawal(dr, repo, record.value.generation)
 
 
 async def _replace_by_stub(repository: Repository, number: int) -> None:

@@ -1,4 +1,4 @@
-"""The kind of record that holds restored records until they may act."""
+"""Defines the record kind under which restored records stay paused."""
 
 from dwd.base.former_paths import offer_moved_names
 

@@ -17,7 +17,7 @@ from dwd.base.units import DAY_MS
 
 @frozen
 class Retention:
-    """Keeps the `last` backups, and the newest one of so many days, weeks, months and years that have one.
+    """Keeps the `last` backups, and the newest of each day, week, month and year, up to the given counts.
 
     Every moment of the last `point_in_time_days` stays restorable too. Where all are 0, everything is kept.
     Days begin at midnight in `zone`.
@@ -62,8 +62,8 @@ def plan_retention(
         since = now_unix_ms - retention.point_in_time_days * DAY_MS
         window = order[: sum(cut >= since for cut in cuts.values()) + 1]
     everything = order if retention.keeps_all else []
-    asked = [number for number in order if number not in automatic]
-    rules = {"newest": newest, "last": asked[: retention.last], "point in time": window, "no retention": everything}
+    requested = [number for number in order if number not in automatic]
+    rules = {"newest": newest, "last": requested[: retention.last], "point in time": window, "no retention": everything}
     zone = ZoneInfo(retention.zone)
     for rule, count, period in (
         ("daily", retention.daily, "%Y-%j"),
@@ -72,7 +72,7 @@ def plan_retention(
         ("yearly", retention.yearly, "%Y"),
     ):
         periods: dict[str, int] = {}
-        for number in asked if count else ():
+        for number in requested if count else ():
             periods.setdefault(datetime.fromtimestamp(cuts[number] // 1000, zone).strftime(period), number)
         rules[rule] = list(periods.values())[:count]
     reasons: dict[int, tuple[str, ...]] = {number: (why,) for number, why in pinned.items() if number in cuts}

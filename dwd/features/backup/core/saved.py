@@ -1,6 +1,6 @@
-"""What a backup holds: versions of objects and their changes.
+"""Defines the object versions and changes that a backup stores.
 
-These values name no device, shard or key of the cluster. So any cluster can take them back, whatever its shape.
+They reference no device, shard or cluster key, so a cluster of any topology can restore them.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from dwd.base.ids import Stamp
 from dwd.meta.core.shard.replication.rows import Content
 
 UNSAVED_NAMES_MAX = 3
-"""A message names so many versions whose bytes were not saved. The log names all."""
+"""The most unsaved versions that a message lists. The log lists all of them."""
 
 
 @frozen
@@ -57,9 +57,10 @@ class SavedBlock:
 
 @frozen
 class SavedVersion:
-    """A version or a delete marker. The cluster's wrapping is taken off `inline` and off the data key in `content`, as
-    for another region (`dwd.regions.replication.payload_codec`). `versioned` says that its key had a history of
-    versions.
+    """An object version or delete marker. `versioned` says that its key had a version history.
+
+    The cluster's encryption is removed from `inline` and from the data key in `content`, as for replication
+    (`dwd.regions.replication.payload_codec`).
     """
 
     name: VersionName
@@ -76,7 +77,7 @@ class SavedVersion:
 
 @frozen
 class SavedChange:
-    """What a committed command left of a version. `after` is None where it removed the version."""
+    """A version's state after a committed command. `after` is None if the command removed the version."""
 
     stamp: Stamp
     name: VersionName

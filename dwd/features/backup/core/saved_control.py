@@ -1,9 +1,9 @@
-"""What a backup holds of control: who may do what, the buckets with their settings, and records.
+"""Defines the control state that a backup stores: users, permissions, buckets, settings and records.
 
 Each `dwd.api.admin.kinds.declaration.Kind` says what is saved, and why the rest is not.
 
-Secrets stand here in the clear, because the repository seals the whole value. Keys of buckets and named keys are left
-out: saved versions carry their data keys unwrapped, so a cluster that restores them draws keys of its own.
+Secrets are plaintext here, because the repository encrypts the whole value. Keys of buckets and named keys are left
+out: saved versions carry their data keys unwrapped, so a cluster that restores them generates its own keys.
 
 Hazard: backups outlive the daemon that wrote them. These types may only gain fields, and those need defaults.
 """
@@ -49,7 +49,7 @@ class SavedUser:
 
 @frozen
 class SavedBucket:
-    """`documents` are pairs of a kind and its document, and `settings` of a name and the bucket's own value."""
+    """A saved bucket. `documents` holds (kind, document) pairs, and `settings` holds its (name, value) overrides."""
 
     name: str
     owner: str
@@ -63,7 +63,7 @@ class SavedBucket:
 
 @frozen
 class SavedRemote:
-    """`keys` is what the row had sealed."""
+    """A saved remote, with its credentials decrypted in `keys`."""
 
     row: RemoteRow
     keys: bytes = field(repr=False)
@@ -71,7 +71,7 @@ class SavedRemote:
 
 @frozen
 class SavedRecord:
-    """`secret` is what the record had sealed."""
+    """A saved record, with its secret decrypted."""
 
     path: str
     body: bytes
@@ -80,7 +80,7 @@ class SavedRecord:
 
 @frozen
 class SavedRecords:
-    """`left_out` names what the cluster had and operators have to make again: tables, kinds, and damaged records."""
+    """The saved records. `left_out` lists the tables, kinds and damaged records that operators must recreate."""
 
     records: tuple[SavedRecord, ...] = ()
     left_out: tuple[str, ...] = ()
@@ -88,7 +88,7 @@ class SavedRecords:
 
 @frozen
 class SavedControl:
-    """Everything stands in a fixed order, so that `to_json` gives the same bytes while nothing changes."""
+    """The saved control state. Its order is fixed, so that `to_json` is stable while nothing changes."""
 
     users: tuple[SavedUser, ...] = ()
     named_keys: tuple[tuple[str, Standing], ...] = ()

@@ -55,7 +55,7 @@ async def plain_bytes(view: View, version: SavedVersion) -> AsyncIterator[Buffer
             "backup.customer_key", "it is encrypted with a customer-provided key (SSE-C)", hint="restore it instead"
         )
 
-    def opened(data: bytes, packing: int, plain: int, within: int = 0, salt: bytes = b"") -> Buffer:
+    def unpack(data: bytes, packing: int, plain: int, within: int = 0, salt: bytes = b"") -> Buffer:
         if not packing:
             return data
         cipher = stream_cipher(sealing.box, salt) if packing & SEALED else None
@@ -63,9 +63,9 @@ async def plain_bytes(view: View, version: SavedVersion) -> AsyncIterator[Buffer
         return packed.unpack(data, 0, plain, None)
 
     if version.inline is not None:
-        yield opened(version.inline, sealing.inline_packing, version.content.size)
+        yield unpack(version.inline, sealing.inline_packing, version.content.size)
     for block in version.blocks:
-        yield opened(await view.block(block), block.packing, block.plain or block.length, block.within, block.salt)
+        yield unpack(await view.block(block), block.packing, block.plain or block.length, block.within, block.salt)
 
 
 async def disabled_keys(reader: Reader, view: View) -> set[str]:
@@ -99,12 +99,12 @@ async def extract(view: View, version: SavedVersion, directory: Path) -> Path:
                     stream.write(chunk)
                 if stream.tell() != version.content.size:
                     raise Corrupt("backup.wrong_size", "the total size of its blocks does not match the object size")
-            return _placed(draft, directory, version.name)
+            return _move_into_place(draft, directory, version.name)
     except OSError as error:
         raise translated(error, f"writing to {directory}") from error
 
 
-def _placed(draft: Path, directory: Path, name: VersionName) -> Path:
+def _move_into_place(draft: Path, directory: Path, name: VersionName) -> Path:
     whole = f"{name.bucket}/{name.key}"
     steps = whole.split("/")
     if whole.isprintable() and len(steps) <= DEPTH_MAX and not whole.startswith("_") and not {"", ".", ".."} & {*steps}:

@@ -1,4 +1,4 @@
-"""Legal holds on backups. They lie in the repository, so they also bind a cluster that takes it over.
+"""Manages legal holds on backups. They are stored in the repository, so they survive a takeover.
 
 holds/NUMBER   sealed: the reason, as text
 """
@@ -24,7 +24,7 @@ LOCK_KIND = "backup.lock"
 
 
 async def legal_hold(repository: Repository, manifest: Manifest) -> str:
-    """Returns why a backup is held, or nothing. It asks for the file itself, because a listing may be incomplete."""
+    """Returns the reason for a legal hold, or "". It checks the file itself, because listings may be incomplete."""
     path = numbered("holds", manifest.number)
     try:
         return (await repository.load(path)).decode() if await repository.target.exists(path) else ""
@@ -43,7 +43,7 @@ async def set_legal_hold(dr: DrContext, repo: str, backup: str, reason: str | No
     repository = await open_named(dr, repo, writable=True)
     async with repo_lock.repo_lease(dr, repo, f"hold {secrets.token_hex(8)}"):
         if reason is None:  # its manifest may be lost
-            numbers = [one for one in await numbers_in(repository, "holds/") if backup == f"b{one}"]
+            numbers = [held for held in await numbers_in(repository, "holds/") if backup == f"b{held}"]
             if not numbers:
                 raise NotFound("backup.not_held", f"{backup[:40]!r} has no legal hold", hint="see `dwctl backup list`")
             await repository.target.delete(numbered("holds", number := numbers[0]))
@@ -51,20 +51,22 @@ async def set_legal_hold(dr: DrContext, repo: str, backup: str, reason: str | No
             await settle(dr, repo, repository)
             number = (await Reader(repository).manifest(backup)).number
             await repository.store(numbered("holds", number), reason.encode())
-    return await _start(dr, repo, number, held=reason is not None) if await has_object_lock(repository) else None
+    return (
+        await _start_lock_job(dr, repo, number, held=reason is not None) if await has_object_lock(repository) else None
+    )
 
 
 async def catch_up_locks(dr: DrContext, repo: str, repository: Repository) -> None:
     """Starts the jobs for holds and releases that the target has not confirmed in full."""
     held, locked = await numbers_in(repository, "holds/"), await numbers_in(repository, "locks/")
-    confirmed = {int(kept.name) async for kept in target_locks(dr, repo).each()}
+    confirmed = {int(record.name) async for record in target_locks(dr, repo).each()}
     for number in sorted((held | locked) - (held & locked & confirmed)):
         if number in locked or await has_object_lock(repository):
-            await _start(dr, repo, number, held=number in held)
+            await _start_lock_job(dr, repo, number, held=number in held)
 
 
 async def has_object_lock(repository: Repository) -> bool:
-    """Returns whether the target can hold files. A key that may not even ask counts as one that cannot."""
+    """Returns whether the target supports object lock, or False if the credentials may not query that."""
     with suppress(PermissionDenied):
         return bool(repository.config.lock_days) or await repository.target.can_retain()
     return False
@@ -75,7 +77,7 @@ async def numbers_in(repository: Repository, folder: str) -> set[int]:
     return {number_in(file.path) async for file in repository.target.files(folder)} - {0}
 
 
-async def _start(dr: DrContext, repo: str, number: int, *, held: bool) -> JobId:
+async def _start_lock_job(dr: DrContext, repo: str, number: int, *, held: bool) -> JobId:
     arguments = {"repo": repo, "backup": f"b{number}", "after": "hold" if held else "release"}
     job, _ = await dr.jobs.start(LOCK_KIND, arguments, asked_by="legal hold", deadline=dr.deadline())
     return job

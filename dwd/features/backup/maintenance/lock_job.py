@@ -29,7 +29,10 @@ from dwd.meta.jobs.kinds import JobPlan, RunningJob
 
 
 class LockKind:
-    """Takes `repo`, `backup` = "b17", and `after` = "hold" or "release". It follows the hold as it is when it runs."""
+    """Applies a backup's legal hold to the target, using the hold's state at run time.
+
+    The arguments are `repo`, `backup` (such as "b17"), and `after` ("hold" or "release").
+    """
 
     name = LOCK_KIND
 
@@ -70,11 +73,11 @@ class LockKind:
             done = held
 
     async def verify(self, job: RunningJob) -> None:
-        """Says the result. The target has confirmed each file already."""
+        """Reports the result. The target has already confirmed each file."""
         number = int(job.arguments["backup"][1:])
-        kept = await target_locks(self._dr, job.arguments["repo"]).find(str(number))
+        record = await target_locks(self._dr, job.arguments["repo"]).find(str(number))
         job.conclude(
-            f"The target has a legal hold on {counted(kept.value.files, 'file') if kept else 'no files'} for b{number}."
+            f"The target has a legal hold on {counted(record.value.files, 'file') if record else 'no files'} for b{number}."
         )
 
     async def cancelled(self, job: RunningJob) -> None:
@@ -83,8 +86,8 @@ class LockKind:
 
 async def _hold(job: RunningJob, repository: Repository, number: int) -> TargetLock:
     await repository.store(numbered("locks", number), repository.config.path.encode())
-    files = await _files(repository, number)
-    if lacking := await _set(job, repository, files, held=True):
+    files = await _list_files(repository, number)
+    if lacking := await _set_holds(job, repository, files, held=True):
         raise lacking
     return TargetLock(files=len(files))
 
@@ -93,40 +96,43 @@ async def _release(job: RunningJob, repository: Repository, number: int) -> None
     target, mark = repository.target, numbered("locks", number)
     if await target.exists(mark) and await has_object_lock(repository):
         try:
-            files = await _files(repository, number)
+            files = await _list_files(repository, number)
         except (Corrupt, NotFound) as error:
             await target.delete(mark)
             error.hint = "the backup's files cannot be identified; remove their legal holds with the S3 server's tools"
             raise
         for other in await numbers_in(repository, "locks/") - {number}:
-            files -= await _files(repository, other)
-        await _set(job, repository, files, held=False)
+            files -= await _list_files(repository, other)
+        await _set_holds(job, repository, files, held=False)
     await target.delete(mark)
 
 
-async def _files(repository: Repository, number: int) -> set[str]:
-    """Returns all that a restore of the backup reads."""
+async def _list_files(repository: Repository, number: int) -> set[str]:
+    """Returns every file that a restore of the backup reads."""
     config = (await repository.load(numbered("locks", number))).decode()
     return {config, *await files_of(repository, await Reader(repository).manifest(f"b{number}"))}
 
 
-async def _set(job: RunningJob, repository: Repository, files: set[str], *, held: bool) -> Corrupt | None:
-    """Goes on behind the job's cursor. Returns the error of a file that is missing, once the others are done."""
-    lacking, sign = None, b"+" if held else b"-"
+async def _set_holds(job: RunningJob, repository: Repository, files: set[str], *, held: bool) -> Corrupt | None:
+    """Sets or clears the files' holds, resuming after the job's cursor.
+
+    A missing file does not stop it; that error is returned at the end.
+    """
+    missing, sign = None, b"+" if held else b"-"
     if not job.cursor.startswith(sign):  # a successor must not skip the files that this pass changes
         await job.report(cursor=sign, flush=True)
     after = job.cursor[1:].decode()
     left = sorted(path for path in files if path > after)
 
-    async def one(path: str) -> None:
-        nonlocal lacking
+    async def set_hold(path: str) -> None:
+        nonlocal missing
         try:
             await repository.target.hold(path, held=held)
         except Corrupt as error:
-            lacking = error
+            missing = error
 
-    for at in range(0, len(left), BATCH):
-        await in_rounds(batch := left[at : at + BATCH], one, job.report)
-        cursor = None if lacking else sign + batch[-1].encode()
-        await job.report(done=len(files) - len(left) + at + len(batch), total=len(files), cursor=cursor)
-    return lacking
+    for start in range(0, len(left), BATCH):
+        await in_rounds(batch := left[start : start + BATCH], set_hold, job.report)
+        cursor = None if missing else sign + batch[-1].encode()
+        await job.report(done=len(files) - len(left) + start + len(batch), total=len(files), cursor=cursor)
+    return missing
