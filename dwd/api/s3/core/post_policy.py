@@ -133,7 +133,7 @@ def _parse_size_range(condition: list[Any]) -> SizeRange:
         raise _policy_error("content-length-range requires two numbers")
     try:
         least, most = int(condition[1]), int(condition[2])
-    except (TypeError, ValueError):
+    except (TypeError, ValueError, OverflowError):
         raise _policy_error("content-length-range requires two numbers") from None
     if not 0 <= least <= most:
         raise _policy_error("content-length-range is empty")

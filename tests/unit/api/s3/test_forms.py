@@ -146,6 +146,7 @@ def test_policy_allows_what_it_names() -> None:
         (policy(*BASE, {}), {}, "s3.invalid_policy"),
         (policy(*BASE, ["content-length-range", 1]), {}, "s3.invalid_policy"),
         (policy(*BASE, ["content-length-range", 9, 1]), {}, "s3.invalid_policy"),
+        (policy(*BASE, ["content-length-range", 0, float("inf")]), {}, "s3.invalid_policy"),
         (policy(*BASE, ["like", "$key", "k"]), {}, "s3.invalid_policy"),
         (base64.b64encode(b"[" * 100_000).decode(), {}, "s3.invalid_policy"),
         ("no base64", {}, "s3.invalid_policy"),
