@@ -1,6 +1,6 @@
 """Lets objects keep sharing blocks after a split has put their keys in different shards.
 
-The row of a block, and those of a bundle's members, stay with the key in the fragment headers. So one shard alone repairs
+The row of a block, and those of a bundle's members, stay with the key in the fragment headers. Only that shard repairs
 and collects it. Another shard counts its own references in a *foreign name*, and for all of those together the owner
 holds one reference, a *claim*. A name that only the history of a backup uses has none: the owner has that history too.
 
