@@ -87,6 +87,7 @@ def parts(t: Trial) -> None:
     ]
     if t.operation == "ListParts":
         page = t.send(1, **upload)
+        assert "Parts" not in t.s3.list_parts(**t.at, **upload, MaxParts=0)
     else:
         t.s3.complete_multipart_upload(**t.at, **upload, MultipartUpload={"Parts": made})
         page = t.send(1)["ObjectParts"]

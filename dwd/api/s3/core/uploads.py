@@ -118,7 +118,7 @@ def initiated(info: UploadInfo) -> bytes:
 
 
 def parts_document(page: PartPage, *, after: int, limit: int) -> Work[bytes]:
-    upload = page.upload
+    upload, parts = page.upload, page.parts[:limit]
     content = [
         element("Bucket", upload.bucket),
         element("Key", upload.key),
@@ -127,15 +127,15 @@ def parts_document(page: PartPage, *, after: int, limit: int) -> Work[bytes]:
         owner(upload.owner),
         class_element(upload.storage_class),
         element("PartNumberMarker", after),
-        element("NextPartNumberMarker", page.parts[-1].number if page.parts else after),
+        element("NextPartNumberMarker", parts[-1].number if parts else after),
         element("MaxParts", limit),
-        element("IsTruncated", page.truncated),
+        element("IsTruncated", page.truncated and limit > 0),
         _render_checksum(upload),
     ]
     content += yield from rows(
         f"<Part><PartNumber>{part.number}</PartNumber><LastModified>{iso_date(part.modified_unix_ms)}</LastModified>"
         f"{etag_element(part.etag)}{checksum_elements(part.checksum)}<Size>{part.size}</Size></Part>"
-        for part in page.parts
+        for part in parts
     )
     return document("ListPartsResult", *content)
 
