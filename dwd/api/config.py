@@ -1,4 +1,4 @@
-"""The sections of dwd.toml for the two APIs that applications call, and for the console."""
+"""The sections of dwd.toml for the S3 API, the REST API and the console."""
 
 from __future__ import annotations
 
@@ -36,8 +36,8 @@ class SignatureV2(Enum):
     NEVER = "false"
 
 
-def _from_boolean(value: object) -> object:
-    """Takes everything that other boolean settings take, such as `true` in the file and "1" in the environment."""
+def _parse_boolean(value: object) -> object:
+    """Accepts the same spellings as boolean settings, such as `true` in the file and "1" in the environment."""
     if isinstance(value, SignatureV2) or value == SignatureV2.AUTO.value:
         return value
     try:
@@ -140,7 +140,7 @@ class S3(Section):
         default=False,
         description="Accept signatures and new buckets for any region name, such as auto, as MinIO does by default.",
     )
-    signature_v2: Annotated[SignatureV2, BeforeValidator(_from_boolean)] = Field(
+    signature_v2: Annotated[SignatureV2, BeforeValidator(_parse_boolean)] = Field(
         default=SignatureV2.AUTO,
         description=(
             "Accept Signature Version 2 presigned URLs and form uploads, which boto3 and aws-cli 1 create by "

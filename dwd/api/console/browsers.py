@@ -1,8 +1,8 @@
-"""What keeps other sites from using a person's browser against the console: headers, cookies and checks.
+"""Protects the console from cross-site attacks with headers, cookies and origin checks.
 
 Source: OWASP's cheat sheets on CSRF and session management; W3C Fetch Metadata; RFC 6265.
-Hazard: browsers take all ports of a host for one site, and the S3 port serves HTML that users stored. So SameSite is
-not enough, and every request is held to its origin.
+Hazard: browsers treat all ports of a host as one site, and the S3 port serves HTML that users stored. So SameSite is
+not enough, and the origin of every request is checked.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ POLICY = (
     "form-action 'self'; base-uri 'none'; frame-ancestors 'none'"
 )
 STORED_POLICY = "default-src 'none'; sandbox; frame-ancestors 'none'"
-"""For what users stored, which must never run as a page of the console."""
+"""The content security policy for stored objects, which must never run as console pages."""
 HEADERS = {
     "Content-Security-Policy": POLICY,
     "X-Content-Type-Options": "nosniff",
@@ -34,7 +34,7 @@ HEADERS = {
 
 
 def require_host(host: str, options: ConsoleOptions, *, secure: bool) -> None:
-    """Refuses a name that a stranger may have pointed at this node (DNS rebinding). Raises PermissionDenied.
+    """Raises PermissionDenied for an unknown Host header, to prevent DNS rebinding.
 
     Over TLS the browser has checked the name against the certificate.
     """
@@ -51,7 +51,7 @@ def origin(headers: Mapping[str, str], *, secure: bool) -> str:
 
 
 def require_origin(method: str, headers: Mapping[str, str], *, secure: bool) -> None:
-    """Refuses what another site makes the browser send, except for following a link. Raises PermissionDenied."""
+    """Raises PermissionDenied for a cross-site request, unless it only follows a link."""
     own = origin(headers, secure=secure)
     foreign = headers.get("sec-fetch-site", "none") not in {"same-origin", "none"}
     if method in {"GET", "HEAD"}:
@@ -71,14 +71,14 @@ def require_token(sent: str, expected: str) -> None:
 
 
 def cookie_name(options: ConsoleOptions, *, secure: bool) -> str:
-    """The prefix keeps pages without TLS from setting the cookie."""
+    """Returns the session cookie's name. The `__Secure-` prefix keeps pages without TLS from setting it."""
     return f"{'__Secure-' if secure else ''}dwd-{options.node}"
 
 
 def cookies(headers: Mapping[str, str], name: str) -> list[str]:
     """Returns the values of a cookie. There are several where another port of the host has set one too."""
     pairs = (pair.strip().partition("=") for pair in headers.get("cookie", "").split(";"))
-    return [value for found, _, value in pairs if found == name][:COOKIES_MAX]
+    return [value for key, _, value in pairs if key == name][:COOKIES_MAX]
 
 
 def session_cookie(options: ConsoleOptions, secret: str, secure: bool) -> dict[str, str]:

@@ -1,4 +1,4 @@
-"""The filters of templates: how figures, times and addresses are written. A figure that is not known is a dash."""
+"""Template filters that format numbers, times and URLs. An unknown value is shown as a dash."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ _TONES = {
 _TONE_OF = {word.replace("_", " "): tone for tone, words in _TONES.items() for word in words.split()}
 _STRONG = re.compile(r"\*\*(.+?)\*\*")
 _QUOTED = re.compile(r"(?<![^\s(])`([^`]+)`(?=[.,:;?!)]*(?:\s|$))")
-"""Backquotes within a word belong to a key or a name, and stay."""
+"""Matches code in backquotes. Backquotes inside a word are part of a key or name, and do not match."""
 
 
 def url(*segments: object, **query: object) -> str:
@@ -51,12 +51,12 @@ def url(*segments: object, **query: object) -> str:
 
 
 def with_query(path: str, /, **query: object) -> str:
-    given = urlencode({name: value for name, value in query.items() if value not in {"", None}}, quote_via=quote)
-    return f"{path}?{given}" if given else path
+    encoded = urlencode({name: value for name, value in query.items() if value not in {"", None}}, quote_via=quote)
+    return f"{path}?{encoded}" if encoded else path
 
 
 def tone(state: str) -> str:
-    """Tells the colour of a state: "good", "warn", "bad", "info" or "plain"."""
+    """Returns the color class of a state: "good", "warn", "bad", "info" or "plain"."""
     return _TONE_OF.get(state.lower(), "plain")
 
 
@@ -70,7 +70,7 @@ def percent(share: float | None, digits: int = 0) -> str:
 
 
 def fill_tone(used: float) -> str:
-    """Tells the colour of a device or a cluster of which this share is used."""
+    """Returns the color class for a fraction of used capacity."""
     return "bad" if used >= 0.95 else "warn" if used >= 0.85 else ""
 
 
@@ -90,15 +90,19 @@ def ago(unix_ms: int) -> Markup | str:
 
 
 def prose(text: str) -> Markup:
-    """Renders a message of the cluster, with what stands in backquotes as code."""
+    """Renders a message as HTML, with backquoted text as code."""
     pieces = _QUOTED.split(visible_lines(text))
-    return Markup().join(Markup("<code>{}</code>").format(one) if at % 2 else one for at, one in enumerate(pieces))
+    return Markup().join(
+        Markup("<code>{}</code>").format(piece) if index % 2 else piece for index, piece in enumerate(pieces)
+    )
 
 
 def marked(text: str) -> Markup:
     """Renders the little Markdown that runbooks need: code and bold. Anything else stays as it was written."""
     pieces = _STRONG.split(visible_lines(text))
-    return Markup().join(Markup("<b>{}</b>").format(one) if at % 2 else prose(one) for at, one in enumerate(pieces))
+    return Markup().join(
+        Markup("<b>{}</b>").format(piece) if index % 2 else prose(piece) for index, piece in enumerate(pieces)
+    )
 
 
 def sentence(text: str) -> str:
@@ -108,47 +112,47 @@ def sentence(text: str) -> str:
 
 
 def json_rows(text: str) -> list[tuple[str, str]]:
-    """Returns the names and values of a JSON object, with paths as the names of nested values. Other text has none."""
+    """Flattens a JSON object into (path, value) rows. Returns no rows for other text."""
     try:
         document = json.loads(text)
-        return list(_rows((), document)) if document and isinstance(document, dict) else []
+        return list(_flatten((), document)) if document and isinstance(document, dict) else []
     except (ValueError, RecursionError):
         return []
 
 
-def _rows(path: tuple[str, ...], value: object) -> Iterator[tuple[str, str]]:
-    if isinstance(value, list) and any(isinstance(one, dict | list) for one in value):
+def _flatten(path: tuple[str, ...], value: object) -> Iterator[tuple[str, str]]:
+    if isinstance(value, list) and any(isinstance(item, dict | list) for item in value):
         value = dict(enumerate(value, 1))
     if value and isinstance(value, dict):
         for name, inner in value.items():
-            yield from _rows((*path, str(name).replace("_", " ")), inner)
+            yield from _flatten((*path, str(name).replace("_", " ")), inner)
     else:
-        yield " / ".join(path), ", ".join(map(_plain, value if value and isinstance(value, list) else [value]))
+        yield " / ".join(path), ", ".join(map(_format_scalar, value if value and isinstance(value, list) else [value]))
 
 
-def _plain(value: object) -> str:
+def _format_scalar(value: object) -> str:
     if isinstance(value, bool):
         return "yes" if value else "no"
     return str(value) if value or value == 0 else "none"
 
 
-def _or_unknown(render: Callable[[Any], str]) -> Callable[[Any], str]:
+def _allow_unknown(render: Callable[[Any], str]) -> Callable[[Any], str]:
     return lambda value: UNKNOWN if value is None else render(value)
 
 
 FILTERS: dict[str, Callable[..., Any]] = {
     "ago": ago,
-    "bytes": _or_unknown(format_bytes),
+    "bytes": _allow_unknown(format_bytes),
     "counted": counted,
     "day": lambda unix_ms: format_time(unix_ms).partition(" ")[0],
-    "duration": _or_unknown(format_duration),
+    "duration": _allow_unknown(format_duration),
     "fill_tone": fill_tone,
     "first_few": first_few,
     "json_rows": json_rows,
-    "left": _or_unknown(time_left),
+    "left": _allow_unknown(time_left),
     "marked": marked,
     "moment": moment,
-    "number": _or_unknown("{:,.0f}".format),
+    "number": _allow_unknown("{:,.0f}".format),
     "optional": optional,
     "owner": lambda name: "(system)" if name == STS_USER else name,
     "percent": percent,

@@ -1,4 +1,4 @@
-"""Puts pages together: their parts, the menu around them, and what stands in the place of something that failed."""
+"""Assembles pages from their parts and the menu, and renders an error in place of a part that fails."""
 
 from __future__ import annotations
 
@@ -22,14 +22,14 @@ LOAD_SECONDS = 10.0
 _log = structlog.get_logger("dwd.console")
 
 
-async def _cluster(view: View) -> Values:
+async def _load_cluster(view: View) -> Values:
     status = await view.look("Admin/ClusterStatus")
-    return {"status": status, "node": next((one.name for one in status.nodes if one.id == status.answered_by), "")}
+    return {"status": status, "node": next((node.name for node in status.nodes if node.id == status.answered_by), "")}
 
 
-CLUSTER = Part(name="cluster", load=_cluster)
+CLUSTER = Part(name="cluster", load=_load_cluster)
 FRAME = Page(path="", title="", template="frame.html", parts=(CLUSTER,))
-"""The live part that every page has: how the cluster stands."""
+"""The frame around every page. Its live part shows the cluster's status."""
 
 
 class Frame:
@@ -38,7 +38,7 @@ class Frame:
     def __init__(self, renderer: Renderer, pages: Sequence[Page]) -> None:
         self._renderer = renderer
         self._listed = sorted((page for page in pages if page.section is not None), key=lambda page: page.rank)
-        by_section = {one.value: [page for page in self._listed if page.section is one] for one in Section}
+        by_section = {section.value: [page for page in self._listed if page.section is section] for section in Section}
         self._menu = {heading: listed for heading, listed in by_section.items() if listed}
 
     async def part(self, page: Page, part: Part, view: View) -> Markup:
@@ -55,7 +55,7 @@ class Frame:
         placed = {name: wrap.format(name, html) for name, html in parts.items()}
         content = await self._renderer.render(page.template, "page", values, view=view, parts=placed)
         query = {name: view.arguments[name] for name in page.query}
-        return await self._around(
+        return await self._render_layout(
             session,
             view,
             title=page.title.format_map(view.arguments),
@@ -70,17 +70,17 @@ class Frame:
         content = await self._renderer.render(FRAME.template, "failure", {"error": error})
         if viewer is None:
             return await self._renderer.render(FRAME.template, "alone", {"title": title, "content": content})
-        return await self._around(*viewer, title=title, content=content, cluster="", files=(), live="")
+        return await self._render_layout(*viewer, title=title, content=content, cluster="", files=(), live="")
 
     async def sign_in(self, go_to: str, providers: Sequence[str], error: DwError | None = None) -> Markup:
         values = {"go_to": go_to, "providers": providers, "error": error}
         return await self._renderer.render(FRAME.template, "sign_in", values)
 
-    async def _around(self, session: Session, view: View, **values: object) -> Markup:
-        below = (one for one in self._listed if one.path != ROOT and f"{view.path}/".startswith(f"{one.path}/"))
+    async def _render_layout(self, session: Session, view: View, **values: object) -> Markup:
+        ancestors = (page for page in self._listed if page.path != ROOT and f"{view.path}/".startswith(f"{page.path}/"))
         values |= {
             "menu": self._menu,
-            "current": next((one.path for one in below), ROOT if view.path == ROOT else ""),
+            "current": next((page.path for page in ancestors), ROOT if view.path == ROOT else ""),
             "person": {"name": session.name, "role": role_name(view.role), "csrf_token": session.csrf_token},
             "version": VERSION,
         }
@@ -98,7 +98,7 @@ async def loaded(loading: Awaitable[Values]) -> Values:
 
 
 def presentable(error: Exception) -> DwError:
-    """Returns the error as people may see it. A bug is logged, and they get the id to find it by."""
+    """Returns an error that is safe to show. A bug is logged and replaced by an error with the log entry's id."""
     if isinstance(error, DwError) and not isinstance(error, InvariantViolation):
         return error
     incident = secrets.token_hex(8)

@@ -1,4 +1,4 @@
-"""A graph over time, as the macro `ui.graph` takes it and static/graphs.js draws it."""
+"""A time series graph, which the macro `ui.graph` embeds and static/graphs.js draws."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from typing import Literal
 from dwd.base.frozen import frozen
 
 Unit = Literal["", "/s", "B", "B/s", "s", "%"]
-"""With "%" the values are shares, of which 1 is all."""
+"""With "%", values are fractions, so 1 means 100%."""
 
 
 @frozen
@@ -25,7 +25,7 @@ class Line:
 
 @frozen
 class Graph:
-    """`unix_ms` ascend. `dots` marks each value, for measurements that are few and far between."""
+    """Lines over the ascending times in `unix_ms`. `dots` marks each value, which suits sparse data."""
 
     unix_ms: Sequence[int]
     lines: Sequence[Line]
@@ -38,13 +38,18 @@ class Graph:
 
     def as_json(self) -> str:
         lines = [
-            {"label": one.label, "tone": one.tone, "dashed": one.dashed, "values": list(map(_short, one.values))}
-            for one in self.lines
+            {
+                "label": line.label,
+                "tone": line.tone,
+                "dashed": line.dashed,
+                "values": list(map(_round_value, line.values)),
+            }
+            for line in self.lines
         ]
-        times = [at // 1_000 for at in self.unix_ms]
+        times = [time_ms // 1_000 for time_ms in self.unix_ms]
         return json.dumps({"times": times, "lines": lines, "unit": self.unit, "dots": self.dots}, separators=(",", ":"))
 
 
-def _short(value: float | None) -> float | None:
-    """Six digits are more than a screen shows."""
+def _round_value(value: float | None) -> float | None:
+    """Rounds to six significant digits, which is enough to draw. Non-finite values become None."""
     return float(f"{value:.6g}") if value is not None and math.isfinite(value) else None

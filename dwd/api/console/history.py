@@ -1,4 +1,4 @@
-"""Graphs from the history of metrics, and the spans of time that people choose for them."""
+"""Queries the metrics history for graphs, over a time range that the user selects."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from dwd.base.frozen import frozen
 from dwd.base.units import DAY_SECONDS
 
 SPANS = {"15m": 900, "1h": 3_600, "6h": 21_600, "24h": DAY_SECONDS, "7d": 7 * DAY_SECONDS, "30d": 30 * DAY_SECONDS}
-"""By the value of `span` in a page's query."""
+"""The seconds for each value of the `span` query parameter."""
 SPAN_DEFAULT = "1h"
 POINTS = 120
 STEP_SECONDS_MIN = 10
@@ -27,11 +27,13 @@ class Recorded:
 
     def series(self, query: int) -> dict[str, list[float | None]]:
         """Returns the series of one query, by the values of their labels."""
-        found = {}
-        for one in self.results[query].series:
-            known = {point.unix_ms: point.value for point in one.points}
-            found[" ".join(one.labels[name] for name in sorted(one.labels))] = [known.get(at) for at in self.unix_ms]
-        return found
+        by_label = {}
+        for series in self.results[query].series:
+            points = {point.unix_ms: point.value for point in series.points}
+            by_label[" ".join(series.labels[name] for name in sorted(series.labels))] = [
+                points.get(time_ms) for time_ms in self.unix_ms
+            ]
+        return by_label
 
     def values(self, query: int) -> list[float | None]:
         """Returns the only series of a query that groups by nothing."""
@@ -39,7 +41,7 @@ class Recorded:
 
 
 def chosen_span(view: View) -> str:
-    """Raises InvalidArgument."""
+    """Returns the selected time range, or the default. Raises InvalidArgument."""
     span = view.arguments["span"] or SPAN_DEFAULT
     if span not in SPANS:
         raise InvalidArgument("console.span", "unknown time range", hint=f"choose one of {', '.join(SPANS)}")
@@ -49,7 +51,10 @@ def chosen_span(view: View) -> str:
 async def recorded(
     view: View, queries: Iterable[Mapping[str, object]], seconds: int, step_seconds: int = 0
 ) -> Recorded:
-    """Asks all nodes for the last `seconds`, or for now alone. A query has the fields of MetricQuery."""
+    """Queries all nodes' metrics for the last `seconds`, or with 0 their current values.
+
+    Each query has the fields of MetricQuery.
+    """
     step = step_seconds or (max(STEP_SECONDS_MIN, seconds // POINTS) if seconds else 0)
     reply = await view.look("Metrics/QueryMetrics", queries=list(queries), seconds=seconds, step_seconds=step)
     times = list(range(reply.start_unix_ms, reply.end_unix_ms + 1, reply.step_seconds * 1_000))

@@ -45,10 +45,7 @@ class StatusServicer(Servicer):
 
 
 async def node_status(context: AdminContext) -> pb.NodeStatusReply:
-    """Returns this node's status from memory and its local groups.
-
-    It replies within the caller's timeout even if a disk is slow or full, and omits what is not known by then.
-    """
+    """Returns this node's status within the caller's timeout, omitting what a slow or full disk delays."""
     row, now_ms = context.meta.view.topology().node(context.node), context.clock.unix_ms()
     reply = pb.NodeStatusReply()
     if row is not None:

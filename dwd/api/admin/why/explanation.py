@@ -1,4 +1,4 @@
-"""What is told of a thing."""
+"""The result types of `dwctl why`."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ RECOVER = "if a majority of a group's voters is permanently lost: dwctl cluster 
 
 @frozen
 class Reason:
-    """`next` is empty where nobody has to do anything."""
+    """One thing that a resource is waiting for. `next` is the suggested action, or empty if none is needed."""
 
     about: str
     waits_for: str
@@ -19,13 +19,13 @@ class Reason:
 
 @frozen
 class Explanation:
-    """`what` the thing is, how it stands in a sentence, and what it waits for, if anything."""
+    """A resource's kind (`what`), its status (`standing`), and what it is waiting for."""
 
     id: str
     what: str
     standing: str
     reasons: tuple[Reason, ...] = ()
     subjects: tuple[str, ...] = ()
-    """Whose events tell how it came to this."""
+    """The event subjects that are relevant to this status."""
     events: tuple[EventRow, ...] = ()
-    """The latest of those, oldest first."""
+    """The latest events about those subjects, oldest first."""

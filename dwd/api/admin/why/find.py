@@ -1,6 +1,6 @@
-"""Finds the thing that a name stands for, has it explained, and adds its latest events.
+"""Resolves a name to a resource, explains it, and adds its latest events.
 
-The nodes are asked first, all at once: what is told goes by what they answer now, not by what control noted.
+All nodes are queried first, so explanations reflect their current state and not the control group's records.
 """
 
 from __future__ import annotations
@@ -29,12 +29,12 @@ from dwd.net.middleware.request import Effect
 
 NAMED_MAX = 8
 GROUPS_MAX = 8
-"""So many groups are named, those without a leader first. One dead node may be a member of thousands."""
+"""The most groups listed, leaderless ones first. One dead node may be a member of thousands."""
 JOB_SECONDS = 4.0
 EVENTS_MAX = 5
 SUBJECTS_MAX = 8
 CONTROL = "control"
-"""How tables call CONTROL_GROUP."""
+"""The name of CONTROL_GROUP in dwctl's tables."""
 _NUMBER = re.compile(r"[0-9]{1,19}")
 _BLOCK = re.compile(r"[0-9a-f]{32}")
 
@@ -42,28 +42,37 @@ Finder = Callable[[AdminContext, ClusterSnapshot, str], Awaitable[Explanation | 
 
 
 async def explain(context: AdminContext, wanted: str, look: Callable[[], Awaitable[ClusterSnapshot]]) -> Explanation:
-    """`look` asks the nodes. Raises NotFound; InvalidArgument for a short id that several things have."""
+    """Explains the resource named `wanted`, using the snapshot that `look` takes.
+
+    Raises NotFound, or InvalidArgument for an ambiguous id prefix.
+    """
     snapshot = await look()
     if wanted == "cluster":
-        whole = await _with_shards_and_goals(
+        whole = await _add_shards_and_goals(
             context, _explain_cluster(snapshot), context.meta.shards(), context.meta.view.buckets()
         )
-        more = [one for reasons in await CLUSTER_REASONS.in_use(context) for one in reasons(context)]
-        return replace(whole, reasons=(*whole.reasons, *more), events=await _latest(context, snapshot, ()))
+        feature_reasons = [reason for reasons in await CLUSTER_REASONS.in_use(context) for reason in reasons(context)]
+        return replace(
+            whole, reasons=(*whole.reasons, *feature_reasons), events=await _read_latest_events(context, snapshot, ())
+        )
     finders = dict(_FINDERS)
     for added in await EXPLAINERS.in_use(context):
         finders |= added
     kind, _, name = wanted.partition("/")
     named = name and kind in finders
-    readings = [(kind, name), ("object", wanted)] if named else [(kind, wanted) for kind in finders]
-    for kind, name in readings:
-        found = await finders[kind](context, snapshot, name)
-        if found is not None:
-            pages = await asyncio.gather(*(_latest(context, snapshot, (one,)) for one in found.subjects[:SUBJECTS_MAX]))
+    candidates = [(kind, name), ("object", wanted)] if named else [(kind, wanted) for kind in finders]
+    for kind, name in candidates:
+        explanation = await finders[kind](context, snapshot, name)
+        if explanation is not None:
+            pages = await asyncio.gather(
+                *(_read_latest_events(context, snapshot, (subject,)) for subject in explanation.subjects[:SUBJECTS_MAX])
+            )
             events = sorted({event for page in pages for event in page}, key=lambda event: event.event)
-            return replace(found, events=tuple(events[-EVENTS_MAX:]))
-    for kind, name in readings:
-        if kind in _REMEMBERED and (last := await _latest(context, snapshot, (f"{_REMEMBERED[kind]}/{name}",))):
+            return replace(explanation, events=tuple(events[-EVENTS_MAX:]))
+    for kind, name in candidates:
+        if kind in _REMEMBERED and (
+            last := await _read_latest_events(context, snapshot, (f"{_REMEMBERED[kind]}/{name}",))
+        ):
             return Explanation(id=name, what=kind, standing="no longer exists", events=last)
     raise NotFound(
         "why.not_found",
@@ -76,22 +85,24 @@ async def explain(context: AdminContext, wanted: str, look: Callable[[], Awaitab
     )
 
 
-async def _latest(context: AdminContext, snapshot: ClusterSnapshot, about: tuple[str, ...]) -> tuple[EventRow, ...]:
+async def _read_latest_events(
+    context: AdminContext, snapshot: ClusterSnapshot, about: tuple[str, ...]
+) -> tuple[EventRow, ...]:
     query = ListEvents(about=about, latest=True, limit=EVENTS_MAX)
     page, _ = await read_history(context, query, led=snapshot.is_led(CONTROL_GROUP))
     return page.events
 
 
-async def _with_shards_and_goals(
-    context: AdminContext, found: Explanation, shards: Collection[int], buckets: Sequence[BucketRow]
+async def _add_shards_and_goals(
+    context: AdminContext, explanation: Explanation, shards: Collection[int], buckets: Sequence[BucketRow]
 ) -> Explanation:
     of_shards, of_goals = await asyncio.gather(
         shard.overview(context, frozenset(shards)), _goal_reasons(context, buckets)
     )
-    return replace(found, reasons=(*found.reasons, *of_shards, *of_goals))
+    return replace(explanation, reasons=(*explanation.reasons, *of_shards, *of_goals))
 
 
-async def _job(context: AdminContext, snapshot: ClusterSnapshot, name: str) -> Explanation | None:
+async def _find_job(context: AdminContext, snapshot: ClusterSnapshot, name: str) -> Explanation | None:
     try:
         row = await context.jobs.get(parse_job_name(name), deadline=context.deadline(JOB_SECONDS))
     except (InvalidArgument, NotFound):
@@ -99,33 +110,33 @@ async def _job(context: AdminContext, snapshot: ClusterSnapshot, name: str) -> E
     return job.explain(context, snapshot, name, row)
 
 
-async def _node(context: AdminContext, snapshot: ClusterSnapshot, name: str) -> Explanation | None:
-    found = next((one for one in snapshot.nodes if name in {one.name, one.id}), None)
-    return None if found is None else node.explain(snapshot, found, job.about(context, {found.name, found.id}))
+async def _find_node(context: AdminContext, snapshot: ClusterSnapshot, name: str) -> Explanation | None:
+    matched = next((entry for entry in snapshot.nodes if name in {entry.name, entry.id}), None)
+    return None if matched is None else node.explain(snapshot, matched, job.about(context, {matched.name, matched.id}))
 
 
-async def _group(context: AdminContext, snapshot: ClusterSnapshot, name: str) -> Explanation | None:
+async def _find_group(context: AdminContext, snapshot: ClusterSnapshot, name: str) -> Explanation | None:
     is_control = name == CONTROL and context.meta.view.bucket(name) is None
-    found = (
+    matched = (
         snapshot.group(CONTROL_GROUP) if is_control else snapshot.group(int(name)) if _NUMBER.fullmatch(name) else None
     )
-    if found is None:
+    if matched is None:
         return None
-    if group_kind(found.group) == "shard":
-        return await shard.explain(context, snapshot, found)
-    names = {str(found.group), group_kind(found.group)}
-    return group.explain(snapshot, found, job.about(context, names, arguments={"group"}))
+    if group_kind(matched.group) == "shard":
+        return await shard.explain(context, snapshot, matched)
+    names = {str(matched.group), group_kind(matched.group)}
+    return group.explain(snapshot, matched, job.about(context, names, arguments={"group"}))
 
 
-async def _device(context: AdminContext, snapshot: ClusterSnapshot, name: str) -> Explanation | None:
-    found = [one for one in snapshot.devices if one.id.startswith(name)] if len(name) >= SHORT_CHARS_MIN else []
-    if len(found) > 1:
-        listed = ", ".join(one.id for one in found)
+async def _find_device(context: AdminContext, snapshot: ClusterSnapshot, name: str) -> Explanation | None:
+    matches = [entry for entry in snapshot.devices if entry.id.startswith(name)] if len(name) >= SHORT_CHARS_MIN else []
+    if len(matches) > 1:
+        listed = ", ".join(entry.id for entry in matches)
         raise InvalidArgument("why.ambiguous", f"{name} matches several devices: {listed}", hint="use a longer id")
-    if not found:
+    if not matches:
         return None
-    beginnings = {found[0].id[:end] for end in range(SHORT_CHARS_MIN, len(found[0].id) + 1)}
-    return device.explain(snapshot, found[0], job.about(context, beginnings, arguments={"device"}))
+    prefixes = {matches[0].id[:end] for end in range(SHORT_CHARS_MIN, len(matches[0].id) + 1)}
+    return device.explain(snapshot, matches[0], job.about(context, prefixes, arguments={"device"}))
 
 
 async def _bucket(context: AdminContext, snapshot: ClusterSnapshot, name: str) -> Explanation | None:
@@ -133,41 +144,41 @@ async def _bucket(context: AdminContext, snapshot: ClusterSnapshot, name: str) -
     if row is None:
         return None
     deleting, shards = row.state is BucketState.DELETING, context.meta.holders(name)
-    found = _explain_bucket(snapshot, name, shards, deleting=deleting, jobs=job.about(context, {name}))
-    return await _with_shards_and_goals(context, found, shards, (row,))
+    explanation = _explain_bucket(snapshot, name, shards, deleting=deleting, jobs=job.about(context, {name}))
+    return await _add_shards_and_goals(context, explanation, shards, (row,))
 
 
-async def _block(context: AdminContext, snapshot: ClusterSnapshot, name: str) -> Explanation | None:
+async def _find_block(context: AdminContext, snapshot: ClusterSnapshot, name: str) -> Explanation | None:
     return await lookup.explain_block(context, snapshot, name) if _BLOCK.fullmatch(name) else None
 
 
-async def _object(context: AdminContext, snapshot: ClusterSnapshot, name: str) -> Explanation | None:
-    holder, _, key = name.removeprefix("s3://").partition("/")
-    if not key or context.meta.view.bucket(holder) is None:
+async def _find_object(context: AdminContext, snapshot: ClusterSnapshot, name: str) -> Explanation | None:
+    bucket, _, key = name.removeprefix("s3://").partition("/")
+    if not key or context.meta.view.bucket(bucket) is None:
         return None
-    async with current.part(Effect.READ, holder, key):  # it tells that the object exists, and its size
-        return await lookup.explain_object(context, snapshot, holder, key)
+    async with current.part(Effect.READ, bucket, key):  # it reveals that the object exists, and its size
+        return await lookup.explain_object(context, snapshot, bucket, key)
 
 
 _FINDERS: Mapping[str, Finder] = {
-    "job": _job,
-    "node": _node,
-    "shard": _group,
-    "group": _group,
-    "device": _device,
+    "job": _find_job,
+    "node": _find_node,
+    "shard": _find_group,
+    "group": _find_group,
+    "device": _find_device,
     "bucket": _bucket,
-    "block": _block,
-    "object": _object,
+    "block": _find_block,
+    "object": _find_object,
 }
-"""The keys are the kinds that may stand in front of a name. A name without one is tried in this order."""
+"""The finder for each KIND in KIND/NAME. A bare name is tried with each, in this order."""
 _REMEMBERED = {"job": "job", "node": "node", "shard": "group", "group": "group", "device": "device", "bucket": "bucket"}
-"""Kinds of things that the history remembers once they are gone, and how their subjects begin."""
+"""The event subject prefix for each kind of resource that the history still knows after its removal."""
 
 
 def _explain_bucket(
     snapshot: ClusterSnapshot, name: str, shards: Sequence[int], *, deleting: bool, jobs: tuple[Reason, ...]
 ) -> Explanation:
-    """`shards`: the groups that hold it."""
+    """Explains a bucket whose metadata is in `shards`."""
     reasons: list[Reason] = []
     if deleting:
         waits_for = "its shards to confirm that it is empty; a background worker checks this"
@@ -186,15 +197,15 @@ def _explain_bucket(
 
 
 def _explain_cluster(snapshot: ClusterSnapshot) -> Explanation:
-    """Explains the cluster: each node, group and device in trouble with its reasons, once; then what blocks lack."""
+    """Explains every unhealthy node, group and device once, followed by the state of redundancy."""
     reasons: list[Reason] = []
     for found_node in snapshot.nodes:
         reasons += node.explain(snapshot, found_node).reasons
-    worst_first = sorted(snapshot.groups, key=lambda one: snapshot.is_up(one.leader))
-    waiting = [found for one in worst_first if (found := tuple(group.reasons(snapshot, one)))]
-    reasons += (reason for found in waiting[:GROUPS_MAX] for reason in found)
+    worst_first = sorted(snapshot.groups, key=lambda entry: snapshot.is_up(entry.leader))
+    waiting = [blockers for entry in worst_first if (blockers := tuple(group.reasons(snapshot, entry)))]
+    reasons += (reason for blockers in waiting[:GROUPS_MAX] for reason in blockers)
     if more := len(waiting[GROUPS_MAX:]):
-        reasons.append(Reason(about=_each_of(more, "group"), waits_for="a member", next="dwctl raft status"))
+        reasons.append(Reason(about=_describe_remainder(more, "group"), waits_for="a member", next="dwctl raft status"))
     for found_device in snapshot.devices:
         if found_device.state != "unreachable":  # its node is named above
             reasons += device.reasons(snapshot, found_device)
@@ -214,22 +225,26 @@ def _explain_cluster(snapshot: ClusterSnapshot) -> Explanation:
 
 
 async def _goal_reasons(context: AdminContext, buckets: Sequence[BucketRow]) -> tuple[Reason, ...]:
-    """Judges those of the buckets that have a goal. Goals that are not kept come before those at risk."""
+    """Explains the buckets' unmet survival goals. Violated goals come before those at risk."""
     assessments = await context.survival.assessor.verdicts(buckets)
-    short = [(aim, assessment) for aim, assessment in assessments if assessment.state is not GoalState.KEPT]
-    short.sort(key=lambda one: one[1].state is GoalState.AT_RISK)
-    found = [
+    unmet = [(aim, assessment) for aim, assessment in assessments if assessment.state is not GoalState.KEPT]
+    unmet.sort(key=lambda pair: pair[1].state is GoalState.AT_RISK)
+    reasons = [
         Reason(
             about=f"bucket {aim.bucket}",
             waits_for=f"its survival goal {aim.policy.goal}, which is {assessment.state}: {assessment.reason}",
             next=assessment.remedy,
         )
-        for aim, assessment in short[:NAMED_MAX]
+        for aim, assessment in unmet[:NAMED_MAX]
     ]
-    if more := len(short) - len(found):
-        found.append(Reason(about=_each_of(more, "bucket"), waits_for="its survival goal", next="dwctl topology goals"))
-    return tuple(found)
+    if more := len(unmet) - len(reasons):
+        reasons.append(
+            Reason(
+                about=_describe_remainder(more, "bucket"), waits_for="its survival goal", next="dwctl topology goals"
+            )
+        )
+    return tuple(reasons)
 
 
-def _each_of(more: int, what: str) -> str:
+def _describe_remainder(more: int, what: str) -> str:
     return f"1 more {what}" if more == 1 else f"each of {more:,} more {what}s"

@@ -1,4 +1,4 @@
-"""Raft groups: whether they have a leader that answers, and what is wrong with their members."""
+"""Explains a Raft group's problems with its leader and members."""
 
 from __future__ import annotations
 
@@ -30,12 +30,12 @@ def reasons_of(snapshot: ClusterSnapshot, number: int) -> tuple[Reason, ...]:
 
 
 def reasons(snapshot: ClusterSnapshot, group: GroupSnapshot) -> Iterator[Reason]:
-    """What it waits for."""
+    """Yields what the group and its replicas are waiting for."""
     silent = [name for name, _ in group.members if not snapshot.is_up(name)]
     if not group.leader:
-        who = f" while {', '.join(silent)} {'is' if len(silent) == 1 else 'are'} unreachable" if silent else ""
-        after = f"start the unreachable nodes; {RECOVER}" if silent else "dwctl raft status"
-        yield Reason(about=group.name, waits_for=f"a leader{who}", next=after)
+        cause = f" while {', '.join(silent)} {'is' if len(silent) == 1 else 'are'} unreachable" if silent else ""
+        advice = f"start the unreachable nodes; {RECOVER}" if silent else "dwctl raft status"
+        yield Reason(about=group.name, waits_for=f"a leader{cause}", next=advice)
     elif not snapshot.is_up(group.leader):
         yield Reason(about=group.name, waits_for=f"its leader {group.leader} to respond, or for a new leader")
     for name, state in group.members:

@@ -1,4 +1,4 @@
-"""Jobs: who runs one, what its step waits for, and which jobs concern another thing."""
+"""Explains a job's progress, and finds the jobs that affect other resources."""
 
 from __future__ import annotations
 
@@ -17,30 +17,32 @@ def explain(context: AdminContext, snapshot: ClusterSnapshot, wanted: str, row: 
     return Explanation(
         id=wanted,
         what="job",
-        standing=_status(context, row),
-        reasons=tuple(_reasons(context, snapshot, row)),
+        standing=_describe_status(context, row),
+        reasons=tuple(_list_reasons(context, snapshot, row)),
         subjects=(subjects.job(row.job),),
     )
 
 
 def about(context: AdminContext, names: set[str], *, arguments: set[str] | None = None) -> tuple[Reason, ...]:
-    """Returns the live jobs that name the thing in one of these `arguments`, or in any."""
+    """Returns a reason for each live job with an argument value in `names`. `arguments` limits which are checked."""
     return tuple(
         reason_of(row)
         for row in context.jobs.live()
-        if any(one.value in names and (arguments is None or one.name in arguments) for one in row.arguments)
+        if any(
+            argument.value in names and (arguments is None or argument.name in arguments) for argument in row.arguments
+        )
     )
 
 
 def reason_of(row: JobRow) -> Reason:
-    """Says what a live job waits for, as a reason of the thing that it concerns."""
+    """Describes what a live job is waiting for, for the explanation of a resource that it affects."""
     name = job_name(row.job)
     running = row.blocker or f"step {step_title(row.step_name)}"
     what = "an operator to resume it" if row.state is JobState.PAUSED else running
     return Reason(about=f"job {name} ({row.kind})", waits_for=what, next=f"dwctl why {name}")
 
 
-def _status(context: AdminContext, row: JobRow) -> str:
+def _describe_status(context: AdminContext, row: JobRow) -> str:
     text = f"{row.kind} is {row.state.name.lower()}"
     if row.over:
         return f"{text}: {row.error}" if row.error else text
@@ -49,11 +51,11 @@ def _status(context: AdminContext, row: JobRow) -> str:
         text += f", {row.done:,} of {row.total:,} {row.plan.unit}".rstrip()
     if row.runner:
         text += f", running on {node_name(context.meta.view.topology(), row.runner)}"
-    silent = max(0.0, (_now_ms(context) - stamp_ms(row.updated)) / 1000)
+    silent = max(0.0, (_read_cluster_time_ms(context) - stamp_ms(row.updated)) / 1000)
     return f"{text}; last report {format_duration(silent)} ago"
 
 
-def _reasons(context: AdminContext, snapshot: ClusterSnapshot, row: JobRow) -> list[Reason]:
+def _list_reasons(context: AdminContext, snapshot: ClusterSnapshot, row: JobRow) -> list[Reason]:
     id_ = job_name(row.job)
     if row.over:
         return []
@@ -70,13 +72,13 @@ def _reasons(context: AdminContext, snapshot: ClusterSnapshot, row: JobRow) -> l
     if not row.runner:
         return [Reason(about=id_, waits_for="a node to pick it up, which takes a few seconds")]
     runner = node_name(context.meta.view.topology(), row.runner)
-    if row.lease_until < _now_ms(context) or not snapshot.is_up(runner):
-        went = f"the job, whose node {runner} stopped responding,"
-        return [Reason(about=went, waits_for="another node to take over, which takes a few seconds")]
+    if row.lease_until < _read_cluster_time_ms(context) or not snapshot.is_up(runner):
+        subject = f"the job, whose node {runner} stopped responding,"
+        return [Reason(about=subject, waits_for="another node to take over, which takes a few seconds")]
     return [Reason(about=f"step {step_title(row.step_name)}", waits_for=row.blocker)] if row.blocker else []
 
 
-def _now_ms(context: AdminContext) -> int:
-    """Returns the time as the other nodes have it, where this node's clock is known to be wrong."""
-    own = context.host.clock()
-    return context.clock.unix_ms() - (round((own.offset_seconds or 0.0) * 1000) if own.off else 0)
+def _read_cluster_time_ms(context: AdminContext) -> int:
+    """Returns the current time, corrected by the measured offset if this node's clock is skewed."""
+    skew = context.host.clock()
+    return context.clock.unix_ms() - (round((skew.offset_seconds or 0.0) * 1000) if skew.off else 0)

@@ -29,7 +29,7 @@ REASONS_MAX = 12
 
 
 async def explain_object(context: AdminContext, snapshot: ClusterSnapshot, bucket: str, key: str) -> Explanation:
-    """Raises NotFound, and any error from a shard that has a leader."""
+    """Explains an object from the state of its shard and blocks. Raises NotFound, or the error of the shard's read."""
     shard, name = context.meta.view.group_of(bucket, key), f"{bucket}/{key}"
     about = (subjects.bucket(bucket), subjects.group(shard))
     if not snapshot.is_led(shard):
@@ -40,42 +40,42 @@ async def explain_object(context: AdminContext, snapshot: ClusterSnapshot, bucke
     answer = await context.meta.read(query, deadline=context.deadline(SHARD_SECONDS))
     row = require_object(answer, bucket, key)
     owned = {placed.owned.stored.block: placed.owned for placed in answer.blocks}
-    blocks = [_assessed(context, shard, one) for one in owned.values()]
-    states = Counter(block.status_of(snapshot, one) for one in blocks)
+    blocks = [_assess_block(context, shard, entry) for entry in owned.values()]
+    states = Counter(block.status_of(snapshot, entry) for entry in blocks)
     text = "; ".join(f"{counted(count, 'block')} {state}" for state, count in states.items())
     text = (text + ("; later blocks were not checked" if answer.more else "")) or "stored inline in the shard"
-    found = Counter(reason for one in blocks for reason in block.reasons(snapshot, one))
+    reason_counts = Counter(reason for entry in blocks for reason in block.reasons(snapshot, entry))
     return Explanation(
         id=name,
         what="object",
         standing=f"{format_bytes(row.size)} in shard {shard}; {text}",
-        reasons=tuple(_shared_by(reason, count) for reason, count in found.most_common(REASONS_MAX)),
-        subjects=tuple(dict.fromkeys((*about, *(node for one in blocks for node in block.away(snapshot, one))))),
+        reasons=tuple(_attribute_to_blocks(reason, count) for reason, count in reason_counts.most_common(REASONS_MAX)),
+        subjects=tuple(dict.fromkeys((*about, *(node for entry in blocks for node in block.away(snapshot, entry))))),
     )
 
 
-def _shared_by(reason: Reason, blocks: int) -> Reason:
+def _attribute_to_blocks(reason: Reason, blocks: int) -> Reason:
     return replace(reason, about="one of its blocks" if blocks == 1 else f"each of {blocks} of its blocks")
 
 
 async def explain_block(context: AdminContext, snapshot: ClusterSnapshot, wanted: str) -> Explanation:
-    """Queries the shards, because a block id does not identify its shard. Raises NotFound."""
+    """Explains a block. It searches all shards, because a block id does not identify one. Raises NotFound."""
     query, deadline = FindBlocks(blocks=(BlockId(bytes.fromhex(wanted)),)), context.deadline(SHARD_SECONDS)
-    found: list[block.BlockSnapshot] = []
+    matches: list[block.BlockSnapshot] = []
     silent: list[GroupId] = []
 
     async def ask(shard: GroupId) -> None:
-        if found:
+        if matches:
             return
         try:
             answer = await context.meta.read_nearby(shard, query, deadline=deadline)
-            found.extend(_assessed(context, shard, owned) for owned in answer.blocks)
+            matches.extend(_assess_block(context, shard, owned) for owned in answer.blocks)
         except DwError:
             silent.append(shard)
 
     await for_each_concurrent(context.meta.shards(), ask, at_once=ASKED_AT_ONCE)
-    if found:
-        return block.explain(snapshot, found[0])
+    if matches:
+        return block.explain(snapshot, matches[0])
     if not silent:
         raise NotFound(
             "why.not_found",
@@ -87,13 +87,13 @@ async def explain_block(context: AdminContext, snapshot: ClusterSnapshot, wanted
     return Explanation(id=wanted, what="block", standing=status, reasons=waiting)
 
 
-def _assessed(context: AdminContext, shard: GroupId, owned: OwnedBlock) -> block.BlockSnapshot:
+def _assess_block(context: AdminContext, shard: GroupId, owned: OwnedBlock) -> block.BlockSnapshot:
     row = owned.stored
-    found = block.BlockSnapshot(
+    summary = block.BlockSnapshot(
         id=row.block.hex(), place=f"{owned.bucket}/{owned.key}", shard=shard, profile=row.profile
     )
     assessment = None if lies_in_depot(row.profile) else context.healing.walker.verdict(row)
     if assessment is None:
-        return found
+        return summary
     devices = tuple(map(hex_id, locations(context.topology, row).values()))
-    return replace(found, devices=devices, verdict=assessment, fragments_needed=parse_scheme(row.profile).data)
+    return replace(summary, devices=devices, verdict=assessment, fragments_needed=parse_scheme(row.profile).data)

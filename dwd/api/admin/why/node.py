@@ -1,4 +1,4 @@
-"""Nodes: whether they answer, can write, and are allowed to lead."""
+"""Explains why a node is unreachable, cannot write or may not lead."""
 
 from __future__ import annotations
 
@@ -18,44 +18,48 @@ def explain(snapshot: ClusterSnapshot, node: NodeSnapshot, jobs: tuple[Reason, .
     words = [node.state, *(["full"] if node.full else []), *([node.standing] if node.standing != "active" else [])]
     words += [*(["in maintenance"] if node.maintenance_until_unix_ms else []), *(["failed over"] * node.failed_over)]
     reasons = [
-        *_of_daemon(snapshot, node),
-        *_of_disk_and_clock(node),
-        *_of_groups(snapshot, node),
-        *_of_devices(snapshot, node),
+        *_check_daemon(snapshot, node),
+        *_check_disk_and_clock(node),
+        *_check_groups(snapshot, node),
+        *_check_devices(snapshot, node),
     ]
-    reasons += _of_operators(node)
+    reasons += _check_operator_actions(node)
     if node.standing == "drained":
-        after = f"dwctl node undrain {node.name}, or to remove it: dwctl node remove {node.name}"
-        reasons.append(Reason(about=f"node {node.name}, which was drained,", waits_for="an operator", next=after))
+        advice = f"dwctl node undrain {node.name}, or to remove it: dwctl node remove {node.name}"
+        reasons.append(Reason(about=f"node {node.name}, which was drained,", waits_for="an operator", next=advice))
     status = ", ".join(words)
     about = (subjects.node(node.name),)
     return Explanation(id=node.name, what="node", standing=status, reasons=(*reasons, *jobs), subjects=about)
 
 
-def _of_daemon(snapshot: ClusterSnapshot, node: NodeSnapshot) -> Iterator[Reason]:
+def _check_daemon(snapshot: ClusterSnapshot, node: NodeSnapshot) -> Iterator[Reason]:
     if node.state == "up":
         return
     last_contact = "" if node.silent_seconds is None else f"; last seen {format_duration(node.silent_seconds)} ago"
-    look = f"check that dwd is running on the node and is reachable at {node.address}"
-    gone = f"if it is permanently lost: dwctl node remove {node.name}" if snapshot.is_led(CONTROL_GROUP) else RECOVER
+    check_hint = f"check that dwd is running on the node and is reachable at {node.address}"
+    lost_hint = (
+        f"if it is permanently lost: dwctl node remove {node.name}" if snapshot.is_led(CONTROL_GROUP) else RECOVER
+    )
     is_expected = node.failed_over or node.maintenance_until_unix_ms
     yield Reason(
         about=f"node {node.name}",
         waits_for=f"its daemon, which is not responding at {node.address}{last_contact}",
-        next=f"start it again when maintenance is complete; {gone}" if is_expected else f"{look}; {gone}",
+        next=f"start it again when maintenance is complete; {lost_hint}"
+        if is_expected
+        else f"{check_hint}; {lost_hint}",
     )
     if node.autopilot:
         what = f"its turn to remove {node.name}: {node.autopilot}"
         yield Reason(about="autopilot", waits_for=what, next="dwctl topology autopilot")
 
 
-def _of_operators(node: NodeSnapshot) -> Iterator[Reason]:
+def _check_operator_actions(node: NodeSnapshot) -> Iterator[Reason]:
     about = f"node {node.name}"
     if node.maintenance_until_unix_ms:
         what = f"the end of its maintenance at {format_time(node.maintenance_until_unix_ms)}"
         what += f" ({node.maintenance_reason})" if node.maintenance_reason else ""
-        after = f"to end it now: dwctl node maintenance off {node.name}"
-        yield Reason(about=about, waits_for=f"{what}; until then its data is not rebuilt", next=after)
+        advice = f"to end it now: dwctl node maintenance off {node.name}"
+        yield Reason(about=about, waits_for=f"{what}; until then its data is not rebuilt", next=advice)
     if node.failed_over:
         what = "an operator to fail it back; until then it leads no groups and serves no clients"
         yield Reason(about=about, waits_for=what, next=f"dwctl failover node {node.name} --return")
@@ -64,7 +68,7 @@ def _of_operators(node: NodeSnapshot) -> Iterator[Reason]:
         yield Reason(about=f"setting {name}", waits_for=what, next=f"dwctl settings explain {name}")
 
 
-def _of_disk_and_clock(node: NodeSnapshot) -> Iterator[Reason]:
+def _check_disk_and_clock(node: NodeSnapshot) -> Iterator[Reason]:
     if node.full:
         yield Reason(
             about=f"node {node.name}",
@@ -72,17 +76,17 @@ def _of_disk_and_clock(node: NodeSnapshot) -> Iterator[Reason]:
             next="delete objects, or free space on the file system of its data_dir",
         )
     if node.clock_off:
-        way = "ahead of" if node.clock_offset_seconds > 0 else "behind"
+        direction = "ahead of" if node.clock_offset_seconds > 0 else "behind"
         yield Reason(
             about=f"node {node.name}",
-            waits_for=f"its clock, which is {abs(node.clock_offset_seconds):.1f} s {way} the other nodes",
+            waits_for=f"its clock, which is {abs(node.clock_offset_seconds):.1f} s {direction} the other nodes",
             next="synchronize its clock, for example with NTP; until then it cannot lead any group",
         )
     if node.disk_slow:
         yield Reason(about=f"node {node.name}", waits_for="its log disk, which is slow; it transfers leadership away")
 
 
-def _of_groups(snapshot: ClusterSnapshot, node: NodeSnapshot) -> Iterator[Reason]:
+def _check_groups(snapshot: ClusterSnapshot, node: NodeSnapshot) -> Iterator[Reason]:
     for group in snapshot.groups:
         for member, state in group.members:
             if member == node.name and state == "quarantined":
@@ -94,13 +98,15 @@ def _of_groups(snapshot: ClusterSnapshot, node: NodeSnapshot) -> Iterator[Reason
                 yield Reason(about=f"its replica of {group.name}, {state},", waits_for="the leader to re-create it")
 
 
-def _of_devices(snapshot: ClusterSnapshot, node: NodeSnapshot) -> Iterator[Reason]:
-    own = [found for found in snapshot.devices if found.node == node.id]
+def _check_devices(snapshot: ClusterSnapshot, node: NodeSnapshot) -> Iterator[Reason]:
+    devices = [entry for entry in snapshot.devices if entry.node == node.id]
     if node.state == "up":
-        for found in own:
-            yield from device.reasons(snapshot, found)
-    if all(found.state in GONE for found in own):
-        why = f"all its devices are {', '.join(sorted({found.state for found in own}))}" if own else "it has none"
+        for entry in devices:
+            yield from device.reasons(snapshot, entry)
+    if all(entry.state in GONE for entry in devices):
+        why = (
+            f"all its devices are {', '.join(sorted({entry.state for entry in devices}))}" if devices else "it has none"
+        )
         yield Reason(
             about=f"node {node.name}",
             waits_for=f"a device: {why}, so it stores no data",

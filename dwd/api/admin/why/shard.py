@@ -1,4 +1,4 @@
-"""Shards, beyond their groups: which keys they hold, which job changes them, and why a hot one is not split."""
+"""Explains a shard's key range, its resharding jobs, and why it is not split despite high load."""
 
 from __future__ import annotations
 
@@ -20,11 +20,11 @@ from dwd.cluster.sharding.core.rules import Rules, rules_of
 from dwd.cluster.sharding.core.split_policy import describe
 
 NAMED_MAX = 8
-"""So many hot shards are named for a bucket or the cluster."""
+"""The most hot shards listed for a bucket or the cluster."""
 
 
 async def explain(context: AdminContext, snapshot: ClusterSnapshot, found: GroupSnapshot) -> Explanation:
-    """Explains a shard of the map. Raises NotFound where it has left the map meanwhile."""
+    """Explains a shard. Raises NotFound if it has just been removed from the shard map."""
     number, survey = GroupId(found.group), context.shards.survey
     shard, rules = await survey.shard(number), rules_of(context.meta.view.topology())
     waiting = job_reasons(context, {number}) or job.about(context, {str(number)}, arguments={"group"})
@@ -60,25 +60,27 @@ def unsplit(shard: ShardFacts, rules: Rules, median: Median, last: DecisionRow |
 
 
 def job_reasons(context: AdminContext, shards: Collection[int]) -> tuple[Reason, ...]:
-    """Returns the splits, merges and moves that concern these shards, also as the children of one."""
+    """Returns a reason for each split, merge or move that changes or creates one of these shards."""
     view = context.meta.view
     jobs = {row.job for number, row in jobs_by_shard(view).items() if number in shards}
-    for one in view.topology().shard_map.reshardings:
-        if any(child.group in shards for child in one.children):
-            jobs.add(one.job)
+    for resharding in view.topology().shard_map.reshardings:
+        if any(child.group in shards for child in resharding.children):
+            jobs.add(resharding.job)
     return tuple(job.reason_of(row) for row in view.live_jobs() if row.job in jobs)
 
 
 async def overview(context: AdminContext, shards: Collection[int]) -> tuple[Reason, ...]:
-    """Returns the jobs of these shards, and names the hottest of those that are past their limit without one."""
+    """Returns reasons for these shards' jobs, and for the hottest overloaded shards that have no job."""
     view = context.meta.view
     busy = jobs_by_shard(view)
-    free = [one for one in await context.shards.survey.shards() if one.group in shards and one.group not in busy]
-    return (*job_reasons(context, shards), *hottest(free, rules_of(view.topology())))
+    without_job = [
+        shard for shard in await context.shards.survey.shards() if shard.group in shards and shard.group not in busy
+    ]
+    return (*job_reasons(context, shards), *hottest(without_job, rules_of(view.topology())))
 
 
 def hottest(shards: Collection[ShardFacts], rules: Rules) -> Iterator[Reason]:
-    for shard in sorted(shards, key=lambda one: -rules.pressure(one).share)[:NAMED_MAX]:
+    for shard in sorted(shards, key=lambda facts: -rules.pressure(facts).share)[:NAMED_MAX]:
         if (pressure := rules.pressure(shard)).share >= 1:
             what = f"a split, or less load: it has {pressure}"
             yield Reason(about=f"shard {shard.group}", waits_for=what, next=f"dwctl why shard/{shard.group}")

@@ -8,8 +8,9 @@ from dwd.base.ids import group_kind
 
 @frozen
 class NodeSnapshot:
-    """`state` is "up" if the node answered, else "down" or "unreachable". `silent_seconds` is the time since the last
-    contact, or None if unknown. `full` says why the node is full, and is empty if it has space.
+    """One node's current state: "up" if it responded, else "down" or "unreachable".
+
+    `silent_seconds` is the time since the last contact, or None if unknown. `full` says why the node is full, if it is.
     """
 
     id: str
@@ -90,6 +91,6 @@ class ClusterSnapshot:
         return any(node.name == node_name and node.state == "up" for node in self.nodes)
 
     def is_led(self, number: int) -> bool:
-        """Whether the group has a leader on a node that answers."""
+        """Returns whether the group has a leader on a responsive node."""
         group = self.group(number)
         return group is not None and bool(group.leader) and self.is_up(group.leader)

@@ -56,18 +56,21 @@ class DocumentForm(Generic[Entry]):
     summarize: Callable[[Entry], Row]
     fill: Callable[[Entry], Rows]
     build: Callable[[Rows, Entry | None], Entry]
-    """Also takes the entry that is replaced. Raises InvalidArgument."""
+    """Builds an entry from the form's rows and the entry that it replaces. Raises InvalidArgument."""
     question: str = ""
 
     def parse(self, posted: Mapping[str, str], original: Entry | None) -> Entry:
-        """Raises InvalidArgument."""
+        """Builds an entry from the posted fields. Raises InvalidArgument."""
         stored = {} if original is None else self.fill(original)
         rows = {fieldset.name: list(_read_rows(fieldset, stored, posted)) for fieldset in self.fieldsets}
         return self.build(rows, original)
 
 
 def _read_rows(fieldset: Fieldset, stored: Rows, posted: Mapping[str, str]) -> Iterator[Row]:
-    """A field that is not sent keeps its stored text. The page disables those with line breaks, which inputs strip."""
+    """Yields a fieldset's rows. A field that was not posted keeps its stored text.
+
+    The page disables fields that contain line breaks, because HTML inputs would strip them.
+    """
     for number, before in enumerate(fieldset.pad(stored)):
         row = tuple(
             posted.get(f"{fieldset.name}.{number}.{column}", "" if field.is_checkbox else before[column])
@@ -84,7 +87,7 @@ def reject(message: str, hint: str) -> InvalidArgument:
 
 
 def parse_count(text: str, label: str, *, least: int = 0) -> int | None:
-    """Returns None for a blank field. Raises InvalidArgument."""
+    """Parses a whole number, or returns None for a blank field. Raises InvalidArgument."""
     count = parse_number(text.strip())
     if text.strip() and (count is None or count < least):
         raise reject(f"{label} cannot be {text[:40]!r}", f"enter a whole number of at least {least}")
@@ -100,7 +103,7 @@ def hash_document(document: str) -> str:
 
 
 def require_unchanged(document: str, seen_sha256: str) -> None:
-    """Raises Conflict."""
+    """Raises Conflict if the document has changed since the form was shown."""
     if hash_document(document) != seen_sha256:
         hint = "open the bucket's settings again and repeat your change"
         raise Conflict("meta.document_changed", "these settings have changed since you opened them", hint=hint)

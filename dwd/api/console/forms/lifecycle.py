@@ -59,7 +59,7 @@ _FIELDSETS = (
 
 
 def _write(rules: Sequence[Rule]) -> Work[bytes]:
-    """S3's older syntax holds only a prefix, and cannot be mixed with filters."""
+    """Encodes the rules as XML. S3's legacy prefix syntax is kept only if no rule needs a filter."""
     if any(not rule.old_form or rule.filter.looks_at_content for rule in rules):
         rules = [replace(rule, old_form=False) for rule in rules]
     return lifecycle_document(Rules(rules=tuple(rules)))
