@@ -1,7 +1,8 @@
-"""The live parts of pages, sent as server-sent events.
+"""Streams the live parts of pages as server-sent events.
 
-Invariants: a part is rendered once for all who look at the same address with the same role, and only while one of them
-does. A stream holds no queue: a slow reader gets the newest HTML of each part. It never keeps its session alive.
+Invariants: a part is rendered once for all viewers with the same URL and role, and only while it has a viewer. A stream
+has no queue: a slow reader gets the newest HTML of each part. A stream never keeps its session alive.
+
 Source: HTML Living Standard, 9.2 (the format of events).
 """
 
@@ -25,19 +26,19 @@ from dwd.meta.core.control.rows import Role
 from dwd.runtime.tasks import Tasks
 
 STREAMS_MAX = 32
-"""Each holds one of the admin listener's connections, of which one address may have half."""
+"""Each stream uses a connection of the admin listener, and one address may use half of those connections."""
 STREAMS_PER_SESSION_MAX = 8
 STREAMS_PER_PERSON_MAX = STREAMS_MAX // 2
-"""Else anybody who may only look could take all streams from those who must act."""
+"""Keeps a read-only user from taking all streams away from other operators."""
 BEAT_SECONDS = 5.0
-"""A stream says something this often, so that the browser can tell a silent network from a quiet cluster."""
+"""The heartbeat interval, which lets the browser distinguish a broken connection from an idle cluster."""
 KEPT_MAX = 64
-"""Parts of pages that were just served, whose streams are about to open."""
+"""The most rendered parts cached for pages whose streams are about to open."""
 _LINE_END = re.compile(r"\r\n|\r|\n")
 _log = structlog.get_logger("dwd.console")
 
 Render = Callable[[Page, Part, View], Awaitable[Markup]]
-"""It shows a failure as HTML instead of raising it."""
+"""Renders a part. It returns a failure as HTML instead of raising it."""
 _Key = tuple[str, str, Role, str, tuple[tuple[str, str], ...]]
 
 
@@ -77,7 +78,7 @@ class Live:
 
     async def first(self, page: Page, part: Part, view: View) -> Markup:
         """Renders a part for a page that is being served, and keeps it for the stream that the page will open."""
-        html, key = await self._render(page, part, view), _key(page, part, view)
+        html, key = await self._render(page, part, view), _make_feed_key(page, part, view)
         if key in self._feeds:
             self._publish(self._feeds[key], html)
         else:
@@ -93,7 +94,7 @@ class Live:
             feed.outdated.set()
 
     def stir(self) -> None:
-        """Has every stream look at its session now."""
+        """Wakes every stream, so that it rechecks its session."""
         for stream in self._streams:
             stream.stirred.set()
 
@@ -105,7 +106,7 @@ class Live:
     async def events(
         self, session: Session, view: View, parts: Iterable[tuple[Page, Part]]
     ) -> AsyncGenerator[bytes, None]:
-        """Yields nothing first, once the stream is admitted, and then its events. Raises Busy."""
+        """Yields an empty chunk once the stream is admitted, and then its events. Raises Busy."""
         if self._closed or not self._has_room(session):
             raise Busy("console.streams", "too many live pages are open", hint="close some pages, or use another node")
         stream, feeds = _Stream(session=session, view=view), {}
@@ -117,34 +118,36 @@ class Live:
             sent: dict[str, str] = {}
             while not self._closed:
                 stream.stirred.clear()
-                if farewell := self._closing_event(stream):
-                    yield farewell
+                if last_event := self._make_closing_event(stream):
+                    yield last_event
                     return
                 ready = {name: feed.html for name, feed in feeds.items() if feed.html is not None}
-                news = {name: html for name, html in ready.items() if html != sent.get(name)}
-                sent |= news
-                yield b"".join(_event(f"part-{name}", html) for name, html in news.items()) + _event("beat", "")
+                changed = {name: html for name, html in ready.items() if html != sent.get(name)}
+                sent |= changed
+                yield b"".join(_encode_event(f"part-{name}", html) for name, html in changed.items()) + _encode_event(
+                    "beat", ""
+                )
                 await _wait(stream.stirred, BEAT_SECONDS)
         finally:
             self._leave(stream)
 
     def _has_room(self, session: Session) -> bool:
-        own = [one.session for one in self._streams if str(one.session.peer) == str(session.peer)]
+        sessions = [stream.session for stream in self._streams if str(stream.session.peer) == str(session.peer)]
         return (
             len(self._streams) < STREAMS_MAX
-            and len(own) < STREAMS_PER_PERSON_MAX
-            and own.count(session) < STREAMS_PER_SESSION_MAX
+            and len(sessions) < STREAMS_PER_PERSON_MAX
+            and sessions.count(session) < STREAMS_PER_SESSION_MAX
         )
 
-    def _closing_event(self, stream: _Stream) -> bytes:
+    def _make_closing_event(self, stream: _Stream) -> bytes:
         """Returns the last event of a stream whose session has ended or changed its role."""
         try:
-            return b"" if self._sessions.role(stream.session) is stream.view.role else _event("stale", "")
+            return b"" if self._sessions.role(stream.session) is stream.view.role else _encode_event("stale", "")
         except Unauthenticated as error:
-            return _event("ended", error.message)
+            return _encode_event("ended", error.message)
 
     def _join(self, stream: _Stream, page: Page, part: Part) -> _Feed:
-        key = _key(page, part, stream.view)
+        key = _make_feed_key(page, part, stream.view)
         if (feed := self._feeds.get(key)) is None:
             feed = self._kept.pop(key, None)
             if feed is None or self._clock.monotonic() - feed.at > BEAT_SECONDS:
@@ -179,8 +182,8 @@ class Live:
                 stream.stirred.set()
 
 
-def _key(page: Page, part: Part, view: View) -> _Key:
-    """The parts of the frame have no path, and are the same on every page."""
+def _make_feed_key(page: Page, part: Part, view: View) -> _Key:
+    """Returns the key under which viewers share a part. The frame's parts have the same key on every page."""
     viewer = str(view.peer) if part.personal else ""
     return page.path, part.name, view.role, viewer, tuple(sorted(view.arguments.items())) if page.path else ()
 
@@ -191,7 +194,7 @@ async def _wait(event: asyncio.Event, seconds: float | None) -> None:
             await event.wait()
 
 
-def _event(name: str, data: str) -> bytes:
-    """Every kind of line end begins a new data line, so no content can forge an event."""
+def _encode_event(name: str, data: str) -> bytes:
+    """Encodes a server-sent event. Every line ending starts a new data line, so content cannot forge an event."""
     lines = "".join(f"data: {line}\n" for line in _LINE_END.split(data))
     return f"event: {name}\n{lines}\n".encode(errors="replace")

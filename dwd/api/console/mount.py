@@ -1,6 +1,4 @@
-"""What the admin listener knows of the console. The rest is loaded when the first browser comes, so it costs a node
-neither time at its start nor memory while nobody looks.
-"""
+"""Mounts the console on the admin listener. It loads on the first request, to save startup time and memory."""
 
 from __future__ import annotations
 
@@ -27,7 +25,7 @@ class Console:
         return await self._site.answer(incoming)
 
     async def close(self) -> None:
-        """Ends the live streams, which would else hold up the listener's stop."""
+        """Ends the live streams, which would otherwise delay the listener's shutdown."""
         if self._site is not None:
             await self._site.close()
 

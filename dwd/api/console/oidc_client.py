@@ -1,4 +1,4 @@
-"""Asks an OIDC provider who is signing in, with PKCE. It keeps nothing between the steps.
+"""A stateless OIDC client that authenticates operators with PKCE.
 
 Whoever signs in holds one random `verifier`, in a cookie or in dwctl. State, nonce and challenge are derived from it.
 
@@ -29,14 +29,14 @@ SCOPES = ("openid", "profile", "email")
 DEVICE_GRANT = "urn:ietf:params:oauth:grant-type:device_code"
 WAITING = frozenset({"authorization_pending", "slow_down"})
 RECENT_SECONDS = 120
-"""Under a framework with automatic logoff, the person must have proved who they are this recently."""
+"""The maximum age of the authentication when a compliance framework requires automatic logoff."""
 DISCOVERY_SECONDS = 60.0
 AGAIN = "sign in again"
 _log = structlog.get_logger("dwd.admin")
 
 
 class OidcClient:
-    """Its methods raise Unavailable if the provider cannot be used, and Unauthenticated if it refuses."""
+    """Runs the OIDC flows. Methods raise Unavailable for an unusable provider, and Unauthenticated for a refusal."""
 
     def __init__(self, clock: Clock, must_be_recent: Callable[[], bool]) -> None:
         self._clock, self._must_be_recent = clock, must_be_recent
@@ -44,72 +44,74 @@ class OidcClient:
         self._discovered: tuple[oidc.Provider, float, Mapping[str, Any]] | None = None
 
     async def authorization_url(self, through: SignOnProvider, verifier: str, redirect_uri: str) -> str:
-        query = self._request(through, verifier) | {
+        query = self._build_parameters(through, verifier) | {
             "response_type": "code",
             "redirect_uri": redirect_uri,
-            "state": _derived(verifier, "state"),
-            "nonce": _derived(verifier, "nonce"),
+            "state": _derive(verifier, "state"),
+            "nonce": _derive(verifier, "nonce"),
         }
-        return str(URL(await self._endpoint(through, "authorization_endpoint")).update_query(query))
+        return str(URL(await self._find_endpoint(through, "authorization_endpoint")).update_query(query))
 
     async def redeem(
         self, through: SignOnProvider, verifier: str, redirect_uri: str, answer: Mapping[str, str]
     ) -> oidc.Claims:
-        """Takes the query with which the provider has sent the browser back."""
-        if not verifier or not _equal(answer.get("state"), _derived(verifier, "state")):
-            raise _refused("this sign-in was not started in this browser, or took too long")
+        """Exchanges an authorization code for verified claims. `answer` is the query of the provider's redirect."""
+        if not verifier or not _is_equal(answer.get("state"), _derive(verifier, "state")):
+            raise _make_refusal("this sign-in was not started in this browser, or took too long")
         if answer.get("iss", through.provider.issuer) != through.provider.issuer:
-            raise _refused("the response comes from another provider")
+            raise _make_refusal("the response comes from another provider")
         if "code" not in answer:
-            raise _refused(f"the provider refused the sign-in: {_describe_error(through, answer)}")
+            raise _make_refusal(f"the provider refused the sign-in: {_describe_error(through, answer)}")
         grant = {"grant_type": "authorization_code", "code": answer["code"], "redirect_uri": redirect_uri}
-        claims = await self._claims(through, await self._tokens(through, verifier, grant))
-        if not _equal(claims.get("nonce"), _derived(verifier, "nonce")):
-            raise _refused("the ID token belongs to another sign-in")
+        claims = await self._verify_claims(through, await self._fetch_tokens(through, verifier, grant))
+        if not _is_equal(claims.get("nonce"), _derive(verifier, "nonce")):
+            raise _make_refusal("the ID token belongs to another sign-in")
         return claims
 
     async def begin_device(self, through: SignOnProvider, verifier: str) -> Mapping[str, Any]:
         """Returns the provider's device authorization response."""
-        url = await self._endpoint(through, "device_authorization_endpoint")
-        status, answer = await self._post(through, url, self._request(through, verifier))
+        url = await self._find_endpoint(through, "device_authorization_endpoint")
+        status, answer = await self._post(through, url, self._build_parameters(through, verifier))
         answer = {"verification_uri": answer.get("verification_url"), **answer}  # Google's name for it
         texts = [answer.get(name) for name in ("device_code", "user_code", "verification_uri")]
-        if status != HTTPStatus.OK or not all(isinstance(one, str) and one for one in texts):
-            raise _unusable(through, f"it refused the device flow: {_describe_error(through, answer)}")
+        if status != HTTPStatus.OK or not all(isinstance(text, str) and text for text in texts):
+            raise _make_provider_error(through, f"it refused the device flow: {_describe_error(through, answer)}")
         return answer
 
     async def poll_device(self, through: SignOnProvider, verifier: str, device_code: str) -> oidc.Claims | str:
-        """Returns one of WAITING until the person has signed in."""
-        tokens = await self._tokens(through, verifier, {"grant_type": DEVICE_GRANT, "device_code": device_code})
-        return error if (error := str(tokens.get("error"))) in WAITING else await self._claims(through, tokens)
+        """Polls the device flow. Returns the claims, or one of WAITING until the user has signed in."""
+        tokens = await self._fetch_tokens(through, verifier, {"grant_type": DEVICE_GRANT, "device_code": device_code})
+        return error if (error := str(tokens.get("error"))) in WAITING else await self._verify_claims(through, tokens)
 
-    def _request(self, through: SignOnProvider, verifier: str) -> dict[str, str]:
+    def _build_parameters(self, through: SignOnProvider, verifier: str) -> dict[str, str]:
         return {
             "client_id": through.settings.client_id,
             "scope": " ".join(dict.fromkeys((*SCOPES, *through.settings.scopes))),
-            "code_challenge": _derived(verifier),
+            "code_challenge": _derive(verifier),
             "code_challenge_method": "S256",
             **({"max_age": "0"} if self._must_be_recent() else {}),
         }
 
-    async def _tokens(self, through: SignOnProvider, verifier: str, grant: Mapping[str, str]) -> Mapping[str, Any]:
+    async def _fetch_tokens(
+        self, through: SignOnProvider, verifier: str, grant: Mapping[str, str]
+    ) -> Mapping[str, Any]:
         form = {**grant, "client_id": through.settings.client_id, "code_verifier": verifier}
-        status, answer = await self._post(through, await self._endpoint(through, "token_endpoint"), form)
+        status, answer = await self._post(through, await self._find_endpoint(through, "token_endpoint"), form)
         if status >= HTTPStatus.INTERNAL_SERVER_ERROR:
-            raise _unusable(through, f"it returned status {status}")
+            raise _make_provider_error(through, f"it returned status {status}")
         return answer
 
-    async def _claims(self, through: SignOnProvider, tokens: Mapping[str, Any]) -> oidc.Claims:
+    async def _verify_claims(self, through: SignOnProvider, tokens: Mapping[str, Any]) -> oidc.Claims:
         if not isinstance(token := tokens.get("id_token"), str):
-            raise _refused(f"the provider issued no ID token: {_describe_error(through, tokens)}")
+            raise _make_refusal(f"the provider issued no ID token: {_describe_error(through, tokens)}")
         try:
             claims = await self._verifier.verify(through.provider, token)
         except Unavailable:
             raise
         except DwError as error:
-            raise _refused(error.message.replace("The web identity token", "the ID token").rstrip(".")) from None
+            raise _make_refusal(error.message.replace("The web identity token", "the ID token").rstrip(".")) from None
         if claims.get("azp", through.settings.client_id) != through.settings.client_id:
-            raise _refused("the ID token was issued to another client")
+            raise _make_refusal("the ID token was issued to another client")
         proved_at, oldest = claims.get("auth_time"), self._clock.unix_ms() / 1_000 - RECENT_SECONDS
         if self._must_be_recent() and not (isinstance(proved_at, int | float) and proved_at >= oldest):
             message = "a compliance framework requires a new authentication, but the ID token has no recent auth_time"
@@ -119,7 +121,7 @@ class OidcClient:
         return claims
 
     async def _add_user_info(self, through: SignOnProvider, claims: oidc.Claims, access_token: object) -> oidc.Claims:
-        """Adds what the ID token lacks. An address and its proof come from the same source.
+        """Adds missing claims from the userinfo endpoint. An email and its verified flag come from the same source.
 
         Claims only ever add rights, so a sign-in goes on without them if the provider fails.
         """
@@ -132,23 +134,23 @@ class OidcClient:
             _log.warning("cannot read userinfo", provider=through.name, error=error.fields["why"])
             return claims
         if user_info.get("sub") != claims["sub"]:
-            raise _refused("the provider's userinfo describes another person")
+            raise _make_refusal("the provider's userinfo describes another person")
         source = claims if read_claim(claims, "email") or "email" not in user_info else user_info
         merged = {name: value for name, value in {**user_info, **claims}.items() if name not in EMAIL_CLAIMS}
         return merged | {name: source[name] for name in EMAIL_CLAIMS if name in source} | {"nonce": claims.get("nonce")}
 
     async def _discover(self, through: SignOnProvider) -> Mapping[str, Any]:
-        known, now = self._discovered, self._clock.monotonic()
-        if known is None or known[0] != through.provider or now - known[1] > DISCOVERY_SECONDS:
+        cached, now = self._discovered, self._clock.monotonic()
+        if cached is None or cached[0] != through.provider or now - cached[1] > DISCOVERY_SECONDS:
             try:
-                known = self._discovered = through.provider, now, await oidc.discover(through.provider)
+                cached = self._discovered = through.provider, now, await oidc.discover(through.provider)
             except Unavailable as error:
-                raise _unusable(through, str(error.fields["why"])) from None
-        return known[2]
+                raise _make_provider_error(through, str(error.fields["why"])) from None
+        return cached[2]
 
-    async def _endpoint(self, through: SignOnProvider, name: str) -> str:
+    async def _find_endpoint(self, through: SignOnProvider, name: str) -> str:
         if not isinstance(url := (await self._discover(through)).get(name), str) or not is_secure(url):
-            raise _unusable(through, f"it has no {name} with HTTPS")
+            raise _make_provider_error(through, f"it has no {name} with HTTPS")
         return url
 
     async def _post(self, through: SignOnProvider, url: str, form: Mapping[str, str]) -> tuple[int, Mapping[str, Any]]:
@@ -163,16 +165,16 @@ class OidcClient:
         try:
             return await oidc.ask(through.provider, url, urlencode(form, errors="replace").encode(), authorization)
         except Unavailable as error:
-            raise _unusable(through, str(error.fields["why"])) from None
+            raise _make_provider_error(through, str(error.fields["why"])) from None
 
 
-def _derived(verifier: str, label: str = "") -> str:
-    """Without a label, this is the challenge of PKCE."""
+def _derive(verifier: str, label: str = "") -> str:
+    """Hashes the verifier into a state or nonce. Without a label, the result is the PKCE challenge."""
     digest = hashlib.sha256(f"{label}{verifier}".encode(errors="replace")).digest()
     return base64.urlsafe_b64encode(digest).decode().rstrip("=")
 
 
-def _equal(given: object, expected: str) -> bool:
+def _is_equal(given: object, expected: str) -> bool:
     return isinstance(given, str) and hmac.compare_digest(given.encode(errors="replace"), expected.encode())
 
 
@@ -183,10 +185,10 @@ def _describe_error(through: SignOnProvider, answer: Mapping[str, Any]) -> str:
     return "".join(letter if letter.isprintable() else " " for letter in text[:400]) or "no reason given"
 
 
-def _refused(why: str) -> Unauthenticated:
+def _make_refusal(why: str) -> Unauthenticated:
     return Unauthenticated("sign_on.refused", why, hint=AGAIN)
 
 
-def _unusable(through: SignOnProvider, why: str) -> Unavailable:
+def _make_provider_error(through: SignOnProvider, why: str) -> Unavailable:
     hint = "try again later, or use a certificate and `dwctl console`"
     return Unavailable("sign_on.provider", f"cannot use the provider {through.name}: {why}", hint=hint)

@@ -1,4 +1,4 @@
-"""What the console may be told, with the defaults of a node, and where it is."""
+"""The console's options and URL paths."""
 
 from __future__ import annotations
 
@@ -13,9 +13,9 @@ STATIC = f"{ROOT}/static/"
 
 @frozen
 class ConsoleOptions:
-    """`node` tells this node's cookie from those of other nodes on the same host, which browsers mix."""
+    """The console's options. `node` makes the cookie name unique, because all ports of a host share cookies."""
 
     node: str
     hosts: frozenset[str] = frozenset()
-    """Names by which browsers may call over plain HTTP, beside addresses and localhost."""
+    """The host names allowed over plain HTTP, in addition to IP addresses and localhost."""
     idle_seconds: float = 1_800.0

@@ -1,4 +1,4 @@
-"""How a page of the console is declared, and what its code is given. docs/design/console.md shows an example."""
+"""The types that declare a console page and that its handlers receive. See docs/design/console.md for an example."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ Values = Mapping[str, object]
 
 
 class Arguments(dict[str, str]):
-    """The variables of an address or the fields of a form. One that is missing is empty."""
+    """URL parameters or form fields. A missing one reads as an empty string."""
 
     def __missing__(self, name: str) -> str:
         return ""
@@ -35,15 +35,15 @@ class Arguments(dict[str, str]):
 
     def number(self, name: str, default: int = 0) -> int:
         """Reads a whole number. Raises InvalidArgument."""
-        found = parse_number(self[name]) if self[name] else default
-        if found is None:
+        value = parse_number(self[name]) if self[name] else default
+        if value is None:
             raise InvalidArgument("console.number", f"{name} is not a whole number", hint="use digits only")
-        return found
+        return value
 
 
 @frozen
 class View:
-    """Somebody's look at a page. Every call of the admin API is made with that person's role.
+    """One user's request for a page. Admin API calls are made with that user's role.
 
     Hazard: a part is rendered once for all viewers of one role. It must show nothing that depends on `peer`.
     """
@@ -71,27 +71,27 @@ class View:
         return await self.api.send(self.peer, self.role, method, requests)
 
     def may(self, what: str) -> bool:
-        """Tells whether the role may call a method, or steer a kind of job. Templates hide buttons by it."""
+        """Returns whether the role may call a method or manage a kind of job. Templates use it to hide buttons."""
         return self.role in (METHODS[PREFIX + what].roles if "/" in what else job_roles(what))
 
 
 @frozen
 class Part:
-    """A piece of a page, rendered by the macro `name` from what `load` returns. One that fails shows why, in its place.
+    """A section of a page, rendered by the macro `name` from the result of `load`. On failure it shows the error.
 
-    It is rendered again every `seconds` while somebody looks, or only after an action where that is None.
+    It is rendered again every `seconds` while it has a viewer. With None, only an action refreshes it.
     """
 
     name: str
     load: Callable[[View], Awaitable[Values]]
     seconds: float | None = 5.0
     personal: bool = False
-    """It is rendered for each viewer apart, because it shows objects, and looks at those are checked and recorded."""
+    """Renders it separately for each viewer, because access to objects is authorized and audited per user."""
 
 
 @frozen
 class Done:
-    """What an action tells the person. With `go_to` the browser goes to that address."""
+    """The result of an action. The browser shows `message`, and navigates to `go_to` if it is set."""
 
     message: str
     go_to: str = ""
@@ -142,16 +142,16 @@ class Page:
     template: str
     """A file in templates/, of the console or beside a feature's pages. All share one namespace, as in static/."""
     section: Section | None = None
-    """Where the menu lists it. A page that is not listed belongs to the one whose path begins its own."""
+    """The menu section. An unlisted page belongs to the listed page whose path is a prefix of its own."""
     rank: int = 0
     """The menu lists a higher rank later in its section. Equal ranks have the order of the features."""
     query: tuple[str, ...] = ()
     """The variables of the query that it reads."""
     load: Callable[[View], Awaitable[Values]] | None = None
-    """Gives the arguments of the macro `page`. Where it fails, the whole page is an error."""
+    """Loads the arguments of the macro `page`. If it fails, an error page is shown."""
     parts: tuple[Part, ...] = ()
     actions: Mapping[str, Action] = field(default_factory=dict)
-    """By the value of the field `action` in a form that is posted to the page's address."""
+    """The handlers of posted forms, keyed by the form's `action` field."""
     transfers: tuple[TransferRoute, ...] = ()
     files: tuple[str, ...] = ()
     """Its own scripts and style sheets in static/."""

@@ -33,13 +33,13 @@ async def remove_entry(view: View, posted: Arguments) -> Done:
 
 
 async def _show_form(view: View) -> Values:
-    given, kind = view.arguments, view.arguments["kind"]
-    if not given["entry"]:
+    arguments, kind = view.arguments, view.arguments["kind"]
+    if not arguments["entry"]:
         seen = hash_document(await _load_document(view, kind))
         return {"form": FORMS[kind], "stored": {}, "seen": seen}
-    entries = await _load_entries(view, kind, given["seen"])
-    stored = FORMS[kind].fill(entries[_find_position(given, entries)])
-    return {"form": FORMS[kind], "stored": stored, "seen": given["seen"]}
+    entries = await _load_entries(view, kind, arguments["seen"])
+    stored = FORMS[kind].fill(entries[_find_position(arguments, entries)])
+    return {"form": FORMS[kind], "stored": stored, "seen": arguments["seen"]}
 
 
 async def _save_entry(view: View, posted: Arguments) -> Done:
@@ -53,8 +53,8 @@ async def _save_entry(view: View, posted: Arguments) -> Done:
     return await _store_entries(view, kind, entries, posted["seen"], "Saved")
 
 
-def _find_position(given: Arguments, entries: Sequence[object]) -> int:
-    if (position := given.number("entry", len(entries))) >= len(entries):
+def _find_position(arguments: Arguments, entries: Sequence[object]) -> int:
+    if (position := arguments.number("entry", len(entries))) >= len(entries):
         raise NotFound("console.no_page", "rule or tag not found", hint="open the bucket's settings again")
     return position
 

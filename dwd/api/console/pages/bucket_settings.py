@@ -11,7 +11,7 @@ from dwd.base.quantities import parse_bytes
 from dwd.objects.s3protocol.xml_write import document, element
 
 
-async def _settings(view: View) -> Values:
+async def _load_settings(view: View) -> Values:
     name = view.arguments["bucket"]
     heading = await find_bucket(view)
     configuration = await view.call("BucketConfiguration/GetBucketConfiguration", bucket=name)
@@ -25,8 +25,8 @@ async def _settings(view: View) -> Values:
     }
 
 
-def _saved(view: View, what: str) -> Done:
-    """Loads the page again, because its forms show the settings."""
+def _confirm_saved(view: View, what: str) -> Done:
+    """Confirms the change and reloads the page, so that its forms show the new settings."""
     return Done(message=f"Saved {what}.", go_to=url("buckets", view.arguments["bucket"], "settings"))
 
 
@@ -36,45 +36,45 @@ async def _set(view: View, kind: str, text: str) -> None:
     )
 
 
-async def _versioning(view: View, form: Arguments) -> Done:
+async def _set_versioning(view: View, form: Arguments) -> Done:
     await _set(view, "versioning", document("VersioningConfiguration", element("Status", form["status"])).decode())
-    return _saved(view, "versioning")
+    return _confirm_saved(view, "versioning")
 
 
-async def _object_lock(view: View, form: Arguments) -> Done:
+async def _set_object_lock(view: View, form: Arguments) -> Done:
     parts = [element("ObjectLockEnabled", "Enabled")]
     if form["mode"]:
         retention = element("Mode", form["mode"].upper()) + element("Days", form.number("days"))
         parts.append(f"<Rule><DefaultRetention>{retention}</DefaultRetention></Rule>")
     await _set(view, "object-lock", document("ObjectLockConfiguration", *parts).decode())
-    return _saved(view, "Object Lock")
+    return _confirm_saved(view, "Object Lock")
 
 
-async def _encryption(view: View, form: Arguments) -> Done:
-    wanted = {"encryption": form["encryption"], "named_key": form["named_key"].strip()}
-    await view.call("Keys/SetBucketAtRest", name=view.arguments["bucket"], **wanted)
-    return _saved(view, "encryption")
+async def _set_encryption(view: View, form: Arguments) -> Done:
+    fields = {"encryption": form["encryption"], "named_key": form["named_key"].strip()}
+    await view.call("Keys/SetBucketAtRest", name=view.arguments["bucket"], **fields)
+    return _confirm_saved(view, "encryption")
 
 
-async def _quota(view: View, form: Arguments) -> Done:
+async def _set_quota(view: View, form: Arguments) -> Done:
     limits = {"bytes": parse_bytes(form["bytes"]) if form["bytes"].strip() else 0, "objects": form.number("objects")}
     await view.call("Lifecycle/SetQuota", holder="bucket", name=view.arguments["bucket"], **limits)
-    return _saved(view, "the quota")
+    return _confirm_saved(view, "the quota")
 
 
-async def _document(view: View, form: Arguments) -> Done:
-    """Takes the XML that the forms of release 1.2 post."""
+async def _set_document(view: View, form: Arguments) -> Done:
+    """Stores the XML that the forms of release 1.2 post."""
     await _set(view, form["name"], form["document"])
-    return _saved(view, f"the {form['name']} configuration")
+    return _confirm_saved(view, f"the {form['name']} configuration")
 
 
-async def _policy(view: View, form: Arguments) -> Done:
+async def _set_policy(view: View, form: Arguments) -> Done:
     if form["seen"]:
         configuration = await view.call("BucketConfiguration/GetBucketConfiguration", bucket=view.arguments["bucket"])
         require_unchanged(configuration.policy, form["seen"])
-    wanted = {"document": form["document"], "allow_public": form["public"] == "allow"}
-    await view.call("BucketConfiguration/SetBucketPolicy", bucket=view.arguments["bucket"], **wanted)
-    return _saved(view, "the bucket policy")
+    fields = {"document": form["document"], "allow_public": form["public"] == "allow"}
+    await view.call("BucketConfiguration/SetBucketPolicy", bucket=view.arguments["bucket"], **fields)
+    return _confirm_saved(view, "the bucket policy")
 
 
 async def _delete_bucket(view: View, form: Arguments) -> Done:
@@ -90,14 +90,14 @@ PAGES = (
         path="/ui/buckets/{bucket}/settings",
         title="Settings of {bucket}",
         template="bucket_settings.html",
-        load=_settings,
+        load=_load_settings,
         actions={
-            "versioning": _versioning,
-            "object-lock": _object_lock,
-            "encryption": _encryption,
-            "quota": _quota,
-            "document": _document,
-            "policy": _policy,
+            "versioning": _set_versioning,
+            "object-lock": _set_object_lock,
+            "encryption": _set_encryption,
+            "quota": _set_quota,
+            "document": _set_document,
+            "policy": _set_policy,
             "remove": remove_entry,
             "delete": _delete_bucket,
         },

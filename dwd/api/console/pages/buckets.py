@@ -1,6 +1,7 @@
-"""Buckets, their keys as folders, and uploads into them.
+"""The pages that list buckets, browse their keys as folders, and upload objects.
 
-Keys travel in the query, where browsers leave dots and slashes alone. Nothing here is live: reading wakes shards.
+Keys go in the query string, where browsers do not normalize dots and slashes. These pages do not poll, because reads
+wake hibernating shards.
 """
 
 from __future__ import annotations
@@ -24,20 +25,20 @@ KEYS_PER_PAGE = SELECTED_MAX
 
 
 async def _buckets(view: View) -> Values:
-    wanted = {"after": view.arguments["after"] or _just_before(view.arguments["from"]), "limit": ROWS + 1}
+    query = {"after": view.arguments["after"] or _make_cursor_before(view.arguments["from"]), "limit": ROWS + 1}
     try:
-        found, counted = await view.look("Admin/ListBuckets", **wanted), True
+        listing, counted = await view.look("Admin/ListBuckets", **query), True
     except (Unavailable, DeadlineExceeded):  # one shard without a leader must not hide the buckets of all others
-        found, counted = await view.look("Admin/ListBuckets", **wanted, without_usage=True), False
-    rows = found.buckets[:ROWS]
-    later = with_query(view.path, after=rows[-1].name) if len(found.buckets) > ROWS else ""
+        listing, counted = await view.look("Admin/ListBuckets", **query, without_usage=True), False
+    rows = listing.buckets[:ROWS]
+    later = with_query(view.path, after=rows[-1].name) if len(listing.buckets) > ROWS else ""
     names = [bucket.name for bucket in rows]
     public = dict(zip(names, await map_concurrent(names, lambda name: _is_public(view, name)), strict=True))
     return {"rows": rows, "counted": counted, "later": later, "public": public}
 
 
 async def _is_public(view: View, bucket: str) -> bool | None:
-    """Tells whether the policy or ACL lets in everybody despite the public access block. None means unknown."""
+    """Returns whether the bucket is public once its public access block is applied, or None if unknown."""
     try:
         access = await view.look("BucketAccess/ShowAccess", bucket=bucket)
     except DwError:
@@ -50,48 +51,48 @@ async def _is_public(view: View, bucket: str) -> bool | None:
 
 async def _create(view: View, form: Arguments) -> Done:
     fields = {name: form[name].strip() for name in ("name", "owner", "profile", "encryption")}
-    made = await view.call("Admin/CreateBucket", **fields)
-    return Done(message=f"Created bucket {made.name}.", go_to=url("buckets", made.name, "settings"))
+    bucket = await view.call("Admin/CreateBucket", **fields)
+    return Done(message=f"Created bucket {bucket.name}.", go_to=url("buckets", bucket.name, "settings"))
 
 
-def _just_before(name: str) -> str:
-    """Returns a text that only `name` and later names of buckets come behind."""
+def _make_cursor_before(name: str) -> str:
+    """Returns a listing cursor that sorts immediately before the bucket `name`."""
     return f"{name[:-1]}{chr(ord(name[-1]) - 1)}~" if name[-1:] > " " and name.isascii() else name
 
 
 async def find_bucket(view: View) -> Values:
-    """Fails for a bucket that does not exist. Whatever else is wrong, the listing says so in its place."""
+    """Loads the heading of a bucket's page. Raises NotFound; the listing part reports other problems."""
     name, prefix = view.arguments["bucket"], view.arguments["prefix"]
-    found = await view.look("Admin/ListBuckets", after=_just_before(name), limit=1, without_usage=True)
-    if not found.buckets or found.buckets[0].name != name:
+    listing = await view.look("Admin/ListBuckets", after=_make_cursor_before(name), limit=1, without_usage=True)
+    if not listing.buckets or listing.buckets[0].name != name:
         raise NotFound("objects.no_such_bucket", f"bucket {name[:63]!r} not found", hint="see `dwctl bucket list`")
-    return {"bucket": found.buckets[0], "folder": _folder(prefix), "public": await _is_public(view, name)}
+    return {"bucket": listing.buckets[0], "folder": _get_folder(prefix), "public": await _is_public(view, name)}
 
 
-async def _keys(view: View) -> Values:
-    given = view.arguments
-    wanted = {"bucket": given["bucket"], "prefix": given["prefix"], "delimiter": "/", "limit": KEYS_PER_PAGE}
-    if given["show"] == "versions":
-        after = {"after_key": given["after"], "after_version": given["after_version"]}
-        page = await view.look("Browsing/ListObjectVersions", **wanted, **after)
+async def _load_keys(view: View) -> Values:
+    arguments = view.arguments
+    query = {"bucket": arguments["bucket"], "prefix": arguments["prefix"], "delimiter": "/", "limit": KEYS_PER_PAGE}
+    if arguments["show"] == "versions":
+        after = {"after_key": arguments["after"], "after_version": arguments["after_version"]}
+        page = await view.look("Browsing/ListObjectVersions", **query, **after)
         objects, last, last_version = page.versions, page.next_key, page.next_version
     else:
-        page = await view.look("Admin/ListObjects", **wanted, after=given["after"])
+        page = await view.look("Admin/ListObjects", **query, after=arguments["after"])
         objects, last, last_version = page.objects, page.next_after if page.truncated else "", ""
-    first = {"prefix": given["prefix"], "show": given["show"]}
-    configuration = await view.look("BucketConfiguration/GetBucketConfiguration", bucket=given["bucket"])
+    first = {"prefix": arguments["prefix"], "show": arguments["show"]}
+    configuration = await view.look("BucketConfiguration/GetBucketConfiguration", bucket=arguments["bucket"])
     return {
         "versioning": configuration.versioning,
         "encode_selection": encode_selection,
-        "folder": _folder(given["prefix"]),
+        "folder": _get_folder(arguments["prefix"]),
         "prefixes": page.prefixes,
         "objects": objects,
-        "first": with_query(view.path, **first) if given["after"] else "",
+        "first": with_query(view.path, **first) if arguments["after"] else "",
         "later": with_query(view.path, **first, after=last, after_version=last_version) if last else "",
     }
 
 
-def _folder(prefix: str) -> str:
+def _get_folder(prefix: str) -> str:
     return prefix[: prefix.rfind("/") + 1]
 
 
@@ -100,7 +101,7 @@ async def _create_folder(view: View, form: Arguments) -> Done:
     name = form["name"].removesuffix("/")
     if any(part.strip() in {"", ".", ".."} for part in name.split("/")):
         raise reject("a folder's name cannot be blank, '.' or '..'", "enter a name such as reports")
-    key = f"{_folder(view.arguments['prefix'])}{name}/"
+    key = f"{_get_folder(view.arguments['prefix'])}{name}/"
 
     async def requests() -> AsyncIterator[Fields]:
         place = {"bucket": view.arguments["bucket"], "key": key}
@@ -116,11 +117,11 @@ async def _create_folder(view: View, form: Arguments) -> Done:
 
 
 async def _upload(transfer: Transfer) -> Reply:
-    """Stores the body as it arrives. An object that exists is only replaced where the person said so."""
-    view, given = transfer.view, transfer.view.arguments
-    place = {"bucket": given["bucket"], "key": given["key"]}
-    # The shard judges this again when it stores. Asking first saves sending a large file in vain.
-    if not given["replace"] and await if_there(view.call("Admin/StatObject", **place)):
+    """Streams the body into an object. An existing object is replaced only if the user chose to."""
+    view, arguments = transfer.view, transfer.view.arguments
+    place = {"bucket": arguments["bucket"], "key": arguments["key"]}
+    # The shard checks this again when it stores. Asking first saves sending a large file in vain.
+    if not arguments["replace"] and await if_there(view.call("Admin/StatObject", **place)):
         raise Conflict(
             "objects.precondition_failed",
             "an object with this key already exists",
@@ -130,7 +131,7 @@ async def _upload(transfer: Transfer) -> Reply:
     async def requests() -> AsyncIterator[Fields]:
         size = parse_number(transfer.headers.get("content-length", ""))
         kind = transfer.headers.get("content-type", "")
-        yield {"head": {**place, "size": size, "content_type": kind, "only_if_absent": not given["replace"]}}
+        yield {"head": {**place, "size": size, "content_type": kind, "only_if_absent": not arguments["replace"]}}
         while piece := await transfer.body.read():
             yield {"chunk": piece}
 
@@ -155,7 +156,7 @@ PAGES = (
         template="bucket.html",
         query=("prefix", "show", "after", "after_version"),
         load=find_bucket,
-        parts=(Part(name="keys", load=_keys, seconds=None, personal=True),),
+        parts=(Part(name="keys", load=_load_keys, seconds=None, personal=True),),
         actions={"delete": delete_selected, "create-folder": _create_folder},
         transfers=(
             TransferRoute(method="PUT", path="/ui/buckets/{bucket}/upload", query=("key", "replace"), handle=_upload),

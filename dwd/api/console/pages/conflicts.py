@@ -1,4 +1,4 @@
-"""The inbox of conflicts: writes that lost against those of another region, and what is to be kept of them."""
+"""The pages that list cross-region write conflicts, and let an operator choose which version to keep."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from dwd.api.s3.exchange import Reply
 
 DECISIONS = 10
 LINES_MAX = 60
-"""So many lines of each side are compared: that takes quadratic time."""
+"""The most lines compared from each version, because the diff takes quadratic time."""
 _KEPT = {
     "current": "the current version",
     "loser": "the conflicting version",
@@ -22,11 +22,11 @@ _KEPT = {
 }
 
 
-async def _inbox(view: View) -> Values:
+async def _load_inbox(view: View) -> Values:
     counts = await if_there(view.look("Conflicts/CountConflicts"))
-    fullest = sorted(counts.buckets if counts else (), key=lambda one: (-one.open, one.bucket))
+    fullest = sorted(counts.buckets if counts else (), key=lambda count: (-count.open, count.bucket))
     values = {"federated": counts is not None, "buckets": fullest[:ROWS], "page": None, "decisions": (), "later": ""}
-    bucket = view.arguments["bucket"] or next((one.bucket for one in fullest), "")
+    bucket = view.arguments["bucket"] or next((count.bucket for count in fullest), "")
     if counts is not None and bucket:
         page = await view.look("Conflicts/ListConflicts", bucket=bucket, after=view.arguments["after"])
         decided = await view.look("Conflicts/ListConflictDecisions", bucket=bucket)
@@ -35,24 +35,24 @@ async def _inbox(view: View) -> Values:
     return {**values, "bucket": bucket}
 
 
-def _named(view: View) -> dict[str, str]:
+def _get_conflict_fields(view: View) -> dict[str, str]:
     return {name: view.arguments[name] for name in ("bucket", "key", "id")}
 
 
-async def _conflict(view: View) -> Values:
-    """This is no live part: a decision is about the sides that the person saw, and is refused if they change."""
-    found = await view.look("Conflicts/ShowConflict", **_named(view))
+async def _load_conflict(view: View) -> Values:
+    """Loads a conflict once, without polling. A decision applies to the versions shown, and fails if they change."""
+    conflict = await view.look("Conflicts/ShowConflict", **_get_conflict_fields(view))
     strategy = await view.look("Conflicts/GetConflictStrategy", bucket=view.arguments["bucket"])
-    return {"found": found, "hook": strategy.hook, "lines": compared(found.current, found.loser)}
+    return {"found": conflict, "hook": strategy.hook, "lines": compared(conflict.current, conflict.loser)}
 
 
 def compared(current: Any, conflicting: Any) -> list[tuple[str, str]]:
-    """Returns the first lines of both sides, each after "-" (current), "+" (loser) or " ". Binary sides have none."""
+    """Diffs the previews of two text versions. Lines are marked "-" (current), "+" (conflicting) or " "."""
     texts = [side.preview.decode(errors="replace") for side in (current, conflicting)]
     # The last character of a preview may be cut in two.
-    if current.no_preview or conflicting.no_preview or any("\0" in one or "\ufffd" in one[:-1] for one in texts):
+    if current.no_preview or conflicting.no_preview or any("\0" in text or "\ufffd" in text[:-1] for text in texts):
         return []
-    ours, theirs = (one.expandtabs(4).splitlines()[:LINES_MAX] for one in texts)
+    ours, theirs = (text.expandtabs(4).splitlines()[:LINES_MAX] for text in texts)
     lines: list[tuple[str, str]] = []
     for change, start, end, other_start, other_end in SequenceMatcher(a=ours, b=theirs).get_opcodes():
         lines += ((" " if change == "equal" else "-", line) for line in ours[start:end])
@@ -61,15 +61,19 @@ def compared(current: Any, conflicting: Any) -> list[tuple[str, str]]:
 
 
 async def _resolve(view: View, form: Arguments) -> Done:
-    done = await view.call("Conflicts/ResolveConflict", **_named(view), seen=form["seen"], keep=form["keep"])
-    also = f" The conflicting version is now {done.new_key}." if done.new_key else ""
-    message = f"Resolved: kept {_KEPT.get(done.kept, done.kept)}.{also}"
+    outcome = await view.call(
+        "Conflicts/ResolveConflict", **_get_conflict_fields(view), seen=form["seen"], keep=form["keep"]
+    )
+    also = f" The conflicting version is now {outcome.new_key}." if outcome.new_key else ""
+    message = f"Resolved: kept {_KEPT.get(outcome.kept, outcome.kept)}.{also}"
     return Done(message=message, go_to=url("conflicts", bucket=view.arguments["bucket"]))
 
 
-async def _side(transfer: Transfer) -> Reply:
+async def _download_side(transfer: Transfer) -> Reply:
     view = transfer.view
-    replies = view.stream("Conflicts/GetConflictSide", **_named(view), current=view.arguments["side"] == "current")
+    replies = view.stream(
+        "Conflicts/GetConflictSide", **_get_conflict_fields(view), current=view.arguments["side"] == "current"
+    )
     return await download(view.arguments["key"], replies)
 
 
@@ -80,7 +84,7 @@ PAGES = (
         template="conflicts.html",
         section=Section.DATA,
         query=("bucket", "after"),
-        parts=(Part(name="inbox", load=_inbox, seconds=None, personal=True),),
+        parts=(Part(name="inbox", load=_load_inbox, seconds=None, personal=True),),
         files=("pages.css",),
     ),
     Page(
@@ -88,10 +92,12 @@ PAGES = (
         title="Conflict in {bucket}",
         template="conflict.html",
         query=("key", "id"),
-        load=_conflict,
+        load=_load_conflict,
         actions={"resolve": _resolve},
         transfers=(
-            TransferRoute(method="GET", path="/ui/conflicts/{bucket}/side", query=("key", "id", "side"), handle=_side),
+            TransferRoute(
+                method="GET", path="/ui/conflicts/{bucket}/side", query=("key", "id", "side"), handle=_download_side
+            ),
         ),
         files=("pages.css",),
     ),

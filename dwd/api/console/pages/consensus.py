@@ -1,4 +1,4 @@
-"""The Raft groups: who leads them, in which term, and how far their members lag."""
+"""The pages that show each Raft group's leader, term and replication lag."""
 
 from __future__ import annotations
 
@@ -14,27 +14,27 @@ AWAY = frozenset({"missing", "failed", "quarantined", "unreachable"})
 
 
 def _is_troubled(group: Any) -> bool:
-    return not group.leader or any(one.state in AWAY or one.own.alarm for one in group.members)
+    return not group.leader or any(member.state in AWAY or member.own.alarm for member in group.members)
 
 
-def _names(raft: Any) -> dict[str, str]:
-    return {one.id: one.name or one.id for one in raft.nodes}
+def _map_node_names(raft: Any) -> dict[str, str]:
+    return {node.id: node.name or node.id for node in raft.nodes}
 
 
-async def _groups(view: View) -> Values:
+async def _load_groups(view: View) -> Values:
     raft = await view.look("Consensus/RaftStatus")
-    troubled = {one.group for one in raft.groups if _is_troubled(one)}
-    ordered = sorted(raft.groups, key=lambda one: (bool(one.leader), one.group not in troubled, one.group))
+    troubled = {group.group for group in raft.groups if _is_troubled(group)}
+    ordered = sorted(raft.groups, key=lambda group: (bool(group.leader), group.group not in troubled, group.group))
     nodes = sorted(
-        raft.nodes, key=lambda one: (one.state == "up", not (one.clock_off or one.disk_slow), natural(one.name))
+        raft.nodes, key=lambda node: (node.state == "up", not (node.clock_off or node.disk_slow), natural(node.name))
     )
     return {
         "raft": raft,
-        "names": _names(raft),
+        "names": _map_node_names(raft),
         "troubled": len(troubled),
         "shown": paginate(view, ordered),
         "nodes": nodes[:ROWS],
-        "leads": Counter(one.leader for one in raft.groups),
+        "leads": Counter(group.leader for group in raft.groups),
     }
 
 
@@ -45,8 +45,10 @@ async def _members(view: View) -> Values:
         raise NotFound(
             "raft.no_group", f"group {number} not found on any reachable node", hint="see `dwctl raft status`"
         )
-    group, names = raft.groups[0], _names(raft)
-    members = sorted(group.members, key=lambda one: (one.role == "learner", natural(names.get(one.node, one.node))))
+    group, names = raft.groups[0], _map_node_names(raft)
+    members = sorted(
+        group.members, key=lambda member: (member.role == "learner", natural(names.get(member.node, member.node)))
+    )
     return {"group": group, "names": names, "shown": paginate(view, members)}
 
 
@@ -57,7 +59,7 @@ PAGES = (
         template="consensus.html",
         section=Section.CLUSTER,
         query=("skip",),
-        parts=(Part(name="groups", load=_groups),),
+        parts=(Part(name="groups", load=_load_groups),),
         files=("pages.css",),
     ),
     Page(

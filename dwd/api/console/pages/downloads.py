@@ -1,6 +1,7 @@
-"""Hands stored bytes to a browser as a file to save.
+"""Serves stored objects to the browser as downloads.
 
-Invariant: whatever type was stored, the answer is an attachment without one. So no stored page or picture runs here.
+Invariant: the response is always an untyped attachment, so stored HTML or images never run in the console.
+
 Source: RFC 6266 (Content-Disposition).
 """
 
@@ -22,13 +23,13 @@ _NOT_PLAIN = re.compile(r"[^\w. -]", re.ASCII)
 def attachment(key: str) -> dict[str, str]:
     """Returns the headers of a file that is named as the last segment of the key."""
     last = key.rstrip("/").rpartition("/")[2].strip(". ")
-    name = "".join(one if one.isprintable() and one != "\\" else "_" for one in last) or "object"
+    name = "".join(char if char.isprintable() and char != "\\" else "_" for char in last) or "object"
     disposition = f"attachment; filename=\"{_NOT_PLAIN.sub('_', name)}\"; filename*=UTF-8''{quote(name, safe='')}"
     return {"Content-Type": "application/octet-stream", "Content-Disposition": disposition}
 
 
 async def download(key: str, replies: AsyncGenerator[Any, None]) -> Reply:
-    """Streams a head and chunks, as Admin/GetObject sends them. What fails before the first byte is raised."""
+    """Streams Admin/GetObject replies as a download. Errors before the first byte are raised."""
     sizes: list[int] = []
 
     async def chunks() -> AsyncGenerator[Buffer, None]:

@@ -10,27 +10,29 @@ SUBJECTS = ("node", "device", "bucket", "job")
 FILTERS = (*SUBJECTS, "shard", "kind", "warnings")
 
 
-async def _events(view: View) -> Values:
-    given = view.arguments
-    found = await view.look(
+async def _load_events(view: View) -> Values:
+    arguments = view.arguments
+    listing = await view.look(
         "Events/ListEvents",
-        **{name: given[name] for name in SUBJECTS},
-        shard=given.number("shard") if given["shard"] else None,
-        kinds=given["kind"].replace(",", " ").split(),
-        warnings=bool(given["warnings"]),
-        before=given["before"],
+        **{name: arguments[name] for name in SUBJECTS},
+        shard=arguments.number("shard") if arguments["shard"] else None,
+        kinds=arguments["kind"].replace(",", " ").split(),
+        warnings=bool(arguments["warnings"]),
+        before=arguments["before"],
         latest=True,
         limit=ROWS,
     )
-    kept = {name: given[name] for name in FILTERS}
+    filters = {name: arguments[name] for name in FILTERS}
     return {
-        "found": found,
-        "first": with_query(view.path, **kept) if given["before"] else "",
-        "later": with_query(view.path, **kept, before=found.events[0].id) if found.more and found.events else "",
+        "found": listing,
+        "first": with_query(view.path, **filters) if arguments["before"] else "",
+        "later": with_query(view.path, **filters, before=listing.events[0].id)
+        if listing.more and listing.events
+        else "",
     }
 
 
-async def _event(view: View) -> Values:
+async def _load_event(view: View) -> Values:
     return {"found": await view.look("Events/GetEvent", id=view.arguments["event"])}
 
 
@@ -41,8 +43,10 @@ PAGES = (
         template="events.html",
         section=Section.WATCH,
         query=(*FILTERS, "before"),
-        parts=(Part(name="events", load=_events),),
+        parts=(Part(name="events", load=_load_events),),
         files=("pages.css",),
     ),
-    Page(path="/ui/events/{event}", title="Event {event}", template="event.html", load=_event, files=("pages.css",)),
+    Page(
+        path="/ui/events/{event}", title="Event {event}", template="event.html", load=_load_event, files=("pages.css",)
+    ),
 )

@@ -1,4 +1,4 @@
-"""Healing: what is short of fragments, how fast that is mended, and what is stuck."""
+"""The repair page, which shows degraded blocks, the repair rate and deferred repairs."""
 
 from __future__ import annotations
 
@@ -10,30 +10,30 @@ from dwd.base.units import counted, natural
 REPAIRS = 20
 
 
-async def _status(view: View) -> Values:
+async def _load_status(view: View) -> Values:
     return {"heal": await view.look("Healing/HealStatus")}
 
 
-async def _work(view: View) -> Values:
+async def _load_work(view: View) -> Values:
     heal = await view.look("Healing/HealStatus")
-    nodes = sorted(heal.nodes, key=lambda one: (one.state == "up", -one.queued, natural(one.name)))
-    devices = sorted(heal.devices, key=lambda one: (-one.in_bytes - one.out_bytes, one.device))
+    nodes = sorted(heal.nodes, key=lambda node: (node.state == "up", -node.queued, natural(node.name)))
+    devices = sorted(heal.devices, key=lambda device: (-device.in_bytes - device.out_bytes, device.device))
     return {
         "heal": heal,
-        "names": {one.id: one.name or one.id for one in heal.nodes},
+        "names": {node.id: node.name or node.id for node in heal.nodes},
         "nodes": nodes[:ROWS],
-        "devices": [one for one in devices if one.in_fragments or one.out_fragments][:ROWS],
+        "devices": [device for device in devices if device.in_fragments or device.out_fragments][:ROWS],
     }
 
 
-async def _repairs(view: View) -> Values:
+async def _load_repairs(view: View) -> Values:
     return {"found": await view.look("Healing/ListRepairs", limit=REPAIRS)}
 
 
 async def _retry(view: View, form: Arguments) -> Done:
-    done = await view.call("Healing/RetryRepairs", block=form["block"])
-    silent = f" No response from {', '.join(done.unreachable)}." if done.unreachable else ""
-    return Done(message=f"Retrying {counted(done.retried, 'repair')}.{silent}")
+    reply = await view.call("Healing/RetryRepairs", block=form["block"])
+    silent = f" No response from {', '.join(reply.unreachable)}." if reply.unreachable else ""
+    return Done(message=f"Retrying {counted(reply.retried, 'repair')}.{silent}")
 
 
 PAGES = (
@@ -44,10 +44,10 @@ PAGES = (
         section=Section.CLUSTER,
         query=("span",),
         parts=(
-            Part(name="standing", load=_status),
+            Part(name="standing", load=_load_status),
             trend("dwd.blocks.heal.todo", by="urgency", combine="sum", unit="B"),
-            Part(name="work", load=_work),
-            Part(name="repairs", load=_repairs, seconds=10),
+            Part(name="work", load=_load_work),
+            Part(name="repairs", load=_load_repairs, seconds=10),
         ),
         actions={"retry": _retry},
         files=("pages.css",),

@@ -1,4 +1,4 @@
-"""Jobs: those that run and ran, one of them step by step, and the plan of one that is to be started."""
+"""The pages that list jobs, show one job's progress, and confirm the plan of a new job."""
 
 from __future__ import annotations
 
@@ -13,25 +13,25 @@ EVENTS = 10
 _OUTCOMES = {"pause": "is paused", "resume": "has resumed", "cancel": "is being cancelled"}
 
 
-async def _jobs(view: View) -> Values:
-    given = view.arguments
-    first = {"show": given["show"], "kind": given["kind"]}
-    wanted = {"over": given["show"] != "live", "kind": given["kind"], "before": given["before"]}
-    found = await view.look("Jobs/ListJobs", **wanted, limit=ROWS)
+async def _load_jobs(view: View) -> Values:
+    arguments = view.arguments
+    first = {"show": arguments["show"], "kind": arguments["kind"]}
+    query = {"over": arguments["show"] != "live", "kind": arguments["kind"], "before": arguments["before"]}
+    listing = await view.look("Jobs/ListJobs", **query, limit=ROWS)
     return {
-        "rows": sorted(found.jobs, key=lambda one: one.over),
-        "first": with_query(view.path, **first) if given["before"] else "",
-        "later": with_query(view.path, **first, before=found.jobs[-1].job) if found.more and found.jobs else "",
+        "rows": sorted(listing.jobs, key=lambda job: job.over),
+        "first": with_query(view.path, **first) if arguments["before"] else "",
+        "later": with_query(view.path, **first, before=listing.jobs[-1].job) if listing.more and listing.jobs else "",
     }
 
 
-async def _job(view: View) -> Values:
+async def _load_job(view: View) -> Values:
     return {"job": await view.look("Jobs/GetJob", job=view.arguments["job"])}
 
 
-async def _history(view: View) -> Values:
-    found = await view.look("Events/ListEvents", job=view.arguments["job"], latest=True, limit=EVENTS)
-    return {"rows": found.events[::-1]}
+async def _load_history(view: View) -> Values:
+    listing = await view.look("Events/ListEvents", job=view.arguments["job"], latest=True, limit=EVENTS)
+    return {"rows": listing.events[::-1]}
 
 
 async def steer(view: View, form: Arguments) -> Done:
@@ -44,14 +44,14 @@ async def steer(view: View, form: Arguments) -> Done:
 STEERING = dict.fromkeys(_OUTCOMES, steer)
 
 
-def _order(view: View) -> dict[str, object]:
-    given = view.arguments
-    return {"kind": given["kind"], "arguments": {name: given[name] for name in PLANNED if given[name]}}
+def _build_job_request(view: View) -> dict[str, object]:
+    arguments = view.arguments
+    return {"kind": arguments["kind"], "arguments": {name: arguments[name] for name in PLANNED if arguments[name]}}
 
 
-async def _plan(view: View) -> Values:
+async def _load_plan(view: View) -> Values:
     try:
-        return {"plan": await view.call("Jobs/PlanJob", **_order(view)), "refusal": None}
+        return {"plan": await view.call("Jobs/PlanJob", **_build_job_request(view)), "refusal": None}
     except SafetyRefused as refusal:
         return {"plan": None, "refusal": refusal}
 
@@ -60,7 +60,7 @@ async def _start(view: View, form: Arguments) -> Done:
     """Starts the plan that was shown, and no other."""
     if not form["plan"]:
         raise InvalidArgument("console.no_plan", "no plan was confirmed", hint="reload the page")
-    started = await view.call("Jobs/StartJob", **_order(view), plan_hash=form["plan"])
+    started = await view.call("Jobs/StartJob", **_build_job_request(view), plan_hash=form["plan"])
     message = f"Job {started.job} is already doing this." if started.existed else f"Job {started.job} has started."
     return Done(message=message, go_to=url("jobs", started.job))
 
@@ -72,7 +72,7 @@ PAGES = (
         template="jobs.html",
         section=Section.OPERATE,
         query=("show", "kind", "before"),
-        parts=(Part(name="jobs", load=_jobs),),
+        parts=(Part(name="jobs", load=_load_jobs),),
         files=("pages.css",),
     ),
     Page(
@@ -80,7 +80,7 @@ PAGES = (
         title="Plan for {kind}",
         template="plan.html",
         query=("kind", *PLANNED),
-        load=_plan,
+        load=_load_plan,
         actions={"start": _start},
         files=("pages.css",),
     ),
@@ -88,8 +88,8 @@ PAGES = (
         path="/ui/jobs/{job}",
         title="Job {job}",
         template="job.html",
-        load=_job,
-        parts=(Part(name="progress", load=_job, seconds=2), Part(name="history", load=_history)),
+        load=_load_job,
+        parts=(Part(name="progress", load=_load_job, seconds=2), Part(name="history", load=_load_history)),
         actions=STEERING,
         files=("pages.css",),
     ),

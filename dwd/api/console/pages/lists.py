@@ -11,7 +11,7 @@ from dwd.base.errors import NotFound
 from dwd.base.frozen import frozen
 
 ROWS = 50
-"""So many rows make a page of a table."""
+"""The number of table rows per page."""
 
 
 @frozen
@@ -25,7 +25,7 @@ class ListPage:
 
 
 def paginate(view: View, rows: Sequence[Any], *kept: str) -> ListPage:
-    """Cuts out the page that the variable `skip` names. The addresses keep the variables `kept`."""
+    """Returns the page at the `skip` query parameter. Its links preserve the parameters named in `kept`."""
     skip = min(view.arguments.number("skip"), max(0, len(rows) - 1) // ROWS * ROWS)
     shown, query = rows[skip : skip + ROWS], {name: view.arguments[name] for name in kept}
     return ListPage(
@@ -37,7 +37,7 @@ def paginate(view: View, rows: Sequence[Any], *kept: str) -> ListPage:
 
 
 async def if_there(looking: Awaitable[Any]) -> Any:
-    """Returns None where what is asked for does not exist, such as the federation of a cluster that is in none."""
+    """Awaits a call, and returns None if it raises NotFound."""
     try:
         return await looking
     except NotFound:

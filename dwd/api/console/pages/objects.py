@@ -1,4 +1,4 @@
-"""One object: its facts, its versions, its bytes, and links to it."""
+"""The page of one object, with its metadata, versions, download and shared links."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from dwd.base.units import format_time
 
 
 def _place(view: View) -> dict[str, str]:
-    """The key comes from the address, because forms change the line ends in their fields."""
+    """Returns the bucket and key from the URL. A form cannot carry the key, because it changes line endings."""
     if not view.arguments["key"]:
         raise InvalidArgument(
             "console.no_key", "the URL does not specify an object", hint="select an object in its bucket"
@@ -22,7 +22,7 @@ def _place(view: View) -> dict[str, str]:
     return {"bucket": view.arguments["bucket"], "key": view.arguments["key"]}
 
 
-async def _named(view: View) -> Values:
+async def _load_page(view: View) -> Values:
     return _place(view)
 
 
@@ -30,15 +30,15 @@ async def _facts(view: View) -> Values:
     return {"found": await if_there(view.look("Admin/StatObject", **_place(view)))}
 
 
-async def _versions(view: View) -> Values:
+async def _load_versions(view: View) -> Values:
     bucket, key = _place(view).values()
-    wanted, after = {"bucket": bucket, "prefix": key, "exact": True}, view.arguments["after"]
-    page = newest = await view.look("Browsing/ListObjectVersions", **wanted, limit=ROWS)
+    query, after = {"bucket": bucket, "prefix": key, "exact": True}, view.arguments["after"]
+    page = newest = await view.look("Browsing/ListObjectVersions", **query, limit=ROWS)
     if after:
-        page = await view.look("Browsing/ListObjectVersions", **wanted, limit=ROWS, after_key=key, after_version=after)
+        page = await view.look("Browsing/ListObjectVersions", **query, limit=ROWS, after_key=key, after_version=after)
     return {
         "found": page,
-        "seen": next((one.etag for one in newest.versions if one.latest and not one.marker), ""),
+        "seen": next((version.etag for version in newest.versions if version.latest and not version.marker), ""),
         "first": with_query(view.path, key=key) if after else "",
         "later": with_query(view.path, key=key, after=page.next_version) if page.next_key else "",
     }
@@ -55,9 +55,9 @@ async def _download(transfer: Transfer) -> Reply:
 
 
 async def _share(transfer: Transfer) -> Reply:
-    """Answers the script of the page. A link is a secret, so it stands in no address and in no part."""
-    view, given = transfer.view, transfer.view.arguments
-    spec = {"seconds": given.number("seconds"), "endpoint": given["endpoint"]}
+    """Creates a shared link and returns it as JSON. It is a secret, so it never appears in a page's URL or HTML."""
+    view, arguments = transfer.view, transfer.view.arguments
+    spec = {"seconds": arguments.number("seconds"), "endpoint": arguments["endpoint"]}
     link = await view.call("Browsing/ShareObject", **_place(view), **spec)
     note = f"The link is valid until {format_time(link.expires_unix_ms)}, or until key {link.access_key} is disabled."
     note += f" Run `dwctl object unshare {link.link_id}` to revoke it."
@@ -72,10 +72,10 @@ PAGES = (
         title="Object",
         template="object.html",
         query=("key", "after"),
-        load=_named,
+        load=_load_page,
         parts=(
             Part(name="facts", load=_facts, seconds=None, personal=True),
-            Part(name="versions", load=_versions, seconds=None, personal=True),
+            Part(name="versions", load=_load_versions, seconds=None, personal=True),
         ),
         actions={"restore": _restore},
         transfers=(

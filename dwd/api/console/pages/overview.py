@@ -1,4 +1,4 @@
-"""The first page: what is wrong and what to do first, then traffic, capacity, exposure and budgets.
+"""The overview page, which shows problems and next steps, traffic, capacity, redundancy and error budgets.
 
 All of it is answered from the nodes' memory and history, so a page that stays open wakes no shard.
 """
@@ -21,7 +21,7 @@ LISTED_MAX = 5
 EVENTS_MAX = 6
 TREND_SECONDS = 7 * DAY_SECONDS
 FORECAST_SECONDS_MAX = 3 * 365 * DAY_SECONDS
-"""A week says nothing about a later day."""
+"""The longest forecast shown. A week of data cannot predict further."""
 
 _REQUESTS = {"metric": "dwd.gateway.requests", "read": "rate"}
 _FAILED = {**_REQUESTS, "where": [{"label": "status", "match": "=~", "value": "5.."}]}
@@ -33,34 +33,34 @@ _SENT = {"metric": "dwd.gateway.sent", "read": "rate"}
 _AVAILABLE = {"metric": "dwd.devices.available", "read": "mean", "by": ["node"]}
 
 
-async def _page(view: View) -> Values:
+async def _load_page(view: View) -> Values:
     return {"span": chosen_span(view), "spans": SPANS}
 
 
-async def _attention(view: View) -> Values:
-    """The cluster's own diagnosis stands beside the alerts: it is there before they fire, and without a quorum."""
-    status, listed = await asyncio.gather(view.look("Admin/ClusterStatus"), _unless_failed(view, "Alerts/ListAlerts"))
-    why = await _unless_failed(view, "Jobs/Explain", id="cluster") if status.health != "healthy" else None
-    alerts = [one for one in listed.alerts if one.state != "pending"] if listed else []
-    alerts.sort(key=lambda one: bool(one.muted_by) or one.state != "firing")
+async def _load_problems(view: View) -> Values:
+    """Loads the alerts and the cluster's own diagnosis, which is available before alerts fire and without a quorum."""
+    status, listed = await asyncio.gather(view.look("Admin/ClusterStatus"), _try_read(view, "Alerts/ListAlerts"))
+    why = await _try_read(view, "Jobs/Explain", id="cluster") if status.health != "healthy" else None
+    alerts = [alert for alert in listed.alerts if alert.state != "pending"] if listed else []
+    alerts.sort(key=lambda alert: bool(alert.muted_by) or alert.state != "firing")
     return {
         "status": status,
         "alerts": alerts[:LISTED_MAX],
         "more_alerts": len(alerts[LISTED_MAX:]),
         "alerts_known": listed is not None,
-        "steps": [one for one in why.reasons if one.next][:LISTED_MAX] if why else [],
+        "steps": [reason for reason in why.reasons if reason.next][:LISTED_MAX] if why else [],
         "reasons": list(status.reasons),
     }
 
 
-async def _unless_failed(view: View, method: str, **fields: object) -> Any:
+async def _try_read(view: View, method: str, **fields: object) -> Any:
     try:
         return await view.look(method, **fields)
     except DwError:
         return None
 
 
-async def _figures(view: View) -> Values:
+async def _load_figures(view: View) -> Values:
     status, now = await asyncio.gather(view.look("Admin/ClusterStatus"), recorded(view, (_REQUESTS, _FAILED, _P99), 0))
     requests, failed, p99 = (now.values(query)[-1] for query in range(3))
     return {
@@ -72,14 +72,14 @@ async def _figures(view: View) -> Values:
     }
 
 
-async def _traffic(view: View) -> Values:
+async def _load_traffic(view: View) -> Values:
     queries = _REQUESTS, _REFUSED, _FAILED, _P50, _P99, _RECEIVED, _SENT
     past = await recorded(view, queries, SPANS[chosen_span(view)])
-    every, refused, failed, p50, p99, received, sent = map(past.values, range(len(queries)))
+    totals, refused, failed, p50, p99, received, sent = map(past.values, range(len(queries)))
     requests = (
-        Line(label="all", values=every),
-        Line(label="4xx", values=_none_counted(refused, every), tone="warn"),
-        Line(label="5xx", values=_none_counted(failed, every), tone="bad"),
+        Line(label="all", values=totals),
+        Line(label="4xx", values=_fill_zeros(refused, totals), tone="warn"),
+        Line(label="5xx", values=_fill_zeros(failed, totals), tone="bad"),
     )
     latency = Line(label="p99", values=p99), Line(label="p50", values=p50)
     throughput = Line(label="in", values=received), Line(label="out", values=sent)
@@ -91,20 +91,20 @@ async def _traffic(view: View) -> Values:
     }
 
 
-def _none_counted(some: Sequence[float | None], every: Sequence[float | None]) -> list[float | None]:
-    """A counter of errors does not exist before the first one. Where requests were recorded, that means none."""
-    return [None if total is None else part or 0.0 for part, total in zip(some, every, strict=True)]
+def _fill_zeros(errors: Sequence[float | None], totals: Sequence[float | None]) -> list[float | None]:
+    """Fills gaps with 0 wherever requests were recorded, because an error counter is absent until the first error."""
+    return [None if total is None else part or 0.0 for part, total in zip(errors, totals, strict=True)]
 
 
-async def _capacity(view: View) -> Values:
-    """The forecast adds up the trends of single nodes, so a node that was away for a while makes no trend."""
+async def _load_capacity(view: View) -> Values:
+    """Loads the capacity and its forecast. Trends are computed per node, so an outage does not distort them."""
     status, past = await asyncio.gather(
         view.look("Admin/ClusterStatus"), recorded(view, (_AVAILABLE,), TREND_SECONDS, HOUR_SECONDS)
     )
-    serving = [one for one in status.devices if one.state not in {"lost", "retired"}]
-    devices = [one for one in serving if one.total_bytes]
-    total, free = sum(one.total_bytes for one in devices), sum(one.free_bytes for one in devices)
-    fullest = min(devices, key=lambda one: one.free_bytes / one.total_bytes, default=None)
+    serving = [device for device in status.devices if device.state not in {"lost", "retired"}]
+    devices = [device for device in serving if device.total_bytes]
+    total, free = sum(device.total_bytes for device in devices), sum(device.free_bytes for device in devices)
+    fullest = min(devices, key=lambda device: device.free_bytes / device.total_bytes, default=None)
     trends = [fall_per_second(values, HOUR_SECONDS) for values in past.series(0).values()]
     falls = [fall for fall in trends if fall is not None]
     fall = sum(falls) if falls else None
@@ -123,17 +123,17 @@ async def _capacity(view: View) -> Values:
     }
 
 
-async def _exposure(view: View) -> Values:
+async def _load_exposure(view: View) -> Values:
     return {"heal": await view.look("Healing/HealStatus")}
 
 
-async def _budgets(view: View) -> Values:
+async def _load_budgets(view: View) -> Values:
     status = await view.look("Slos/GetSloStatus")
-    known = sorted((one for one in status.objectives if one.HasField("budget_left")), key=lambda one: one.budget_left)
+    known = sorted((slo for slo in status.objectives if slo.HasField("budget_left")), key=lambda slo: slo.budget_left)
     return {"objectives": known[:LISTED_MAX]}
 
 
-async def _events(view: View) -> Values:
+async def _load_events(view: View) -> Values:
     return {"events": (await view.look("Events/ListEvents", latest=True, limit=EVENTS_MAX)).events[::-1]}
 
 
@@ -149,15 +149,15 @@ PAGES = (
         template="overview.html",
         section=Section.WATCH,
         query=("span",),
-        load=_page,
+        load=_load_page,
         parts=(
-            Part(name="attention", load=_attention),
-            Part(name="figures", load=_figures, seconds=10),
-            Part(name="traffic", load=_traffic, seconds=30),
-            Part(name="capacity", load=_capacity, seconds=60),
-            Part(name="exposure", load=_exposure, seconds=10),
-            Part(name="budgets", load=_budgets, seconds=10),
-            Part(name="events", load=_events, seconds=10),
+            Part(name="attention", load=_load_problems),
+            Part(name="figures", load=_load_figures, seconds=10),
+            Part(name="traffic", load=_load_traffic, seconds=30),
+            Part(name="capacity", load=_load_capacity, seconds=60),
+            Part(name="exposure", load=_load_exposure, seconds=10),
+            Part(name="budgets", load=_load_budgets, seconds=10),
+            Part(name="events", load=_load_events, seconds=10),
         ),
         actions={"acknowledge": acknowledge},
     ),

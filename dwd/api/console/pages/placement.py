@@ -1,4 +1,4 @@
-"""Where the fragments of an object lie: its blocks against the nodes that hold them."""
+"""The page that shows which nodes hold the fragments of an object's blocks."""
 
 from __future__ import annotations
 
@@ -6,15 +6,18 @@ from dwd.api.console.page import Page, Part, Section, Values, View
 from dwd.base.units import natural
 
 
-async def _blocks(view: View) -> Values:
-    given = view.arguments
-    if not (given["bucket"] and given["key"]):
+async def _load_blocks(view: View) -> Values:
+    arguments = view.arguments
+    if not (arguments["bucket"] and arguments["key"]):
         return {"found": None, "nodes": ()}
-    place = {name: given[name] for name in ("bucket", "key", "version")}
-    found = await view.look("Placement/LocateObject", **place, offset=given.number("offset"))
-    held = {(one.zone, one.node) for block in found.blocks for one in block.fragments}
-    # Fragments that are nowhere have no node, and come last.
-    return {"found": found, "nodes": sorted(held, key=lambda one: (not one[1], one[0], natural(one[1])))}
+    place = {name: arguments[name] for name in ("bucket", "key", "version")}
+    placement = await view.look("Placement/LocateObject", **place, offset=arguments.number("offset"))
+    holders = {(fragment.zone, fragment.node) for block in placement.blocks for fragment in block.fragments}
+    # Missing fragments have no node, and come last.
+    return {
+        "found": placement,
+        "nodes": sorted(holders, key=lambda holder: (not holder[1], holder[0], natural(holder[1]))),
+    }
 
 
 PAGES = (
@@ -24,7 +27,7 @@ PAGES = (
         template="placement.html",
         section=Section.DATA,
         query=("bucket", "key", "version", "offset"),
-        parts=(Part(name="blocks", load=_blocks, seconds=None),),
+        parts=(Part(name="blocks", load=_load_blocks, seconds=None),),
         files=("pages.css",),
     ),
 )

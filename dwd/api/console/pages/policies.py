@@ -10,17 +10,17 @@ from dwd.base.errors import AlreadyExists, InvalidArgument
 _HOLDERS = {"user": "users", "group": "groups", "role": "roles"}
 
 
-async def _policies(view: View) -> Values:
+async def _load_policies(view: View) -> Values:
     return {"shown": paginate(view, (await view.look("Iam/ListIamPolicies")).policies)}
 
 
-async def _policy(view: View) -> Values:
+async def _load_policy(view: View) -> Values:
     return {"policy": await view.look("Iam/GetIamPolicy", name=view.arguments["policy"])}
 
 
 async def _create(view: View, form: Arguments) -> Done:
     name = form["name"].strip()
-    if any(one.name == name for one in (await view.call("Iam/ListIamPolicies")).policies):
+    if any(policy.name == name for policy in (await view.call("Iam/ListIamPolicies")).policies):
         raise AlreadyExists("iam.exists", f"policy {name} already exists", hint="open it to change its document")
     await view.call("Iam/PutIamPolicy", name=name, document=form["document"])
     return Done(message=f"Created policy {name}.", go_to=url("policies", name))
@@ -36,19 +36,19 @@ async def _delete(view: View, _form: Arguments) -> Done:
     return Done(message=f"Deleted policy {view.arguments['policy']}.", go_to=url("policies"))
 
 
-def _attachment(form: Arguments) -> dict[str, object]:
+def _parse_attachment(form: Arguments) -> dict[str, object]:
     if form["holder_kind"] not in _HOLDERS:
         raise InvalidArgument("console.value", "a policy is attached to a user, group or role", hint="reload the page")
     return {"name": form["policy"].strip(), _HOLDERS[form["holder_kind"]]: [form["holder"].strip()]}
 
 
 async def _attach(view: View, form: Arguments) -> Done:
-    policy = await view.call("Iam/AttachIamPolicy", **_attachment(form))
+    policy = await view.call("Iam/AttachIamPolicy", **_parse_attachment(form))
     return Done(message=f"Attached {policy.name} to {form['holder_kind']} {form['holder']}.")
 
 
 async def _detach(view: View, form: Arguments) -> Done:
-    policy = await view.call("Iam/DetachIamPolicy", **_attachment(form))
+    policy = await view.call("Iam/DetachIamPolicy", **_parse_attachment(form))
     return Done(message=f"Detached {policy.name} from {form['holder_kind']} {form['holder']}.")
 
 
@@ -60,7 +60,7 @@ PAGES = (
         template="policies.html",
         section=Section.ACCESS,
         query=("skip",),
-        parts=(Part(name="policies", load=_policies, seconds=None),),
+        parts=(Part(name="policies", load=_load_policies, seconds=None),),
         actions={"create": _create},
         files=("pages.css",),
     ),
@@ -68,8 +68,8 @@ PAGES = (
         path="/ui/policies/{policy}",
         title="Policy {policy}",
         template="policy.html",
-        load=_policy,
-        parts=(Part(name="holders", load=_policy, seconds=None),),
+        load=_load_policy,
+        parts=(Part(name="holders", load=_load_policy, seconds=None),),
         actions={"save": _save, "delete": _delete, **ATTACHING},
         files=("pages.css",),
     ),

@@ -1,4 +1,4 @@
-"""Regions: who hears whom, what each of the others still lacks, and the failovers that were."""
+"""The regions page, which shows connectivity, replication lag and past failovers."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from dwd.api.console.pages.trends import trend
 FAILOVERS = 10
 
 
-async def _health(view: View) -> Values:
+async def _load_health(view: View) -> Values:
     return {"found": await if_there(view.look("Failovers/ShowRegionHealth"))}
 
 
@@ -21,9 +21,9 @@ async def _links(view: View) -> Values:
     return {"found": await if_there(view.look("Geo/GeoStatus"))}
 
 
-async def _failovers(view: View) -> Values:
-    found = await view.look("Failovers/ListFailovers")
-    return {"rows": found.failovers[:FAILOVERS], "after_seconds": found.automatic.after_seconds}
+async def _load_failovers(view: View) -> Values:
+    listing = await view.look("Failovers/ListFailovers")
+    return {"rows": listing.failovers[:FAILOVERS], "after_seconds": listing.automatic.after_seconds}
 
 
 PAGES = (
@@ -33,13 +33,13 @@ PAGES = (
         template="regions.html",
         section=Section.CLUSTER,
         query=("span",),
-        load=_health,
+        load=_load_health,
         parts=(
-            Part(name="health", load=_health),
+            Part(name="health", load=_load_health),
             Part(name="readiness", load=_load_readiness, seconds=60),
             trend("dwd.geo.lag.age", by="region", combine="max", unit="s"),
             Part(name="links", load=_links, seconds=15),
-            Part(name="failovers", load=_failovers, seconds=30),
+            Part(name="failovers", load=_load_failovers, seconds=30),
         ),
         files=("pages.css",),
     ),

@@ -8,11 +8,11 @@ from dwd.api.console.pages.policies import ATTACHING
 from dwd.base.quantities import parse_duration
 
 
-async def _roles(view: View) -> Values:
+async def _load_roles(view: View) -> Values:
     return {"shown": paginate(view, (await view.look("Iam/ListIamRoles")).roles)}
 
 
-async def _providers(view: View) -> Values:
+async def _load_providers(view: View) -> Values:
     return {"rows": (await view.look("Iam/ListOidcProviders")).providers}
 
 
@@ -51,7 +51,10 @@ PAGES = (
         template="roles.html",
         section=Section.ACCESS,
         query=("skip",),
-        parts=(Part(name="roles", load=_roles, seconds=None), Part(name="providers", load=_providers, seconds=None)),
+        parts=(
+            Part(name="roles", load=_load_roles, seconds=None),
+            Part(name="providers", load=_load_providers, seconds=None),
+        ),
         actions={"create": _create, "set": _set, "revoke": _revoke, "delete": _delete, **ATTACHING},
         files=("pages.css",),
     ),

@@ -30,7 +30,7 @@ def _decode_selection(value: str) -> dict[str, str]:
 
 
 async def delete_selected(view: View, form: Arguments) -> Done:
-    """An object that is refused does not stop the others. Raises Conflict, which names the first few."""
+    """Deletes the selection, continuing past failures. Then raises Conflict with the first few, if any failed."""
     query = dict(view.arguments)
     bucket = query.pop("bucket")
     selected = [_decode_selection(value) for name, value in form.items() if name.startswith("selected.")]

@@ -10,27 +10,29 @@ VERSIONS = 20
 SCOPES = ("node", "bucket", "region")
 
 
-async def _values(view: View) -> Values:
-    found, word = await view.look("ClusterSettings/ListClusterSettings"), view.arguments["find"].lower()
-    rows = [one for one in found.settings if word in f"{one.name} {one.scope}".lower()]
-    rows.sort(key=lambda one: one.source in {"default", "tier"})
-    return {"version": found.version, "shown": paginate(view, rows, "find")}
+async def _load_values(view: View) -> Values:
+    listing, word = await view.look("ClusterSettings/ListClusterSettings"), view.arguments["find"].lower()
+    rows = [setting for setting in listing.settings if word in f"{setting.name} {setting.scope}".lower()]
+    rows.sort(key=lambda setting: setting.source in {"default", "tier"})
+    return {"version": listing.version, "shown": paginate(view, rows, "find")}
 
 
-async def _history(view: View) -> Values:
+async def _load_history(view: View) -> Values:
     return {
         "found": await view.look("ClusterSettings/ListSettingVersions", name=view.arguments["name"], limit=VERSIONS)
     }
 
 
-async def _explained(view: View) -> Values:
-    given = view.arguments
-    found = await view.look("ClusterSettings/ExplainSetting", **{one: given[one] for one in ("name", *SCOPES)})
-    nodes = sorted(found.nodes, key=lambda one: (one.state == "current", natural(one.node)))
-    return {"found": found, "nodes": nodes[:ROWS], "own": found.own_values[:ROWS]}
+async def _load_explanation(view: View) -> Values:
+    arguments = view.arguments
+    explanation = await view.look(
+        "ClusterSettings/ExplainSetting", **{name: arguments[name] for name in ("name", *SCOPES)}
+    )
+    nodes = sorted(explanation.nodes, key=lambda status: (status.state == "current", natural(status.node)))
+    return {"found": explanation, "nodes": nodes[:ROWS], "own": explanation.own_values[:ROWS]}
 
 
-_HISTORY = Part(name="history", load=_history, seconds=15)
+_HISTORY = Part(name="history", load=_load_history, seconds=15)
 PAGES = (
     Page(
         path="/ui/settings",
@@ -39,7 +41,7 @@ PAGES = (
         section=Section.OPERATE,
         rank=2,
         query=("find", "skip"),
-        parts=(Part(name="values", load=_values, seconds=15), _HISTORY),
+        parts=(Part(name="values", load=_load_values, seconds=15), _HISTORY),
         files=("pages.css",),
     ),
     Page(
@@ -47,7 +49,7 @@ PAGES = (
         title="{name}",
         template="settings.html",
         query=SCOPES,
-        parts=(Part(name="explained", load=_explained, seconds=15), _HISTORY),
+        parts=(Part(name="explained", load=_load_explanation, seconds=15), _HISTORY),
         files=("pages.css",),
     ),
 )
