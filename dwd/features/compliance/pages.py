@@ -1,4 +1,4 @@
-"""Compliance: the controls of each framework, their reports, access reviews and incidents."""
+"""Serves the console pages for compliance controls, reports, access reviews and incidents."""
 
 from __future__ import annotations
 
@@ -14,53 +14,59 @@ from dwd.base.formats.signed_reports import FORMS
 from dwd.base.instants import parse_span
 from dwd.base.quantities import parse_duration
 
-_LABELS = {one.value: one.label for one in Framework}
+_LABELS = {framework.value: framework.label for framework in Framework}
 
 
-async def _frameworks(view: View) -> Values:
+async def _load_frameworks(view: View) -> Values:
     frameworks = (await view.look("Attestation/ListControls")).frameworks
     counts = [
-        Counter(one.status.state if one.control.checks else "yours" for one in its.controls) for its in frameworks
+        Counter(result.status.state if result.control.checks else "yours" for result in assessment.controls)
+        for assessment in frameworks
     ]
-    violated = [(its.framework, one) for its in frameworks for one in its.checks if one.status.state == "violated"]
+    violated = [
+        (assessment.framework, result)
+        for assessment in frameworks
+        for result in assessment.checks
+        if result.status.state == "violated"
+    ]
     return {"rows": list(zip(frameworks, counts, strict=True)), "violated": violated, "labels": _LABELS}
 
 
-async def _incidents(view: View) -> Values:
+async def _load_incidents(view: View) -> Values:
     return {"found": (await view.look("Incidents/ListIncidents", all=True)).incidents[:ROWS]}
 
 
-async def _reviews(view: View) -> Values:
+async def _load_reviews(view: View) -> Values:
     return {"found": (await view.look("AccessReviews/ListAccessReviews")).reviews[::-1][:ROWS]}
 
 
-async def _framework_page(_: View) -> Values:
+async def _load_framework_page(_: View) -> Values:
     return {"labels": _LABELS, "formats": sorted(FORMS, reverse=True)}
 
 
-async def _controls(view: View) -> Values:
-    found = await view.look("Attestation/ListControls", framework=view.arguments["framework"])
-    return {"frameworks": found.frameworks}
+async def _load_controls(view: View) -> Values:
+    reply = await view.look("Attestation/ListControls", framework=view.arguments["framework"])
+    return {"frameworks": reply.frameworks}
 
 
-async def _report(transfer: Transfer) -> Reply:
+async def _download_report(transfer: Transfer) -> Reply:
     view = transfer.view
     framework, form = view.arguments["framework"], view.arguments["format"]
     times = parse_span(view.arguments["from"], view.arguments["to"], view.clock.unix_ms())
-    found = await view.call("Attestation/GetComplianceReport", framework=framework, formats=[form], **times)
-    return Reply(headers=attachment(f"{framework}.{form}"), body=found.files[0].content)
+    reply = await view.call("Attestation/GetComplianceReport", framework=framework, formats=[form], **times)
+    return Reply(headers=attachment(f"{framework}.{form}"), body=reply.files[0].content)
 
 
-async def _access(view: View) -> Values:
+async def _load_access(view: View) -> Values:
     skip = view.arguments.number("skip")
-    found = await view.look("AccessReviews/ListAccess", review=view.arguments["review"], skip=skip)
-    following = skip + ROWS if found.more or len(found.entries) > ROWS else 0
-    return {"review": found.review, "entries": found.entries[:ROWS], "following": following}
+    reply = await view.look("AccessReviews/ListAccess", review=view.arguments["review"], skip=skip)
+    next_skip = skip + ROWS if reply.more or len(reply.entries) > ROWS else 0
+    return {"review": reply.review, "entries": reply.entries[:ROWS], "following": next_skip}
 
 
 async def _open_review(view: View, form: Arguments) -> Done:
-    made = await view.call("AccessReviews/OpenAccessReview", due_seconds=parse_duration(form["due"]))
-    return Done(message=f"Review {made.id} is open.")
+    review = await view.call("AccessReviews/OpenAccessReview", due_seconds=parse_duration(form["due"]))
+    return Done(message=f"Review {review.id} is open.")
 
 
 async def _attest(view: View, form: Arguments) -> Done:
@@ -74,22 +80,22 @@ async def _expire(view: View, form: Arguments) -> Done:
 
 
 async def _open_incident(view: View, form: Arguments) -> Done:
-    made = await view.call("Incidents/OpenIncident", title=form["title"], alerts=form["alerts"].split())
-    return Done(message=f"Incident {made.id} is open.", go_to=f"{ROOT}/compliance/incidents/{made.id}")
+    incident = await view.call("Incidents/OpenIncident", title=form["title"], alerts=form["alerts"].split())
+    return Done(message=f"Incident {incident.id} is open.", go_to=f"{ROOT}/compliance/incidents/{incident.id}")
 
 
-async def _incident(view: View) -> Values:
+async def _load_incident(view: View) -> Values:
     return {"found": await view.look("Incidents/GetIncident", id=view.arguments["incident"])}
 
 
-async def _note(view: View, form: Arguments) -> Done:
+async def _add_note(view: View, form: Arguments) -> Done:
     await view.call("Incidents/UpdateIncident", id=view.arguments["incident"], note=form["note"], status=form["status"])
     return Done(message="The note was added to the timeline.")
 
 
 async def _close(view: View, form: Arguments) -> Done:
-    made = await view.call("Incidents/CloseIncident", id=view.arguments["incident"], cause=form["cause"])
-    return Done(message=f"Incident {made.id} is closed.")
+    incident = await view.call("Incidents/CloseIncident", id=view.arguments["incident"], cause=form["cause"])
+    return Done(message=f"Incident {incident.id} is closed.")
 
 
 _FRAMEWORK = f"{ROOT}/compliance/controls/{{framework}}"
@@ -101,9 +107,9 @@ PAGES = (
         section=Section.OPERATE,
         rank=1,
         parts=(
-            Part(name="frameworks", load=_frameworks, seconds=30),
-            Part(name="incidents", load=_incidents, seconds=30),
-            Part(name="reviews", load=_reviews, seconds=30),
+            Part(name="frameworks", load=_load_frameworks, seconds=30),
+            Part(name="incidents", load=_load_incidents, seconds=30),
+            Part(name="reviews", load=_load_reviews, seconds=30),
         ),
         actions={"open-incident": _open_incident},
     ),
@@ -111,10 +117,12 @@ PAGES = (
         path=_FRAMEWORK,
         title="Controls",
         template="controls.html",
-        load=_framework_page,
-        parts=(Part(name="controls", load=_controls, seconds=30),),
+        load=_load_framework_page,
+        parts=(Part(name="controls", load=_load_controls, seconds=30),),
         transfers=(
-            TransferRoute(method="GET", path=f"{_FRAMEWORK}/report", query=("format", "from", "to"), handle=_report),
+            TransferRoute(
+                method="GET", path=f"{_FRAMEWORK}/report", query=("format", "from", "to"), handle=_download_report
+            ),
         ),
     ),
     Page(
@@ -122,14 +130,14 @@ PAGES = (
         title="Access review",
         template="access_review.html",
         query=("review", "skip"),
-        parts=(Part(name="access", load=_access, seconds=None),),
+        parts=(Part(name="access", load=_load_access, seconds=None),),
         actions={"open-review": _open_review, "attest": _attest, "expire": _expire},
     ),
     Page(
         path=f"{ROOT}/compliance/incidents/{{incident}}",
         title="Incident {incident}",
         template="incident.html",
-        parts=(Part(name="incident", load=_incident, seconds=None),),
-        actions={"note": _note, "close": _close},
+        parts=(Part(name="incident", load=_load_incident, seconds=None),),
+        actions={"note": _add_note, "close": _close},
     ),
 )

@@ -1,4 +1,4 @@
-"""The Incidents service: messages in, messages out."""
+"""Implements the Incidents gRPC service."""
 
 from __future__ import annotations
 
@@ -29,22 +29,20 @@ _SEVERITY_OF_ALERTS = {"INFO": "low", "WARNING": "medium", "CRITICAL": "high"}
 
 
 class IncidentsServicer(incidents_pb2_grpc.IncidentsServicer):
-    """Each node has one."""
-
     def __init__(self, context: FeatureContext) -> None:
         self._context = context
         self._incidents = Incidents(context.meta, context.clock)
 
     async def OpenIncident(self, request: pb.OpenIncidentRequest, context: Context) -> pb.IncidentInfo:
         title, severity, began_ms = request.title, request.severity, request.began_unix_ms
-        if alerts := await self._alerts(request.alerts):
+        if alerts := await self._find_alerts(request.alerts):
             text = visible(summary(alerts[0], alert_service(self._context).config().rules).replace("\n", " "))
             title = title or text[:TITLE_CHARACTERS_MAX]
-            severity = severity or _SEVERITY_OF_ALERTS[max(one.severity for one in alerts).name]
-            began_ms = began_ms or min(self._context.clock.unix_ms(), *(one.since_unix_ms for one in alerts))
-        change = Change(note=request.note, severity=severity, owner=request.owner, about=_about(alerts))
+            severity = severity or _SEVERITY_OF_ALERTS[max(alert.severity for alert in alerts).name]
+            began_ms = began_ms or min(self._context.clock.unix_ms(), *(alert.since_unix_ms for alert in alerts))
+        change = Change(note=request.note, severity=severity, owner=request.owner, about=_list_subjects(alerts))
         incident = await self._incidents.open(title, change, began_ms=began_ms, by=str(peer_of(context)))
-        return _message(incident)
+        return _to_message(incident)
 
     async def UpdateIncident(self, request: pb.UpdateIncidentRequest, context: Context) -> pb.IncidentInfo:
         change = Change(
@@ -52,7 +50,7 @@ class IncidentsServicer(incidents_pb2_grpc.IncidentsServicer):
             status=request.status,
             severity=request.severity,
             owner=request.owner,
-            about=_about(await self._alerts(request.alerts)),
+            about=_list_subjects(await self._find_alerts(request.alerts)),
         )
         return await self._change(request.id, change, context)
 
@@ -60,22 +58,22 @@ class IncidentsServicer(incidents_pb2_grpc.IncidentsServicer):
         return await self._change(request.id, Change(status=CLOSED, cause=request.cause, note=request.note), context)
 
     async def ListIncidents(self, request: pb.ListIncidentsRequest, context: Context) -> pb.ListIncidentsReply:
-        found, more = await self._incidents.latest(LISTED_MAX, closed=request.all)
-        return pb.ListIncidentsReply(incidents=await in_turns(collect(map(_message, found), 100)), more=more)
+        incidents, more = await self._incidents.latest(LISTED_MAX, closed=request.all)
+        return pb.ListIncidentsReply(incidents=await in_turns(collect(map(_to_message, incidents), 100)), more=more)
 
     async def GetIncident(self, request: pb.GetIncidentRequest, context: Context) -> pb.GetIncidentReply:
         incident, timeline = await self._incidents.show(request.id)
         return pb.GetIncidentReply(
-            incident=_message(incident),
+            incident=_to_message(incident),
             about=timeline.about,
-            timeline=(pb.IncidentMoment(**asdict(one)) for one in timeline.timeline()),
+            timeline=(pb.IncidentMoment(**asdict(entry)) for entry in timeline.timeline()),
             more_events=timeline.more_events,
         )
 
     async def _change(self, name: str, change: Change, context: Context) -> pb.IncidentInfo:
-        return _message(await self._incidents.change(name, change, by=str(peer_of(context))))
+        return _to_message(await self._incidents.change(name, change, by=str(peer_of(context))))
 
-    async def _alerts(self, names: Sequence[str]) -> list[Alert]:
+    async def _find_alerts(self, names: Sequence[str]) -> list[Alert]:
         if len(names) > SUBJECTS_MAX:
             hint = "specify only the most relevant alerts"
             raise InvalidArgument("incident.subjects", f"an incident can have at most {SUBJECTS_MAX} alerts", hint=hint)
@@ -85,11 +83,11 @@ class IncidentsServicer(incidents_pb2_grpc.IncidentsServicer):
         return [await alert_service(self._context).find(snapshot, name) for name in names]
 
 
-def _message(incident: Incident) -> pb.IncidentInfo:
+def _to_message(incident: Incident) -> pb.IncidentInfo:
     return pb.IncidentInfo(**asdict(incident))
 
 
-def _about(alerts: Sequence[Alert]) -> tuple[str, ...]:
-    """An alert that is still pending has no id, but the things that it names count."""
-    own = (subjects.alert(one.name) for one in alerts if one.name)
-    return (*own, *(thing for one in alerts for thing in subjects_of(one)))
+def _list_subjects(alerts: Sequence[Alert]) -> tuple[str, ...]:
+    """Returns the event subjects for the alerts and their resources. A pending alert adds only its resources."""
+    alert_subjects = (subjects.alert(alert.name) for alert in alerts if alert.name)
+    return (*alert_subjects, *(subject for alert in alerts for subject in subjects_of(alert)))

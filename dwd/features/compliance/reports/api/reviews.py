@@ -1,4 +1,4 @@
-"""The AccessReviews service: messages in, messages out."""
+"""Implements the AccessReviews gRPC service."""
 
 from __future__ import annotations
 
@@ -22,23 +22,23 @@ PAGE_MAX = 1_000
 
 
 class AccessReviewsServicer(reviews_pb2_grpc.AccessReviewsServicer):
-    """Each node has one."""
-
     def __init__(self, context: FeatureContext) -> None:
         self._reviews = reviews_of(context)
 
     async def ListAccess(self, request: pb.ListAccessRequest, context: Context) -> pb.AccessList:
-        name = request.review or next((one.id for one in await self._reviews.history() if one.stage is Stage.OPEN), "")
+        name = request.review or next(
+            (candidate.id for candidate in await self._reviews.history() if candidate.stage is Stage.OPEN), ""
+        )
         review, entries = await self._reviews.show(name) if name else (None, await self._reviews.holders.with_rights())
-        return _listed(review, entries[request.skip :])
+        return _build_page(review, entries[request.skip :])
 
     async def ListAccessReviews(
         self, request: pb.ListAccessReviewsRequest, context: Context
     ) -> pb.ListAccessReviewsReply:
-        return pb.ListAccessReviewsReply(reviews=map(_message, await self._reviews.history()))
+        return pb.ListAccessReviewsReply(reviews=map(_to_message, await self._reviews.history()))
 
     async def OpenAccessReview(self, request: pb.OpenAccessReviewRequest, context: Context) -> pb.AccessReview:
-        return _message(await self._reviews.open(request.due_seconds, by=str(peer_of(context))))
+        return _to_message(await self._reviews.open(request.due_seconds, by=str(peer_of(context))))
 
     async def AttestAccess(self, request: pb.AttestAccessRequest, context: Context) -> pb.AccessList:
         if request.all == bool(request.holders):
@@ -46,30 +46,30 @@ class AccessReviewsServicer(reviews_pb2_grpc.AccessReviewsServicer):
                 "review.nobody", "specify either holders or --all", hint="pass a holder such as user/alice, or --all"
             )
         by = str(peer_of(context))
-        return _listed(*await self._reviews.attest(frozenset(request.holders), note=request.note, by=by))
+        return _build_page(*await self._reviews.attest(frozenset(request.holders), note=request.note, by=by))
 
     async def ExpireAccess(self, request: pb.ExpireAccessRequest, context: Context) -> pb.AccessList:
         by = str(peer_of(context))
-        return _listed(*await self._reviews.expire(frozenset(request.holders), note=request.note, by=by))
+        return _build_page(*await self._reviews.expire(frozenset(request.holders), note=request.note, by=by))
 
     async def CancelAccessReview(self, request: pb.CancelAccessReviewRequest, context: Context) -> pb.AccessReview:
-        return _message(await self._reviews.cancel(by=str(peer_of(context))))
+        return _to_message(await self._reviews.cancel(by=str(peer_of(context))))
 
 
-def _message(review: Review) -> pb.AccessReview:
+def _to_message(review: Review) -> pb.AccessReview:
     return pb.AccessReview(**asdict(review))
 
 
-def _listed(review: Review | None, entries: Sequence[Entry]) -> pb.AccessList:
-    reply, size = pb.AccessList(review=_message(review) if review else None), 0
-    for one in entries[:PAGE_MAX]:
+def _build_page(review: Review | None, entries: Sequence[Entry]) -> pb.AccessList:
+    reply, size = pb.AccessList(review=_to_message(review) if review else None), 0
+    for entry in entries[:PAGE_MAX]:
         size += reply.entries.add(
-            holder=one.holder,
-            rights=one.rights,
-            decision=one.decision if review else "",
-            by=one.by,
-            decided_unix_ms=one.decided_unix_ms,
-            note=one.note,
+            holder=entry.holder,
+            rights=entry.rights,
+            decision=entry.decision if review else "",
+            by=entry.by,
+            decided_unix_ms=entry.decided_unix_ms,
+            note=entry.note,
         ).ByteSize()
         if size > MIB:
             break

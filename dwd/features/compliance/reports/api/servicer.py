@@ -25,11 +25,11 @@ from dwd.pb.admin.v1 import attestation_pb2_grpc
 
 Context = grpc.aio.ServicerContext[Any, Any]
 PACKAGES_MAX = 2
-"""A node streams so many packages at a time."""
+"""The most evidence packages that a node streams at a time."""
 
 
 class AttestationServicer(attestation_pb2_grpc.AttestationServicer):
-    """Each node has one. It makes one report at a time."""
+    """Serves controls, reports and evidence packages, and builds one report at a time."""
 
     def __init__(self, context: FeatureContext) -> None:
         self._context = context
@@ -39,38 +39,38 @@ class AttestationServicer(attestation_pb2_grpc.AttestationServicer):
     async def ListControls(self, request: pb.ListControlsRequest, context: Context) -> pb.ListControlsReply:
         reply = pb.ListControlsReply()
         for name in [request.framework] if request.framework else Framework:
-            found = await reports.assess(self._context, _scope(name, request.bucket))
-            reply.frameworks.add(**await asyncio.to_thread(asdict, found))
+            assessment = await reports.assess(self._context, _parse_scope(name, request.bucket))
+            reply.frameworks.add(**await asyncio.to_thread(asdict, assessment))
         return reply
 
     async def GetComplianceReport(
         self, request: pb.GetComplianceReportRequest, context: Context
     ) -> pb.GetComplianceReportReply:
-        scope, origin = _scope(request.framework, request.bucket), self._origin(context)
+        scope, origin = _parse_scope(request.framework, request.bucket), self._build_origin(context)
         period = period_of(request.from_unix_ms, request.to_unix_ms, now_ms=origin.made_unix_ms)
         if not FORMS.keys() >= set(request.formats):
             raise InvalidArgument("compliance.format", "unknown format", hint="use one of: json, html, pdf")
         async with self._reporting:
-            made = await reports.report(self._context, scope, period, origin)
-            fields = await asyncio.to_thread(asdict, made)
+            report = await reports.report(self._context, scope, period, origin)
+            fields = await asyncio.to_thread(asdict, report)
             reply = pb.GetComplianceReportReply(report=pb.ComplianceReport(**fields))
             for form in dict.fromkeys(request.formats):
-                reply.files.add(format=form, content=await reports.signed_file(self._context, made, form))
+                reply.files.add(format=form, content=await reports.signed_file(self._context, report, form))
         return reply
 
     async def ExportEvidence(
         self, request: pb.ExportEvidenceRequest, context: Context
     ) -> AsyncIterator[pb.EvidencePiece]:
-        frameworks = [_scope(name, "").framework for name in dict.fromkeys(request.frameworks or Framework)]
-        origin = self._origin(context)
+        frameworks = [_parse_scope(name, "").framework for name in dict.fromkeys(request.frameworks or Framework)]
+        origin = self._build_origin(context)
         period = period_of(request.from_unix_ms, request.to_unix_ms, now_ms=origin.made_unix_ms)
-        with self._packing():
+        with self._reserve_package_slot():
             async with aclosing(package(self._context, frameworks, period, origin, self._reporting)) as pieces:
                 async for piece in pieces:
                     yield pb.EvidencePiece(data=piece)
 
     @contextmanager
-    def _packing(self) -> Iterator[None]:
+    def _reserve_package_slot(self) -> Iterator[None]:
         if self._packages >= PACKAGES_MAX:
             raise Busy(
                 "evidence.busy", f"this node is already building {PACKAGES_MAX} evidence packages", hint="retry later"
@@ -81,14 +81,14 @@ class AttestationServicer(attestation_pb2_grpc.AttestationServicer):
         finally:
             self._packages -= 1
 
-    def _origin(self, context: Context) -> Origin:
+    def _build_origin(self, context: Context) -> Origin:
         node, by = self._context, str(peer_of(context))
         return Origin(cluster=node.cluster, version=node.version, by=by, made_unix_ms=node.clock.unix_ms())
 
 
-def _scope(framework: str, bucket: str) -> Scope:
-    """A bucket that is gone still has its history, so it need not exist."""
-    named = parse_choice(Framework, framework, "framework", "compliance.framework")
+def _parse_scope(framework: str, bucket: str) -> Scope:
+    """Validates the framework and bucket names. The bucket need not exist, because its history outlives it."""
+    parsed_framework = parse_choice(Framework, framework, "framework", "compliance.framework")
     if bucket:
         BUCKET_NAME.check(bucket)
-    return Scope(framework=named, bucket=bucket)
+    return Scope(framework=parsed_framework, bucket=bucket)

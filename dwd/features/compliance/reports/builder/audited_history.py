@@ -29,7 +29,7 @@ from dwd.features.context import FeatureContext
 SEARCH_SECONDS = 30.0
 """The limit for each of the two searches. The archive has no index, so years of it can take much longer."""
 _UNREADABLE = (Unavailable, DeadlineExceeded, Corrupt, NotFound)
-_DOUBTED = (
+_UNCONFIRMED_CAVEAT = (
     "The audit log does not confirm some stored states, so they count as not assessed. "
     "The cause can be a crash, a quorum recovery or a database edit."
 )
@@ -39,14 +39,17 @@ _Changes = defaultdict[tuple[str, str], list[Change]]
 
 @frozen
 class AuditedHistory:
-    """`caveat` says what could not be compared or confirmed, and may be empty."""
+    """The state periods of each check. `caveat` names anything that the audit log could not confirm."""
 
     spans: Mapping[CheckId, tuple[StatePeriod, ...]]
     caveat: str
 
 
 async def audited_history(context: FeatureContext, scope: Scope, period: Period) -> AuditedHistory:
-    """Raises the errors of a call to the control group. An unreadable audit log only causes a caveat."""
+    """Returns the stored history of checks, corrected with the audit log.
+
+    Raises the errors of a call to the control group. An unreadable audit log only causes a caveat.
+    """
     log, store = retention_context(context).history, CheckStore(meta=context.meta, clock=context.clock)
     now_ms, changes = context.clock.unix_ms(), _Changes(list)
     query = Query(kind=Kind.SYSTEM, action=STATE_CHANGED, target_prefix=f"{scope.framework}/", newest_first=True)
@@ -54,19 +57,19 @@ async def audited_history(context: FeatureContext, scope: Scope, period: Period)
     stored = await store.timelines(scope, 0, now_ms)  # an event follows its entry, so the log is read first
     if not caveat and any(line and line[0].at_ms < read_from_ms for line in stored.values()):
         # The log is new after `dwctl audit restart` or a restore.
-        caveat = _caveat("The oldest states", f"it starts at {format_time(read_from_ms)}")
-    found = await asyncio.to_thread(_corrections, scope, stored, changes, now_ms, complete=not caveat)
-    if caveat or any(line[-1].at_ms > period.from_unix_ms for lines in found.values() for line in lines):
+        caveat = _format_caveat("The oldest states", f"it starts at {format_time(read_from_ms)}")
+    corrected = await asyncio.to_thread(_find_corrections, scope, stored, changes, now_ms, complete=not caveat)
+    if caveat or any(line[-1].at_ms > period.from_unix_ms for lines in corrected.values() for line in lines):
         # A confirmation or a self-test that passed can replace a missing event. They are many, so they are read last.
         since_ms = max(read_from_ms, period.from_unix_ms - 2 * RETEST_MS)
-        others = replace(query, action="", since_ms=since_ms, until_ms=period.to_unix_ms + 2 * RETEST_MS)
+        confirmation_query = replace(query, action="", since_ms=since_ms, until_ms=period.to_unix_ms + 2 * RETEST_MS)
         with suppress(TimeoutError, *_UNREADABLE):
             async with asyncio.timeout(SEARCH_SECONDS):
-                await _read(log, others, scope, changes, (STATE_CONFIRMED, SELF_TEST))
-        found = await asyncio.to_thread(_corrections, scope, stored, changes, now_ms, complete=not caveat)
-    spans = await store.spans(scope, from_ms=period.from_unix_ms, to_ms=period.to_unix_ms, corrections=found)
+                await _read(log, confirmation_query, scope, changes, (STATE_CONFIRMED, SELF_TEST))
+        corrected = await asyncio.to_thread(_find_corrections, scope, stored, changes, now_ms, complete=not caveat)
+    spans = await store.spans(scope, from_ms=period.from_unix_ms, to_ms=period.to_unix_ms, corrections=corrected)
     if any(span.why == UNCONFIRMED for line in spans.values() for span in line):
-        caveat = f"{caveat} {_DOUBTED}".lstrip()
+        caveat = f"{caveat} {_UNCONFIRMED_CAVEAT}".lstrip()
     return AuditedHistory(spans=spans, caveat=caveat)
 
 
@@ -84,7 +87,7 @@ async def _read_changes(log: FullLog, query: Query, scope: Scope, period: Period
             if period.from_unix_ms:
                 await _read(log, replace(query, until_ms=period.from_unix_ms), scope, into)
             if await log.first() > 1:
-                return _caveat(what, "its oldest records are no longer kept"), 0
+                return _format_caveat(what, "its oldest records are no longer kept"), 0
             async with aclosing(log.pages(1, min(1, head.last))) as pages:
                 if page := await anext(pages, None):
                     return "", stamp_ms(page[0].stamp)
@@ -93,10 +96,10 @@ async def _read_changes(log: FullLog, query: Query, scope: Scope, period: Period
         why = "the search timed out"
     except _UNREADABLE as error:
         why = error.message
-    return _caveat(what, why), min((line[-1].at_ms for line in into.values()), default=period.to_unix_ms)
+    return _format_caveat(what, why), min((line[-1].at_ms for line in into.values()), default=period.to_unix_ms)
 
 
-def _caveat(what: str, why: str) -> str:
+def _format_caveat(what: str, why: str) -> str:
     return f"{what} were not fully compared with the audit log: {why}."
 
 
@@ -110,13 +113,13 @@ async def _read(
             if event.action in actions and (not scope.bucket or event.bucket in {"", scope.bucket}):
                 folder = folder_of(replace(scope, bucket=event.bucket))
                 before = event.before if event.action == STATE_CHANGED else None
-                for check, state in _states(event).items():
+                for check, state in _parse_states(event).items():
                     into[folder, check].append(Change(at_ms=event.at_ms, after=state, before=before))
         if not (cursor := page.cursor):
             return
 
 
-def _states(event: AuditEvent) -> Mapping[str, str]:
+def _parse_states(event: AuditEvent) -> Mapping[str, str]:
     """Returns the states that an event shows, by check."""
     if event.action == STATE_CONFIRMED:
         return dict[str, str](json.loads(event.after))
@@ -124,13 +127,13 @@ def _states(event: AuditEvent) -> Mapping[str, str]:
     return {event.target.partition("/")[2]: event.after} if is_state else {}
 
 
-def _corrections(
+def _find_corrections(
     scope: Scope, stored: Mapping[str, Sequence[Entry]], changes: _Changes, now_ms: int, *, complete: bool
 ) -> dict[CheckId, list[list[Entry]]]:
-    found: dict[CheckId, list[list[Entry]]] = defaultdict(list)
+    by_check: dict[CheckId, list[list[Entry]]] = defaultdict(list)
     for folder in sorted({*stored, *(folder for folder, _ in changes)}):
         for check in checks_of(scope.framework):
             logged = reversed(changes[folder, check])
-            if line := corrections(check, stored.get(folder, ()), logged, now_ms=now_ms, complete=complete):
-                found[check].append(line)
-    return found
+            if timeline := corrections(check, stored.get(folder, ()), logged, now_ms=now_ms, complete=complete):
+                by_check[check].append(timeline)
+    return by_check

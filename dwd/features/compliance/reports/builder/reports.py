@@ -36,37 +36,40 @@ from dwd.features.context import FeatureContext
 SAMPLES = 3
 SAMPLE_CHARACTERS_MAX = 300
 SEARCH_SECONDS = 5.0
-"""The search for the samples of one kind may take so long. A rare kind could otherwise read years of the trail."""
+"""The time limit for sampling one kind of evidence. A rare kind could otherwise scan years of the audit log."""
 
 
 async def assess(context: FeatureContext, scope: Scope) -> Assessment:
-    """Returns how the controls stand now."""
+    """Returns the current status of the controls."""
     store = CheckStore(meta=context.meta, clock=context.clock)
     enabled = [status.scope.bucket for status in await store.statuses(f"{scope.framework}/")]
     catalogues = await asyncio.to_thread(library)
-    return assessment_of(catalogues, scope.framework, _scope_words(scope, enabled), await store.standings(scope))
+    return assessment_of(catalogues, scope.framework, _describe_scope(scope, enabled), await store.standings(scope))
 
 
 async def report(context: FeatureContext, scope: Scope, period: Period, origin: Origin) -> Report:
-    """Returns how the controls fared. Samples that cannot be had are named as such."""
-    now, store = await assess(context, scope), CheckStore(meta=context.meta, clock=context.clock)
-    if not scope.bucket and (late := await _enabled_late(store, scope, period)):
-        now = replace(now, scope=f"{now.scope}; only partly covered: {first_few(late, 20)}")
+    """Returns the results of the controls over the period, with a remark wherever samples could not be read."""
+    assessment, store = await assess(context, scope), CheckStore(meta=context.meta, clock=context.clock)
+    if not scope.bucket and (late := await _list_late_scopes(store, scope, period)):
+        assessment = replace(assessment, scope=f"{assessment.scope}; only partly covered: {first_few(late, 20)}")
     history = await audited_history(context, scope, period)
-    samples = {one.name: await _samples(context, one.name, scope, period) for one in now.evidence}
-    made = await asyncio.to_thread(report_of, now, history.spans, samples, period=period, origin=origin)
-    return replace(made, notice=f"{made.notice} {history.caveat}".rstrip())
+    samples = {evidence.name: await _samples(context, evidence.name, scope, period) for evidence in assessment.evidence}
+    draft = await asyncio.to_thread(report_of, assessment, history.spans, samples, period=period, origin=origin)
+    return replace(draft, notice=f"{draft.notice} {history.caveat}".rstrip())
 
 
 async def signed_file(context: FeatureContext, made: Report, form: str) -> bytes:
-    """Takes one of `dwd.base.formats.signed_reports.FORMS`. Raises Unavailable while the trail's key cannot be had."""
+    """Renders and signs the report in `form`, which is one of `dwd.base.formats.signed_reports.FORMS`.
+
+    Raises Unavailable while the audit log's key is unavailable.
+    """
     reader = retention_context(context).history.reader
     signer = (await reader.public_key()).hex()
     body = await asyncio.to_thread(lambda: body_of(made, sheet_of(made, signer), form, signer))
     return await with_awaited_signature(body, form, reader.sign)
 
 
-def _scope_words(scope: Scope, enabled: Sequence[str]) -> str:
+def _describe_scope(scope: Scope, enabled: Sequence[str]) -> str:
     label = scope.framework.label
     if scope.bucket:
         return f"the bucket {scope.bucket}" + ("" if {"", scope.bucket} & set(enabled) else f", where {label} is off")
@@ -77,45 +80,54 @@ def _scope_words(scope: Scope, enabled: Sequence[str]) -> str:
     return f"nothing, because {label} is not enabled"
 
 
-async def _enabled_late(store: CheckStore, scope: Scope, period: Period) -> list[str]:
-    """Names the places that were not under the framework all the time. The states of the others would hide that."""
+async def _list_late_scopes(store: CheckStore, scope: Scope, period: Period) -> list[str]:
+    """Lists the scopes where the framework was enabled after the period began. Combined states would hide that."""
     scopes = [status.scope for status in await store.statuses(f"{scope.framework}/")]
-    since = {one: await store.enabled_since(one) for one in ([scope] if scope in scopes else scopes)}
-    return [f"{place_of(one)} (from {format_time(at)})" for one, at in since.items() if at > period.from_unix_ms]
+    since = {
+        enabled_scope: await store.enabled_since(enabled_scope)
+        for enabled_scope in ([scope] if scope in scopes else scopes)
+    }
+    return [
+        f"{place_of(enabled_scope)} (from {format_time(enabled_ms)})"
+        for enabled_scope, enabled_ms in since.items()
+        if enabled_ms > period.from_unix_ms
+    ]
 
 
 async def _samples(context: FeatureContext, name: str, scope: Scope, period: Period) -> tuple[Sample, ...]:
-    evidence, found = library().evidence[name], list[Sample]()
+    evidence, samples = library().evidence[name], list[Sample]()
     try:
         async with asyncio.timeout(SEARCH_SECONDS):
             if evidence.query:
-                await _search_log(context, _query(evidence, scope, period), found)
+                await _search_log(context, _build_query(evidence, scope, period), samples)
             else:
                 async for member in SOURCES[name](context, period, evidence.path):
-                    found = heapq.nlargest(SAMPLES, {*found, *member.samples}, key=lambda one: (one.unix_ms, one.text))
+                    samples = heapq.nlargest(
+                        SAMPLES, {*samples, *member.samples}, key=lambda sample: (sample.unix_ms, sample.text)
+                    )
     except TimeoutError:
-        found.append(Sample(unix_ms=0, text="the search for more samples timed out"))
+        samples.append(Sample(unix_ms=0, text="the search for more samples timed out"))
     except (Unavailable, DeadlineExceeded, Corrupt) as error:
-        found.append(Sample(unix_ms=0, text=f"samples could not be read: {error.message}"))
-    return tuple(replace(one, text=one.text[:SAMPLE_CHARACTERS_MAX]) for one in found)
+        samples.append(Sample(unix_ms=0, text=f"samples could not be read: {error.message}"))
+    return tuple(replace(sample, text=sample.text[:SAMPLE_CHARACTERS_MAX]) for sample in samples)
 
 
-def _query(evidence: Evidence, scope: Scope, period: Period) -> Query:
+def _build_query(evidence: Evidence, scope: Scope, period: Period) -> Query:
     fields: dict[str, Any] = {**evidence.query, "bucket": scope.bucket if evidence.of_buckets else ""}
     return Query(since_ms=period.from_unix_ms, until_ms=period.to_unix_ms, newest_first=True, **fields)
 
 
-async def _search_log(context: FeatureContext, query: Query, found: list[Sample]) -> None:
+async def _search_log(context: FeatureContext, query: Query, samples: list[Sample]) -> None:
     cursor = 0
-    while len(found) < SAMPLES:
-        page = await retention_context(context).history.query(query, cursor=cursor, limit=SAMPLES - len(found))
-        found += map(_sample, page.records)
+    while len(samples) < SAMPLES:
+        page = await retention_context(context).history.query(query, cursor=cursor, limit=SAMPLES - len(samples))
+        samples += map(_to_sample, page.records)
         if not (cursor := page.cursor):
             return
 
 
-def _sample(record: Record) -> Sample:
-    """Leaves out the keys of objects: they can name a patient, and reports are passed around."""
+def _to_sample(record: Record) -> Sample:
+    """Summarizes an audit record. Object keys are omitted, because they can name a patient and reports are shared."""
     event = record.act
     target = event.target if event.kind is Kind.SYSTEM or not event.bucket else ""
     what = " ".join(filter(None, (event.user or event.address, event.action, event.bucket, target)))
@@ -126,9 +138,9 @@ def _sample(record: Record) -> Sample:
 async def package(
     context: FeatureContext, frameworks: Sequence[Framework], period: Period, origin: Origin, reporting: asyncio.Lock
 ) -> AsyncGenerator[bytes, None]:
-    """Yields the zip file. A source that fails ends the stream, so a package is whole or has no seal.
+    """Yields the evidence package as a zip file. A failing source ends the stream, so a partial package is unsigned.
 
-    `reporting` is held while a report is made, and not while the client takes it.
+    `reporting` is held while a report is built, but not while the client downloads it.
     """
     reader, catalogues = retention_context(context).history.reader, await asyncio.to_thread(library)
     heading = {
@@ -142,13 +154,13 @@ async def package(
             "reports/": "The report for each framework.",
         },
     }
-    members = _members(context, frameworks, period, origin, reporting)
+    members = _generate_members(context, frameworks, period, origin, reporting)
     async with aclosing(packed(members, heading, reader.sign, unix_ms=origin.made_unix_ms)) as pieces:
         async for piece in pieces:
             yield piece
 
 
-async def _members(
+async def _generate_members(
     context: FeatureContext, frameworks: Sequence[Framework], period: Period, origin: Origin, reporting: asyncio.Lock
 ) -> AsyncIterator[Member]:
     yield Member(name=TRAIL, content=partial(_audit, context, period))
@@ -157,8 +169,8 @@ async def _members(
             yield member
     for framework in frameworks:
         async with reporting:
-            made = await report(context, Scope(framework=framework), period, origin)
-            files = {form: await signed_file(context, made, form) for form in FORMS}
+            framework_report = await report(context, Scope(framework=framework), period, origin)
+            files = {form: await signed_file(context, framework_report, form) for form in FORMS}
         for form, content in files.items():
             yield member_of(f"reports/{framework}.{form}", content)
 

@@ -1,6 +1,4 @@
-"""Says where each kind of evidence comes from, by its name in
-`dwd/features/compliance/reports/catalogues/evidence.yaml`.
-"""
+"""Collects each kind of evidence named in `dwd/features/compliance/reports/catalogues/evidence.yaml`."""
 
 from __future__ import annotations
 
@@ -36,83 +34,91 @@ Source = Callable[[FeatureContext, Period, str], AsyncIterator[Member]]
 """Yields the files of a period. It is given the path of their file or folder."""
 
 
-async def _self_tests(context: FeatureContext, _: Period, path: str) -> AsyncIterator[Member]:
+async def _collect_self_tests(context: FeatureContext, _: Period, path: str) -> AsyncIterator[Member]:
     now_ms, statuses = context.clock.unix_ms(), await CheckStore(meta=context.meta, clock=context.clock).statuses()
-    standings = [one for status in statuses for one in status.current(now_ms)]
-    samples = (Sample(unix_ms=one.tested_ms, text=f"{one.check}: {one.proof}") for one in standings if one.proof)
-    yield _document(path, partial(_given, {"standings": standings}), *samples)
+    results = [result for status in statuses for result in status.current(now_ms)]
+    samples = (
+        Sample(unix_ms=result.tested_ms, text=f"{result.check}: {result.proof}") for result in results if result.proof
+    )
+    yield _build_json_member(path, partial(_return_value, {"standings": results}), *samples)
 
 
-async def _check_history(context: FeatureContext, period: Period, path: str) -> AsyncIterator[Member]:
+async def _collect_check_history(context: FeatureContext, period: Period, path: str) -> AsyncIterator[Member]:
     caveats: list[str] = []
 
-    async def spans(framework: Framework) -> object:
+    async def fetch_spans(framework: Framework) -> object:
         history = await audited_history(context, Scope(framework=framework), period)
         caveats.append(f"{framework}.json: {history.caveat or 'The states were compared with the audit log.'}\n")
         return history.spans
 
-    async def notice() -> AsyncGenerator[bytes, None]:
+    async def stream_notice() -> AsyncGenerator[bytes, None]:
         yield "".join(caveats).encode()  # members are fetched in order, so the list is complete
 
     sample = Sample(unix_ms=0, text="see the exceptions and the gaps")
     for framework in Framework:
-        yield _document(f"{path}{framework}.json", partial(spans, framework), sample)
-    yield Member(name=f"{path}notice.txt", content=notice)
+        yield _build_json_member(f"{path}{framework}.json", partial(fetch_spans, framework), sample)
+    yield Member(name=f"{path}notice.txt", content=stream_notice)
 
 
-async def _settings(context: FeatureContext, period: Period, path: str) -> AsyncIterator[Member]:
+async def _collect_settings(context: FeatureContext, period: Period, path: str) -> AsyncIterator[Member]:
     snapshot = await read_snapshot(context)
-    rows = [(at, row) for row in reversed(snapshot.changes) if period.touches(at := stamp_ms(row.changed), at)]
-    changes = [{**asdict(row), "changed": at} for at, row in rows]
+    rows = [(at_ms, row) for row in reversed(snapshot.changes) if period.touches(at_ms := stamp_ms(row.changed), at_ms)]
+    changes = [{**asdict(row), "changed": at_ms} for at_ms, row in rows]
     document = {"now": snapshot.texts(), "oldest_version": snapshot.oldest, "changes": changes}
-    samples = (Sample(unix_ms=at, text=f"{row.by} set {row.key} to {row.after or 'its default'}") for at, row in rows)
-    yield _document(path, partial(_given, document), *samples)
+    samples = (
+        Sample(unix_ms=at_ms, text=f"{row.by} set {row.key} to {row.after or 'its default'}") for at_ms, row in rows
+    )
+    yield _build_json_member(path, partial(_return_value, document), *samples)
 
 
-async def _sbom(context: FeatureContext, _: Period, path: str) -> AsyncIterator[Member]:
-    yield _supplied(context, path, Sample(unix_ms=0, text="generated with each package"))
+async def _collect_sbom(context: FeatureContext, _: Period, path: str) -> AsyncIterator[Member]:
+    yield _build_scan_member(context, path, Sample(unix_ms=0, text="generated with each package"))
 
 
-async def _scan(context: FeatureContext, _: Period, path: str) -> AsyncIterator[Member]:
+async def _collect_scans(context: FeatureContext, _: Period, path: str) -> AsyncIterator[Member]:
     scans = await cluster_scans(context).last_scans()
-    samples = (Sample(unix_ms=one.scanned_unix_ms, text=f"{one.node}: {one.verdict.name.lower()}") for one in scans)
-    yield _supplied(context, path, *samples)
+    samples = (Sample(unix_ms=scan.scanned_unix_ms, text=f"{scan.node}: {scan.verdict.name.lower()}") for scan in scans)
+    yield _build_scan_member(context, path, *samples)
 
 
-async def _availability(context: FeatureContext, period: Period, path: str) -> AsyncIterator[Member]:
+async def _collect_availability(context: FeatureContext, period: Period, path: str) -> AsyncIterator[Member]:
     months = MonthlyReports(context.meta, context.clock)
     for month in await months.names():
         report, _ = await months.stored(month)
         if report and period.touches(report.period.start * 1000, report.period.end * 1000 - 1):
             sample = Sample(unix_ms=report.period.end * 1000, text=f"the report for {month}")
-            yield _document(f"{path}{month}.json", partial(_given, report), sample)
+            yield _build_json_member(f"{path}{month}.json", partial(_return_value, report), sample)
 
 
-async def _drills(context: FeatureContext, period: Period, path: str) -> AsyncIterator[Member]:
+async def _collect_drills(context: FeatureContext, period: Period, path: str) -> AsyncIterator[Member]:
     for scenario in SCENARIO_INFO:
         for report in await Archive(dr_context(context)).history(scenario):
             if period.touches(report.began_unix_ms, max(report.began_unix_ms, report.ended_unix_ms)):
                 sample = Sample(unix_ms=report.began_unix_ms, text=f"{report.job} {scenario}: {report.result}")
-                yield _document(f"{path}{report.job}.json", partial(_given, report), sample)
+                yield _build_json_member(f"{path}{report.job}.json", partial(_return_value, report), sample)
 
 
-async def _reviews(context: FeatureContext, period: Period, path: str) -> AsyncIterator[Member]:
-    async def whole(name: str) -> object:
+async def _collect_reviews(context: FeatureContext, period: Period, path: str) -> AsyncIterator[Member]:
+    async def fetch_review(name: str) -> object:
         review, entries = await reviews_of(context).show(name)
         return {"review": review, "entries": entries}
 
-    for one in await reviews_of(context).history():
-        if period.touches(one.opened_unix_ms, period.to_unix_ms if one.stage is Stage.OPEN else one.ended_unix_ms):
-            text = f"{one.id} of {counted(one.holders, 'holder')} by {one.by}: {one.stage}"
-            yield _document(
-                f"{path}{one.id}.json", partial(whole, one.id), Sample(unix_ms=one.opened_unix_ms, text=text)
+    for summary in await reviews_of(context).history():
+        if period.touches(
+            summary.opened_unix_ms, period.to_unix_ms if summary.stage is Stage.OPEN else summary.ended_unix_ms
+        ):
+            text = f"{summary.id} of {counted(summary.holders, 'holder')} by {summary.by}: {summary.stage}"
+            yield _build_json_member(
+                f"{path}{summary.id}.json",
+                partial(fetch_review, summary.id),
+                Sample(unix_ms=summary.opened_unix_ms, text=text),
             )
 
 
-async def _incidents(context: FeatureContext, period: Period, path: str) -> AsyncIterator[Member]:
+async def _collect_incidents(context: FeatureContext, period: Period, path: str) -> AsyncIterator[Member]:
     incidents = Incidents(context.meta, context.clock)
 
-    async def whole(name: str) -> object:
+    async def fetch_incident(name: str) -> object:
         incident, timeline = await incidents.show(name)
         return {
             "incident": incident,
@@ -121,50 +127,55 @@ async def _incidents(context: FeatureContext, period: Period, path: str) -> Asyn
             "more": timeline.more_events,
         }
 
-    async for one in incidents.each(closed=True):
-        if period.touches(one.began_unix_ms, one.updated_unix_ms if one.status == CLOSED else period.to_unix_ms):
-            sample = Sample(unix_ms=one.began_unix_ms, text=f"{one.id}, {one.severity}, {one.status}: {one.title}")
-            yield _document(f"{path}{one.id}.json", partial(whole, one.id), sample)
+    async for summary in incidents.each(closed=True):
+        if period.touches(
+            summary.began_unix_ms, summary.updated_unix_ms if summary.status == CLOSED else period.to_unix_ms
+        ):
+            sample = Sample(
+                unix_ms=summary.began_unix_ms,
+                text=f"{summary.id}, {summary.severity}, {summary.status}: {summary.title}",
+            )
+            yield _build_json_member(f"{path}{summary.id}.json", partial(fetch_incident, summary.id), sample)
 
 
-async def _disposals(context: FeatureContext, period: Period, path: str) -> AsyncIterator[Member]:
-    async for one in Certificates(context.meta, context.clock).each():
-        if period.touches(one.issued_unix_ms, one.issued_unix_ms):
-            sample = Sample(unix_ms=one.issued_unix_ms, text=f"the certificate of {one.job}")
-            yield member_of(f"{path}{one.job}.json", one.file, sample)
+async def _collect_disposals(context: FeatureContext, period: Period, path: str) -> AsyncIterator[Member]:
+    async for certificate in Certificates(context.meta, context.clock).each():
+        if period.touches(certificate.issued_unix_ms, certificate.issued_unix_ms):
+            sample = Sample(unix_ms=certificate.issued_unix_ms, text=f"the certificate of {certificate.job}")
+            yield member_of(f"{path}{certificate.job}.json", certificate.file, sample)
 
 
-def _document(name: str, fetch: Callable[[], Awaitable[object]], *samples: Sample) -> Member:
+def _build_json_member(name: str, fetch: Callable[[], Awaitable[object]], *samples: Sample) -> Member:
     async def content() -> AsyncGenerator[bytes, None]:
-        yield (await asyncio.to_thread(json.dumps, await fetch(), default=_plain, indent=1)).encode()
+        yield (await asyncio.to_thread(json.dumps, await fetch(), default=_to_json_value, indent=1)).encode()
 
     return Member(name=name, content=content, samples=samples)
 
 
-def _supplied(context: FeatureContext, path: str, *samples: Sample) -> Member:
+def _build_scan_member(context: FeatureContext, path: str, *samples: Sample) -> Member:
     async def content() -> AsyncGenerator[bytes, None]:
         yield (await cluster_scans(context).evidence())[path.rpartition("/")[2]]
 
     return Member(name=path, content=content, samples=samples)
 
 
-async def _given(value: object) -> object:
+async def _return_value(value: object) -> object:
     return value
 
 
-def _plain(value: Any) -> object:
+def _to_json_value(value: Any) -> object:
     return json.loads(to_json(value))
 
 
 SOURCES: Mapping[str, Source] = {
-    "last-self-tests": _self_tests,
-    "check-history": _check_history,
-    "settings-history": _settings,
-    "sbom": _sbom,
-    "scan": _scan,
-    "availability": _availability,
-    "drills": _drills,
-    "access-reviews": _reviews,
-    "incidents": _incidents,
-    "disposals": _disposals,
+    "last-self-tests": _collect_self_tests,
+    "check-history": _collect_check_history,
+    "settings-history": _collect_settings,
+    "sbom": _collect_sbom,
+    "scan": _collect_scans,
+    "availability": _collect_availability,
+    "drills": _collect_drills,
+    "access-reviews": _collect_reviews,
+    "incidents": _collect_incidents,
+    "disposals": _collect_disposals,
 }

@@ -39,21 +39,26 @@ _UNKNOWN = Status(state=State.NOT_ASSESSED, why="nothing was recorded")
 
 def assessment_of(library: Library, framework: Framework, scope: str, standings: Iterable[CheckStatus]) -> Assessment:
     """Returns the current status of the controls."""
-    catalogue, known = library.catalogues[framework], {one.check: one for one in standings}
-    named = {check for control in catalogue.controls for check in control.checks}
-    checks = {check: _check(library, check, known.get(check)) for check in CheckId if check in named}
-    wanted = {name for control in catalogue.controls for name in control.evidence}
+    catalogue, statuses = library.catalogues[framework], {status.check: status for status in standings}
+    used_checks = {check for control in catalogue.controls for check in control.checks}
+    checks = {
+        check: _build_check_result(library, check, statuses.get(check)) for check in CheckId if check in used_checks
+    }
+    used_evidence = {name for control in catalogue.controls for name in control.evidence}
     return Assessment(
         framework=framework,
         standard=catalogue.standard,
         other_numbering=catalogue.other_numbering,
         scope=scope,
-        controls=tuple(ControlResult(control=one, status=_status(one.checks, checks)) for one in catalogue.controls),
+        controls=tuple(
+            ControlResult(control=control, status=_combine_statuses(control.checks, checks))
+            for control in catalogue.controls
+        ),
         checks=tuple(checks.values()),
         evidence=tuple(
-            EvidenceResult(name=name, about=one.about, path=one.path, command=one.command)
-            for name, one in library.evidence.items()
-            if name in wanted
+            EvidenceResult(name=name, about=evidence.about, path=evidence.path, command=evidence.command)
+            for name, evidence in library.evidence.items()
+            if name in used_evidence
         ),
     )
 
@@ -67,18 +72,18 @@ def report_of(
     origin: Origin,
 ) -> Report:
     """Returns the results of the controls over the period."""
-    spans = {one.check: list(covering(history.get(one.check, ()), period)) for one in now.checks}
-    checks = {one.check: _over(one, spans[one.check], period) for one in now.checks}
+    spans = {result.check: list(covering(history.get(result.check, ()), period)) for result in now.checks}
+    checks = {result.check: _assess_over_period(result, spans[result.check], period) for result in now.checks}
     controls = tuple(
         replace(
-            one,
-            status=_status(one.control.checks, checks),
-            course=period_result([span for check in one.control.checks for span in spans[check]], period),
+            result,
+            status=_combine_statuses(result.control.checks, checks),
+            course=period_result([span for check in result.control.checks for span in spans[check]], period),
         )
-        for one in now.controls
+        for result in now.controls
     )
-    evidence = tuple(replace(one, samples=samples.get(one.name, ())) for one in now.evidence)
-    gaps = joined(span for some in spans.values() for span in some if span.gap)
+    evidence = tuple(replace(result, samples=samples.get(result.name, ())) for result in now.evidence)
+    gaps = joined(span for check_spans in spans.values() for span in check_spans if span.gap)
     longest = sorted(gaps, key=lambda gap: gap.length_ms)[-LISTED_MAX:]
     return Report(
         origin=origin,
@@ -89,29 +94,33 @@ def report_of(
     )
 
 
-def _check(library: Library, check: CheckId, check_status: CheckStatus | None) -> CheckResult:
-    where = library.checks[check]
-    made = CheckResult(
-        check=check, promise=CHECKS[check].promise, modules=where.modules, tests=where.tests, status=_UNKNOWN
+def _build_check_result(library: Library, check: CheckId, check_status: CheckStatus | None) -> CheckResult:
+    implementation = library.checks[check]
+    result = CheckResult(
+        check=check,
+        promise=CHECKS[check].promise,
+        modules=implementation.modules,
+        tests=implementation.tests,
+        status=_UNKNOWN,
     )
     if check_status is None:
-        return made
+        return result
     status = Status(state=check_status.state, since_unix_ms=check_status.since_ms, why=check_status.why)
-    return replace(made, status=status, proof=check_status.proof, tested_unix_ms=check_status.tested_ms)
+    return replace(result, status=status, proof=check_status.proof, tested_unix_ms=check_status.tested_ms)
 
 
-def _over(now: CheckResult, spans: Sequence[StatePeriod], period: Period) -> CheckResult:
+def _assess_over_period(current: CheckResult, spans: Sequence[StatePeriod], period: Period) -> CheckResult:
     status = status_at_end(spans)
-    is_older = 0 < now.status.since_unix_ms < period.from_unix_ms == status.since_unix_ms
-    if is_older and status.state is now.status.state:
-        status = replace(status, since_unix_ms=now.status.since_unix_ms)
+    is_older = 0 < current.status.since_unix_ms < period.from_unix_ms == status.since_unix_ms
+    if is_older and status.state is current.status.state:
+        status = replace(status, since_unix_ms=current.status.since_unix_ms)
     exceptions, omitted = exceptions_of(spans)
     course = period_result(spans, period)
-    return replace(now, status=status, course=course, exceptions=exceptions, exceptions_omitted=omitted)
+    return replace(current, status=status, course=course, exceptions=exceptions, exceptions_omitted=omitted)
 
 
-def _status(wanted: Iterable[CheckId], checks: Mapping[CheckId, CheckResult]) -> Status:
-    return status_of_control([checks[check].status for check in wanted])
+def _combine_statuses(check_ids: Iterable[CheckId], checks: Mapping[CheckId, CheckResult]) -> Status:
+    return status_of_control([checks[check].status for check in check_ids])
 
 
 def covering(spans: Iterable[StatePeriod], period: Period) -> Iterator[StatePeriod]:
@@ -120,10 +129,10 @@ def covering(spans: Iterable[StatePeriod], period: Period) -> Iterator[StatePeri
     for span in spans:
         start, end = max(span.from_ms, reached), min(span.to_ms, period.to_unix_ms)
         if start < end:
-            yield from _gap(reached, start)
+            yield from _fill_gap(reached, start)
             yield replace(span, from_ms=start, to_ms=end)
             reached = end
-    yield from _gap(reached, period.to_unix_ms)
+    yield from _fill_gap(reached, period.to_unix_ms)
 
 
 def status_at_end(spans: Sequence[StatePeriod]) -> Status:
@@ -136,17 +145,17 @@ def status_of_control(checks: Sequence[Status]) -> Status:
     """Returns the status: enforced since the last check became enforced, or violated since the first violation."""
     if not checks:
         return YOURS
-    state = max((one.state for one in checks), key=_RANK)
-    alike = [one for one in checks if one.state is state]
-    times = [one.since_unix_ms for one in alike]
-    why = "; ".join(dict.fromkeys(one.why for one in alike if one.why))
+    state = max((status.state for status in checks), key=_RANK)
+    worst = [status for status in checks if status.state is state]
+    times = [status.since_unix_ms for status in worst]
+    why = "; ".join(dict.fromkeys(status.why for status in worst if status.why))
     return Status(state=state, since_unix_ms=min(times) if state in _LAPSED else max(times), why=why)
 
 
 def period_result(spans: Sequence[StatePeriod], period: Period) -> PeriodResult:
     """Summarizes the periods of one check, or of all checks of a control. Adjacent violations count as one."""
-    lapsed = _length(span for span in spans if span.state in _LAPSED)
-    applied = _length(span for span in spans if span.state is not State.NOT_APPLICABLE)
+    lapsed = _sum_covered_ms(span for span in spans if span.state in _LAPSED)
+    applied = _sum_covered_ms(span for span in spans if span.state is not State.NOT_APPLICABLE)
     return PeriodResult(
         state=max((span.state for span in spans), key=_RANK, default=State.NOT_ASSESSED),
         enforced_share=(applied - lapsed) / period.length_ms,
@@ -159,13 +168,13 @@ def exceptions_of(spans: Sequence[StatePeriod]) -> tuple[tuple[Lapse, ...], int]
 
     Gaps are not among them, because a report lists those once for all checks.
     """
-    found = [span for span in spans if span.state in _LAPSED and not span.gap]
-    listed = sorted(found, key=lambda span: (_RANK(span.state), span.from_ms))[-LISTED_MAX:]
+    lapsed = [span for span in spans if span.state in _LAPSED and not span.gap]
+    listed = sorted(lapsed, key=lambda span: (_RANK(span.state), span.from_ms))[-LISTED_MAX:]
     lapses = (
         Lapse(period=Period(from_unix_ms=span.from_ms, to_unix_ms=span.to_ms), state=span.state, why=span.why)
         for span in sorted(listed, key=lambda span: span.from_ms)
     )
-    return tuple(lapses), len(found) - len(listed)
+    return tuple(lapses), len(lapsed) - len(listed)
 
 
 def joined(spans: Iterable[StatePeriod]) -> list[Period]:
@@ -179,10 +188,10 @@ def joined(spans: Iterable[StatePeriod]) -> list[Period]:
     return periods
 
 
-def _length(spans: Iterable[StatePeriod]) -> int:
+def _sum_covered_ms(spans: Iterable[StatePeriod]) -> int:
     return sum(period.length_ms for period in joined(spans))
 
 
-def _gap(start: int, end: int) -> Iterator[StatePeriod]:
+def _fill_gap(start: int, end: int) -> Iterator[StatePeriod]:
     if start < end:
         yield StatePeriod(from_ms=start, to_ms=end, state=State.NOT_ASSESSED, why="nothing was recorded", gap=True)

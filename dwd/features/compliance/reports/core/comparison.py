@@ -44,23 +44,23 @@ def corrections(
     Unless the changes are `complete`, the time before the first one is not compared.
     """
     stored = periods_of(check, [entries], 0, now_ms)
-    logged = _in_order([Change(at_ms=0, after=_OFF), *changes] if complete else changes)
-    found: list[Entry] = []
+    logged = _sort_and_prune([Change(at_ms=0, after=_OFF), *changes] if complete else changes)
+    timeline: list[Entry] = []
     for change, following in zip(logged, [*logged[1:], Change(at_ms=now_ms, after=_OFF)], strict=False):
-        spans = _from_event(_between(stored, change.at_ms, following.at_ms), change.after)
+        spans = _skip_clock_skew(_clip_spans(stored, change.at_ms, following.at_ms), change.after)
         violated = _proves_violation(change, following, spans)
         state, why = (State.VIOLATED, VIOLATION_MISSING) if violated else (State.NOT_ASSESSED, UNCONFIRMED)
-        for span in _differing(spans, change.after, following.before):
+        for span in _find_differing(spans, change.after, following.before):
             if span.from_ms < now_ms - DELIVERY_MS:
                 mark = Mark(check=check, state=state, why=why)
-                found += Entry(at_ms=span.from_ms, marks=(mark,)), Entry(at_ms=span.to_ms)
-    return found
+                timeline += Entry(at_ms=span.from_ms, marks=(mark,)), Entry(at_ms=span.to_ms)
+    return timeline
 
 
-def _in_order(changes: Iterable[Change]) -> list[Change]:
+def _sort_and_prune(changes: Iterable[Change]) -> list[Change]:
     """Sorts the events, and omits the self-tests and confirmations that add nothing."""
     logged: list[Change] = []
-    for change in sorted(changes, key=lambda one: (one.at_ms, one.before is None)):
+    for change in sorted(changes, key=lambda event: (event.at_ms, event.before is None)):
         last = logged[-1] if logged else None
         if change.before is not None and last and last.before is None:
             is_cause = change.before != last.after == change.after == State.ENFORCED
@@ -75,23 +75,23 @@ def _proves_violation(change: Change, following: Change, spans: Sequence[StatePe
     """Returns whether a violation lasted from one event to the next. It did not if the event of its end was lost."""
     if change.after != State.VIOLATED or not spans:
         return False
-    if following.before is None and following.after == State.VIOLATED and _state(spans[-1]) != State.VIOLATED:
+    if following.before is None and following.after == State.VIOLATED and _to_logged_state(spans[-1]) != State.VIOLATED:
         return True
-    return following.before == State.VIOLATED or _state(spans[0]) != State.VIOLATED
+    return following.before == State.VIOLATED or _to_logged_state(spans[0]) != State.VIOLATED
 
 
-def _from_event(spans: Sequence[StatePeriod], logged: str) -> Sequence[StatePeriod]:
+def _skip_clock_skew(spans: Sequence[StatePeriod], logged: str) -> Sequence[StatePeriod]:
     """Skips the time until the event's entry, which is later than the event if the clock of a new leader is behind."""
-    is_late = len(spans) > 1 and _state(spans[0]) != logged == _state(spans[1])
+    is_late = len(spans) > 1 and _to_logged_state(spans[0]) != logged == _to_logged_state(spans[1])
     return spans[1:] if is_late and spans[0].to_ms - spans[0].from_ms < GAP_MS else spans
 
 
-def _differing(spans: Sequence[StatePeriod], logged: str, logged_at_end: str | None) -> Iterator[StatePeriod]:
+def _find_differing(spans: Sequence[StatePeriod], logged: str, logged_at_end: str | None) -> Iterator[StatePeriod]:
     """Yields the spans between two events that are better than the events allow."""
     for number, span in enumerate(spans):
-        stored = _state(span)
+        stored = _to_logged_state(span)
         if stored in _GOOD:
-            agrees = stored == logged and (logged_at_end in {None, logged} or _state(spans[-1]) != logged)
+            agrees = stored == logged and (logged_at_end in {None, logged} or _to_logged_state(spans[-1]) != logged)
         elif stored == State.NOT_ASSESSED:
             agrees = logged != State.VIOLATED or (span.gap and number > 0)
         elif stored == _OFF:
@@ -102,11 +102,13 @@ def _differing(spans: Sequence[StatePeriod], logged: str, logged_at_end: str | N
             yield span
 
 
-def _between(spans: Sequence[StatePeriod], from_ms: int, to_ms: int) -> list[StatePeriod]:
-    first = bisect_right(spans, from_ms, key=lambda one: one.to_ms)
-    last = bisect_left(spans, to_ms, key=lambda one: one.from_ms) if from_ms < to_ms else first
-    return [replace(one, from_ms=max(one.from_ms, from_ms), to_ms=min(one.to_ms, to_ms)) for one in spans[first:last]]
+def _clip_spans(spans: Sequence[StatePeriod], from_ms: int, to_ms: int) -> list[StatePeriod]:
+    first = bisect_right(spans, from_ms, key=lambda span: span.to_ms)
+    last = bisect_left(spans, to_ms, key=lambda span: span.from_ms) if from_ms < to_ms else first
+    return [
+        replace(span, from_ms=max(span.from_ms, from_ms), to_ms=min(span.to_ms, to_ms)) for span in spans[first:last]
+    ]
 
 
-def _state(span: StatePeriod) -> str:
+def _to_logged_state(span: StatePeriod) -> str:
     return _OFF if span.why == NOT_ENABLED and span.state is State.NOT_ASSESSED else span.state

@@ -1,4 +1,4 @@
-"""Controls as values. The files in `dwd/features/compliance/reports/catalogues` hold them."""
+"""Defines the types for the compliance controls in `dwd/features/compliance/reports/catalogues`."""
 
 from __future__ import annotations
 
@@ -11,11 +11,11 @@ from dwd.base.frozen import frozen
 
 @frozen
 class Control:
-    """One paragraph of a framework. A control without checks is wholly the user's."""
+    """One paragraph of a framework. A control without checks is entirely the user's responsibility."""
 
     paragraph: str
     also: tuple[str, ...] = ()
-    """Its numbers in the catalogue's other numbering."""
+    """The control's numbers in the catalog's alternative numbering."""
     group: str
     kind: str = ""
     """HIPAA calls it a "standard", "required" or "addressable"."""
@@ -26,9 +26,9 @@ class Control:
     evidence: tuple[str, ...] = ()
     """The names of its own evidence and of its checks' evidence."""
     yours: str = ""
-    """What the user still has to do where all its checks are enforced."""
+    """What the user must still do even when all checks are enforced."""
     offered: str = ""
-    """What dwd has that helps, although no check attests it."""
+    """The dwd features that help with the control, although no check verifies them."""
 
 
 @frozen
@@ -41,7 +41,7 @@ class Catalogue:
 
 @frozen
 class Implementation:
-    """Where a check lives: the modules that enforce it, the tests of those, and the names of its evidence."""
+    """The modules that enforce a check, their tests, and the names of the check's evidence."""
 
     modules: tuple[str, ...]
     tests: tuple[str, ...]
@@ -52,7 +52,7 @@ class Implementation:
 class Evidence:
     """Something that an assessor can look at. `path` is its file or folder in an evidence package.
 
-    `query` selects records of the audit trail, by the fields of `dwd.features.audit.recording.core.queries.Query`.
+    `query` selects records of the audit log, by the fields of `dwd.features.audit.recording.core.queries.Query`.
     """
 
     about: str
@@ -65,7 +65,7 @@ class Evidence:
 
 @frozen
 class Library:
-    """Everything that the files hold."""
+    """The parsed contents of all catalog files."""
 
     catalogues: Mapping[Framework, Catalogue]
     checks: Mapping[CheckId, Implementation]

@@ -45,146 +45,159 @@ class _Form:
 
 
 def sheet_of(report: Report, signer: str) -> Sheet:
-    found = report.assessment
-    form = _FORMS[found.framework]
+    assessment = report.assessment
+    form = _FORMS[assessment.framework]
     return Sheet(
         title=form.title,
-        verdict=_verdict(report),
+        verdict=_format_verdict(report),
         summary=f"{report.notice} {_MEANING}",
         sections=(
-            _scope(report, signer),
-            _summary(report, form),
+            _render_scope(report, signer),
+            _render_summary(report, form),
             *form.opening(report),
-            _exceptions(report),
-            _gaps(report),
-            *(_controls(title, some, form, report) for title, some in _grouped(report)),
-            _checks(report),
-            _evidence(report),
-            _blanks(form),
+            _render_exceptions(report),
+            _render_gaps(report),
+            *(_render_controls(title, results, form, report) for title, results in _group_controls(report)),
+            _render_checks(report),
+            _render_evidence(report),
+            _render_blanks(form),
         ),
-        footer=f"{found.framework.label}, {report.period}. Input for an assessor; not an attestation.",
+        footer=f"{assessment.framework.label}, {report.period}. Input for an assessor; not an attestation.",
     )
 
 
-def _verdict(report: Report) -> str:
-    """Tells the worst of the period, in words that claim no compliance."""
-    states = Counter(one.course.state for one in report.assessment.controls if one.course and one.control.checks)
+def _format_verdict(report: Report) -> str:
+    """Describes the worst state of the period, without claiming compliance."""
+    states = Counter(
+        result.course.state for result in report.assessment.controls if result.course and result.control.checks
+    )
     if states[State.VIOLATED]:
         return f"{counted(states[State.VIOLATED], 'control')} violated"
     if states[State.NOT_ASSESSED]:
-        seen = any(one.course and one.course.enforced_share for one in report.assessment.checks)
-        return "assessed in part" if seen else "not assessed"
+        partly_enforced = any(result.course and result.course.enforced_share for result in report.assessment.checks)
+        return "assessed in part" if partly_enforced else "not assessed"
     return "no exceptions"
 
 
-def _scope(report: Report, signer: str) -> Section:
-    found, origin = report.assessment, report.origin
+def _render_scope(report: Report, signer: str) -> Section:
+    assessment, origin = report.assessment, report.origin
     rows = (
-        ("Standard", found.standard),
-        ("Period", f"{report.period} ({_length(report.period)})"),
+        ("Standard", assessment.standard),
+        ("Period", f"{report.period} ({_format_length(report.period)})"),
         ("System", f"Storage cluster {origin.cluster}, running dwd {origin.version}"),
-        ("Current scope", found.scope),
-        ("Applies when", _usually_applies(report)),
+        ("Current scope", assessment.scope),
+        ("Applies when", _find_usual_applicability(report)),
         ("Generated", f"{format_time(origin.made_unix_ms)} for {origin.by}"),
         ("Signed by", signer),
     )
     return Section("Scope", (16, 84), (), rows)
 
 
-def _summary(report: Report, form: _Form) -> Section:
+def _render_summary(report: Report, form: _Form) -> Section:
     controls = report.assessment.controls
-    checked = [one for one in controls if one.control.checks]
-    at_end = Counter(one.status.state for one in checked)
-    over = Counter(one.course.state for one in checked if one.course)
-    rows = [(form.words[state], str(at_end[state]), str(over[state])) for state in reversed(State)]
+    checked = [result for result in controls if result.control.checks]
+    at_end = Counter(result.status.state for result in checked)
+    over_period = Counter(result.course.state for result in checked if result.course)
+    rows = [(form.words[state], str(at_end[state]), str(over_period[state])) for state in reversed(State)]
     yours = str(len(controls) - len(checked))
     rows.append((_YOURS, yours, yours))
     return Section("Summary", (30, 35, 35), ("Controls", "At the end of the period", "Over the whole period"), rows)
 
 
-def _requirements(report: Report) -> Iterator[Section]:
-    """Yields the AoC's table of the twelve requirements. None is in place as a whole, for each has parts of yours."""
+def _render_requirements(report: Report) -> Iterator[Section]:
+    """Yields the AoC's table of the twelve requirements. None is fully in place, because each has parts left to the
+    user.
+    """
     states = (State.ENFORCED, State.VIOLATED, State.NOT_APPLICABLE, State.NOT_ASSESSED)
     rows = []
-    for title, some in _grouped(report):
-        counts = Counter(one.status.state for one in some)
+    for title, results in _group_controls(report):
+        counts = Counter(result.status.state for result in results)
         rows.append((title, *(str(counts[state] or "-") for state in states)))
     head = ("Requirement", *(_FINDINGS[state].capitalize() for state in states))
     note = 'The figures count sections at the end of the period. "In place" applies only to dwd\'s part.'
     yield Section("Findings by requirement", (40, 15, 15, 15, 15), head, rows, note=note)
 
 
-def _exceptions(report: Report) -> Section:
-    found = report.assessment
-    lapses = [(lapse, one.check) for one in found.checks for lapse in one.exceptions]
-    alike: dict[tuple[bool, int, int, State, str], list[str]] = {}
+def _render_exceptions(report: Report) -> Section:
+    assessment = report.assessment
+    lapses = [(lapse, result.check) for result in assessment.checks for lapse in result.exceptions]
+    checks_by_lapse: dict[tuple[bool, int, int, State, str], list[str]] = {}
     for lapse, check in lapses:
         key = lapse.state is not State.VIOLATED, lapse.period.from_unix_ms, lapse.period.to_unix_ms
-        alike.setdefault((*key, lapse.state, lapse.why), []).append(check)
+        checks_by_lapse.setdefault((*key, lapse.state, lapse.why), []).append(check)
     rows = [
-        (state, _times(Period(from_unix_ms=start, to_unix_ms=end), report), _touched(checks, report), why)
-        for (_, start, end, state, why), checks in sorted(alike.items())
+        (
+            state,
+            _format_times(Period(from_unix_ms=start, to_unix_ms=end), report),
+            _format_affected(checks, report),
+            why,
+        )
+        for (_, start, end, state, why), checks in sorted(checks_by_lapse.items())
     ]
-    omitted = sum(one.exceptions_omitted for one in found.checks)
-    note = "Periods in which a check was violated or could not be assessed." + _omitted(omitted)
+    omitted = sum(result.exceptions_omitted for result in assessment.checks)
+    note = "Periods in which a check was violated or could not be assessed." + _format_omitted(omitted)
     head = ("State", "When", "Checks and controls", "Reason")
     return Section("Exceptions", (13, 23, 29, 35), head, rows or [("none", "", "", "")], note=note)
 
 
-def _touched(checks: list[str], report: Report) -> str:
-    found = report.assessment
-    if len(checks) == len(found.checks):
+def _format_affected(checks: list[str], report: Report) -> str:
+    assessment = report.assessment
+    if len(checks) == len(assessment.checks):
         return "all"
-    paragraphs = (one.control.paragraph for one in found.controls if set(checks) & set(one.control.checks))
+    paragraphs = (
+        result.control.paragraph for result in assessment.controls if set(checks) & set(result.control.checks)
+    )
     return f"{', '.join(checks)}\n{', '.join(paragraphs)}"
 
 
-def _gaps(report: Report) -> Section:
-    rows = [(format_time(gap.from_unix_ms), format_time(gap.to_unix_ms), _length(gap)) for gap in report.gaps]
+def _render_gaps(report: Report) -> Section:
+    rows = [(format_time(gap.from_unix_ms), format_time(gap.to_unix_ms), _format_length(gap)) for gap in report.gaps]
     note = "No results were recorded for one or more checks in these periods. They count as not assessed."
-    return Section("Gaps", (35, 35, 30), ("From", "To", "Length"), rows, note=note + _omitted(report.gaps_omitted))
+    return Section(
+        "Gaps", (35, 35, 30), ("From", "To", "Length"), rows, note=note + _format_omitted(report.gaps_omitted)
+    )
 
 
-def _usually_applies(report: Report) -> str:
-    return Counter(one.control.applies for one in report.assessment.controls).most_common(1)[0][0]
+def _find_usual_applicability(report: Report) -> str:
+    return Counter(result.control.applies for result in report.assessment.controls).most_common(1)[0][0]
 
 
-def _grouped(report: Report) -> Iterator[tuple[str, list[ControlResult]]]:
-    for title, some in groupby(report.assessment.controls, key=lambda one: one.control.group):
-        yield title, list(some)
+def _group_controls(report: Report) -> Iterator[tuple[str, list[ControlResult]]]:
+    for title, results in groupby(report.assessment.controls, key=lambda result: result.control.group):
+        yield title, list(results)
 
 
-def _controls(title: str, some: list[ControlResult], form: _Form, report: Report) -> Section:
-    usual, rows = _usually_applies(report), []
-    for one in some:
-        control = one.control
+def _render_controls(title: str, results: list[ControlResult], form: _Form, report: Report) -> Section:
+    usual, rows = _find_usual_applicability(report), []
+    for result in results:
+        control = result.control
         kind = control.kind and f" ({control.kind})"
         also = ", ".join(control.also) and f"{report.assessment.other_numbering}: {', '.join(control.also)}"
         applies = f"Applies when: {control.applies}" if control.applies != usual else ""
-        text = _lines(f"{control.title}{kind}. {control.text}", applies, also)
-        rows.append((control.paragraph, text, *_finding(one, form, report.assessment.framework)))
-    wide = max(len(one.control.paragraph) for one in report.assessment.controls) > len("12.10.10")
+        text = _join_lines(f"{control.title}{kind}. {control.text}", applies, also)
+        rows.append((control.paragraph, text, *_format_finding(result, form, report.assessment.framework)))
+    wide = max(len(result.control.paragraph) for result in report.assessment.controls) > len("12.10.10")
     return Section(title, (18, 30, 14, 38) if wide else (9, 34, 14, 43), form.head, rows)
 
 
-def _finding(one: ControlResult, form: _Form, framework: Framework) -> tuple[str, str]:
-    """Returns a control's state, and what stands behind it. A report of Type II goes by the whole period."""
-    control = one.control
+def _format_finding(result: ControlResult, form: _Form, framework: Framework) -> tuple[str, str]:
+    """Returns a control's state and the basis for it. A SOC 2 Type II report uses the state over the whole period."""
+    control = result.control
     evidence = ", ".join(control.evidence) and f"Evidence: {', '.join(control.evidence)}."
-    if not control.checks or one.course is None:
-        return _YOURS, _lines(control.offered.replace("`", ""), evidence)
-    state = one.course.state if framework is Framework.SOC2 else one.status.state
-    return form.words[state], _lines(
-        f"At the end: {state_words(one.status.state, one.status.since_unix_ms, one.status.why)}.",
-        f"Over the period: {_course(one.course)}.",
+    if not control.checks or result.course is None:
+        return _YOURS, _join_lines(control.offered.replace("`", ""), evidence)
+    state = result.course.state if framework is Framework.SOC2 else result.status.state
+    return form.words[state], _join_lines(
+        f"At the end: {state_words(result.status.state, result.status.since_unix_ms, result.status.why)}.",
+        f"Over the period: {_describe_period_result(result.course)}.",
         f"Checks: {', '.join(control.checks)}.",
         evidence,
         f"Your responsibility: {control.yours}",
     )
 
 
-def _checks(report: Report) -> Section:
-    rows = [(one.check, one.status.state, _check(one)) for one in report.assessment.checks]
+def _render_checks(report: Report) -> Section:
+    rows = [(result.check, result.status.state, _describe_check(result)) for result in report.assessment.checks]
     note = (
         "The last self-test may be later than the period. Checks are probed every 30 seconds, and a gap of less than "
         "2 minutes (15 minutes before release 1.2) may be missing. The states come from the cluster's metadata, which "
@@ -195,20 +208,26 @@ def _checks(report: Report) -> Section:
     return Section("Checks", (25, 14, 61), ("Check", "At the end", "Description and implementation"), rows, note=note)
 
 
-def _check(one: CheckResult) -> str:
-    tested = f"Last self-test, {format_time(one.tested_unix_ms)}: {one.proof}." if one.proof else "No self-test passed."
-    course = f"Over the period: {_course(one.course)}." if one.course else ""
-    return _lines(one.promise, course, tested, f"Code: {', '.join(one.modules)}", f"Tests: {', '.join(one.tests)}")
+def _describe_check(result: CheckResult) -> str:
+    tested = (
+        f"Last self-test, {format_time(result.tested_unix_ms)}: {result.proof}."
+        if result.proof
+        else "No self-test passed."
+    )
+    course = f"Over the period: {_describe_period_result(result.course)}." if result.course else ""
+    return _join_lines(
+        result.promise, course, tested, f"Code: {', '.join(result.modules)}", f"Tests: {', '.join(result.tests)}"
+    )
 
 
-def _evidence(report: Report) -> Section:
+def _render_evidence(report: Report) -> Section:
     rows = [
         (
-            one.name,
-            _lines(one.about, f"Path in the package: {one.path}", one.command),
-            _lines(*map(_sample, one.samples)) or "None.",
+            evidence.name,
+            _join_lines(evidence.about, f"Path in the package: {evidence.path}", evidence.command),
+            _join_lines(*map(_format_sample, evidence.samples)) or "None.",
         )
-        for one in report.assessment.evidence
+        for evidence in report.assessment.evidence
     ]
     note = (
         "Samples are the most recent in the period, not a random selection. Events from a canary are the "
@@ -217,16 +236,16 @@ def _evidence(report: Report) -> Section:
     return Section("Evidence", (15, 35, 50), ("Name", "Description", "Samples"), rows, note=note)
 
 
-def _sample(sample: Sample) -> str:
+def _format_sample(sample: Sample) -> str:
     return f"{format_time(sample.unix_ms)} {sample.text}" if sample.unix_ms else f"({sample.text})"
 
 
-def _blanks(form: _Form) -> Section:
+def _render_blanks(form: _Form) -> Section:
     rows = [(line, "") for line in form.to_complete]
     return Section("To be completed manually", (55, 45), (), rows, note="dwd cannot provide these statements.")
 
 
-def _course(course: PeriodResult) -> str:
+def _describe_period_result(course: PeriodResult) -> str:
     if course.state is State.NOT_APPLICABLE:
         return course.state
     if course.enforced_share == 1:
@@ -235,20 +254,20 @@ def _course(course: PeriodResult) -> str:
     return f"enforced for {percent_down(course.enforced_share, 2):g}% of the time{violated}"
 
 
-def _times(period: Period, report: Report) -> str:
+def _format_times(period: Period, report: Report) -> str:
     end = "the end" if period.to_unix_ms == report.period.to_unix_ms else format_time(period.to_unix_ms)
-    return f"{format_time(period.from_unix_ms)}\nto {end}\n{_length(period)}"
+    return f"{format_time(period.from_unix_ms)}\nto {end}\n{_format_length(period)}"
 
 
-def _length(period: Period) -> str:
+def _format_length(period: Period) -> str:
     return time_left(period.length_ms / 1000)
 
 
-def _omitted(count: int) -> str:
+def _format_omitted(count: int) -> str:
     return f" {count:,} more are omitted here and included in an evidence package." if count else ""
 
 
-def _lines(*lines: str) -> str:
+def _join_lines(*lines: str) -> str:
     return "\n".join(filter(None, lines))
 
 
@@ -267,7 +286,7 @@ _FORMS = {
         title="PCI-DSS, in AoC format",
         head=("Section", "Requirement", "Finding", "Basis"),
         words=_FINDINGS,
-        opening=_requirements,
+        opening=_render_requirements,
         to_complete=(
             "Assessed entity and its business",
             "Cardholder data environment and its sites",

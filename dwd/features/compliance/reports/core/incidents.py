@@ -1,4 +1,4 @@
-"""Incidents as values, and the rules by which they change.
+"""Defines incident records and the rules for updating them.
 
 Invariants: a note is never changed or removed. An incident is closed only with a cause, and then stays as it is.
 """
@@ -20,7 +20,7 @@ TEXT_CHARACTERS_MAX = 500
 NOTES_MAX = 50
 EVENTS_MAX = 100
 SUBJECTS_MAX = 32
-"""With these limits the story of an incident fits one record."""
+"""These limits make an incident's timeline fit in one record."""
 
 
 @frozen
@@ -33,7 +33,7 @@ class Incident:
     began_unix_ms: int
     opened_unix_ms: int
     updated_unix_ms: int
-    """It is the time of closing, once the incident is closed."""
+    """For a closed incident, this is when it was closed."""
     cause: str = ""
 
 
@@ -62,7 +62,7 @@ class Timeline:
 
 @frozen
 class Change:
-    """What somebody says of an incident. Empty fields leave it as it is."""
+    """An update to an incident. Empty fields change nothing."""
 
     note: str = ""
     severity: str = ""
@@ -75,13 +75,13 @@ class Change:
 def changed(
     incident: Incident, timeline: Timeline, change: Change, *, by: str, now_ms: int
 ) -> tuple[Incident, Timeline]:
-    """Returns both with the change and its note. Raises InvalidArgument, Conflict."""
+    """Returns the updated incident, and its timeline with a note of the change. Raises InvalidArgument, Conflict."""
     _check(incident, timeline, change)
     fields = {"status": change.status, "severity": change.severity, "owner": change.owner, "cause": change.cause}
     added = [subject for subject in dict.fromkeys(change.about) if subject not in timeline.about]
-    given = [f"{name}: {value}" for name, value in fields.items() if value and value != getattr(incident, name)]
-    given += [f"about {first_few(added, 2)}"] if added else []
-    if not (text := "; ".join(filter(None, (change.note, *given)))):
+    descriptions = [f"{name}: {value}" for name, value in fields.items() if value and value != getattr(incident, name)]
+    descriptions += [f"about {first_few(added, 2)}"] if added else []
+    if not (text := "; ".join(filter(None, (change.note, *descriptions)))):
         raise InvalidArgument("incident.no_change", "nothing to change", hint="pass --note or another option")
     incident = replace(
         incident,
@@ -96,14 +96,14 @@ def changed(
 
 
 def with_events(timeline: Timeline, events: Iterable[TimelineEntry]) -> Timeline:
-    """Returns the story with those events that it lacks, as far as there is room. The first ones get it."""
-    known = {moment.event: moment for moment in (*timeline.events, *events)}
-    kept = tuple(known.values())[:EVENTS_MAX]
-    return replace(timeline, events=kept, more_events=timeline.more_events or len(known) > EVENTS_MAX)
+    """Returns the timeline with the new events appended. Only the first EVENTS_MAX events are kept."""
+    events_by_id = {moment.event: moment for moment in (*timeline.events, *events)}
+    retained = tuple(events_by_id.values())[:EVENTS_MAX]
+    return replace(timeline, events=retained, more_events=timeline.more_events or len(events_by_id) > EVENTS_MAX)
 
 
 def check_line(text: str, what: str, most: int = TEXT_CHARACTERS_MAX) -> str:
-    """Returns the text as it is kept. Raises InvalidArgument."""
+    """Validates the text and returns it in the form to store. Raises InvalidArgument."""
     return kept_remark(text, "compliance.text", what, most=most)
 
 

@@ -1,4 +1,4 @@
-"""A report of compliance as values. Its JSON and its message have the same fields."""
+"""Defines the contents of a compliance report. Its JSON and its protobuf message have the same fields."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ NOTICE = "This is input for an assessor. It is not an attestation, certification
 
 @frozen
 class Period:
-    """It includes its beginning, and not its end."""
+    """A time range that includes its start and excludes its end."""
 
     from_unix_ms: int
     to_unix_ms: int
@@ -41,7 +41,7 @@ class Lapse:
 
 @frozen
 class Status:
-    """How a check or a control stands at one moment."""
+    """The state of a check or a control at one moment."""
 
     state: State
     since_unix_ms: int = 0
@@ -59,7 +59,10 @@ class PeriodResult:
 
 @frozen
 class CheckResult:
-    """`proof` is what its last self-test was refused. `course` and `exceptions` need a period."""
+    """The result of one check. `proof` describes the action that was rejected in its last self-test.
+
+    `course`, the result over a period, and `exceptions` are set only in reports.
+    """
 
     check: CheckId
     promise: str
@@ -82,7 +85,7 @@ class ControlResult:
 
 @frozen
 class Sample:
-    """A remark about the samples has the time 0."""
+    """One example of evidence. An entry with time 0 is a remark about the samples instead."""
 
     unix_ms: int
     text: str
@@ -90,7 +93,7 @@ class Sample:
 
 @frozen
 class EvidenceResult:
-    """`samples` are the newest of the period. Without any, there is no such evidence."""
+    """One kind of evidence, with the newest samples of the period. If there are none, no such evidence exists."""
 
     name: str
     about: str
@@ -114,7 +117,7 @@ class Assessment:
 
 @frozen
 class Origin:
-    """Who had a report or a package made, when, and by which cluster."""
+    """Records who requested a report or package, when, and from which cluster."""
 
     cluster: str
     version: str
@@ -124,7 +127,7 @@ class Origin:
 
 @frozen
 class Report:
-    """The statuses are those at the end of the period. `gaps` are the times in which nobody looked at some check."""
+    """A compliance report, with statuses as of the end of the period. During `gaps`, some check has no results."""
 
     notice: str = NOTICE
     origin: Origin

@@ -1,4 +1,4 @@
-"""Access reviews as values. A review lists who had which access when it was opened, and what became of each line."""
+"""Defines access reviews. A review lists who had which access when it was opened, and the decision on each entry."""
 
 from __future__ import annotations
 
@@ -11,19 +11,19 @@ from dwd.base.units import format_time
 from dwd.features.compliance.enforcement.core.catalogue import violation
 
 EVERYONE = "everyone"
-"""The holder of what buckets grant to the public, or to all users."""
+"""The holder name for access that buckets grant to the public or to all users."""
 
 
 class Decision(StrEnum):
     PENDING = "pending"
     ATTESTED = "attested"
     EXPIRING = "expiring"
-    """It is decided, and the access is about to be taken away."""
+    """The access is about to be revoked."""
     EXPIRED = "expired"
     GONE = "gone"
-    """Somebody had ended the access already."""
+    """The access had already been removed."""
     SPARED = "spared"
-    """Nobody attested it in time, but it may not expire. It still waits for a decision."""
+    """The access was not attested in time, but must not expire. It still needs a decision."""
 
 
 UNDECIDED = frozenset({Decision.PENDING, Decision.SPARED})
@@ -40,7 +40,7 @@ class Stage(StrEnum):
 class Entry:
     """The access of one holder: "operator/NAME", "user/NAME", "token/ID" or EVERYONE.
 
-    `created` tells it from a later holder of the same name.
+    `created` distinguishes it from a later holder of the same name.
     """
 
     holder: str
@@ -73,22 +73,24 @@ class Review:
 
 
 def reason_to_spare(entry: Entry, staying: Iterable[Entry]) -> str:
-    """Says why an access may not expire, given all that stay. It is empty where it may.
+    """Returns why the access must not expire, or "" if it may. `staying` lists the holders that keep their access.
 
     Admins of one kind expire only while another stays. Choosing one survivor among them could keep the wrong one.
     """
     if entry.holder == EVERYONE:
         return "it can only be removed by changing the bucket policy or ACL"
-    if entry.admin and not any(one.admin and one.kind == entry.kind and one.holder != entry.holder for one in staying):
+    if entry.admin and not any(
+        peer.admin and peer.kind == entry.kind and peer.holder != entry.holder for peer in staying
+    ):
         return f"no other admin {entry.kind} would remain"
     return ""
 
 
 def decisions_when_due(entries: Sequence[Entry], accounts: Iterable[Entry]) -> dict[str, tuple[Decision, str]]:
-    """Returns what becomes of each undecided holder, and why. `accounts` are those in force now."""
-    leaving = {(one.holder, one.created) for one in entries if one.decision in UNSETTLED}
-    admins = [one for one in accounts if one.admin and (one.holder, one.created) not in leaving]
-    reasons = {one.holder: reason_to_spare(one, admins) for one in entries if one.decision in UNDECIDED}
+    """Returns the decision and reason for each undecided holder. `accounts` are the currently active accounts."""
+    leaving = {(entry.holder, entry.created) for entry in entries if entry.decision in UNSETTLED}
+    admins = [entry for entry in accounts if entry.admin and (entry.holder, entry.created) not in leaving]
+    reasons = {entry.holder: reason_to_spare(entry, admins) for entry in entries if entry.decision in UNDECIDED}
     return {
         holder: (Decision.SPARED, why) if why else (Decision.EXPIRING, "not attested in time")
         for holder, why in reasons.items()
@@ -96,7 +98,7 @@ def decisions_when_due(entries: Sequence[Entry], accounts: Iterable[Entry]) -> d
 
 
 def finding_of(reviews: Iterable[Review], *, interval_ms: int, now_ms: int) -> CheckFinding | None:
-    """Judges whether access is reviewed in time. The reviews come oldest first."""
+    """Returns a finding unless access is reviewed on time. `reviews` must be sorted oldest first."""
     last = None
     for review in reviews:
         if review.stage is Stage.OPEN and now_ms >= review.due_unix_ms:
