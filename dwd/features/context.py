@@ -1,4 +1,4 @@
-"""What a node gives its features."""
+"""Defines the context through which features access their node."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ class FeatureContext(AdminContext):
         return cast("T", self.components[kind])
 
     async def build(self, reference: str) -> Any:
-        """Loads a factory and returns its result, which is made once. A factory that has failed is called again."""
+        """Loads and calls a factory, and caches its result. A factory that failed is called again next time."""
         if reference not in self.components:
             async with self.components.setdefault((asyncio.Lock, reference), asyncio.Lock()):
                 if reference not in self.components:

@@ -23,7 +23,7 @@ class MaskedNumbers(Kind[tuple[str, ...]]):
         return f"up to {ALLOWED_MAX} comma-separated masked numbers, such as 411111******1111,490000**********"
 
     def parse(self, text: str) -> tuple[str, ...]:
-        numbers = tuple(one.strip() for one in text.split(","))
+        numbers = tuple(number.strip() for number in text.split(","))
         if len(numbers) > ALLOWED_MAX or not all(map(_MASKED.fullmatch, numbers)):
             raise ValueError
         return numbers

@@ -44,7 +44,7 @@ async def start(context: FeatureContext) -> None:
     middleware.checks.append(
         lambda request: ages.check(request) if CheckId.KEY_AGE in switches_of(view).guard(request.bucket) else None
     )
-    context.get(JobRunner).missing_right = partial(_missing_grant, context)
+    context.get(JobRunner).missing_right = partial(_find_missing_grant, context)
     context.get(StateChecker).on_wrong.append(settings_repairs(context).found_wrong)
     export_gauges(context)
     if view.topology_or_none() is not None and is_in_use(context):
@@ -52,8 +52,8 @@ async def start(context: FeatureContext) -> None:
 
 
 def export_gauges(context: FeatureContext) -> None:
-    context.stack.callback(metrics.VIOLATED.watch(partial(_violated, context)))
-    context.stack.callback(metrics.UNREVIEWED.watch(partial(_unreviewed, context)))
+    context.stack.callback(metrics.VIOLATED.watch(partial(_count_violations, context)))
+    context.stack.callback(metrics.UNREVIEWED.watch(partial(_count_unreviewed, context)))
 
 
 async def workers(context: FeatureContext) -> tuple[Worker, ...]:
@@ -71,12 +71,12 @@ def logoff_seconds(context: FeatureContext) -> float:
     return LOGOFF.of(view.topology()) if CheckId.LOGOFF in switches_of(view).anywhere else math.inf
 
 
-def _loaded(context: FeatureContext) -> ComplianceContext | None:
+def _get_if_loaded(context: FeatureContext) -> ComplianceContext | None:
     return context.components.get(COMPLIANCE)
 
 
 def _enforce(context: FeatureContext, request: Request) -> Awaitable[None] | None:
-    if compliance := _loaded(context):
+    if compliance := _get_if_loaded(context):
         return compliance.enforcer.check(request)
     return _load_and_enforce(context, request) if switches_of(context.meta.view).scopes else None
 
@@ -87,28 +87,31 @@ async def _load_and_enforce(context: FeatureContext, request: Request) -> None:
         await waiting
 
 
-async def _missing_grant(context: FeatureContext, job: JobRow) -> str:
+async def _find_missing_grant(context: FeatureContext, job: JobRow) -> str:
     if CheckId.PURPOSE not in switches_of(context.meta.view).anywhere:
         return ""
     compliance: ComplianceContext = await context.build(COMPLIANCE)
     return compliance.safeguards.missing_grant(job)
 
 
-def _violated(context: FeatureContext) -> Reading:
+def _count_violations(context: FeatureContext) -> Reading:
     if not _knows_counts(context):
         return []
-    counts = compliance.worker.violations if (compliance := _loaded(context)) else {}
-    return [(sum(counts[at] for at in counts if at.framework is one), {"framework": one.value}) for one in Framework]
+    counts = compliance.worker.violations if (compliance := _get_if_loaded(context)) else {}
+    return [
+        (sum(counts[scope] for scope in counts if scope.framework is framework), {"framework": framework.value})
+        for framework in Framework
+    ]
 
 
-def _unreviewed(context: FeatureContext) -> Reading:
+def _count_unreviewed(context: FeatureContext) -> Reading:
     if not _knows_counts(context):
         return []
-    uses = compliance.access.emergencies.known() if (compliance := _loaded(context)) else {}
-    return sum(one.review is None for one in uses.values())
+    uses = compliance.access.emergencies.known() if (compliance := _get_if_loaded(context)) else {}
+    return sum(use.review is None for use in uses.values())
 
 
 def _knows_counts(context: FeatureContext) -> bool:
-    """Only the leader reports. Its counts are zero where compliance is not in use, and unknown while that loads."""
+    """Returns whether this node reports the counts. Only the leader does, and not while compliance is loading."""
     leads = context.meta.leads(CONTROL_GROUP) and context.meta.view.topology_or_none() is not None
-    return leads and (_loaded(context) is not None or not is_in_use(context))
+    return leads and (_get_if_loaded(context) is not None or not is_in_use(context))

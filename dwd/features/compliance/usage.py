@@ -16,12 +16,12 @@ _has_state = has_records("compliance.baseline", "compliance.drift", "compliance.
 
 
 def is_in_use(context: FeatureContext) -> bool:
-    """Records outlast their framework, and still have to be watched or closed."""
+    """Returns whether a framework is enabled, or has left records that must still be watched or closed."""
     return bool(switches_of(context.meta.view).scopes) or _has_state(context)
 
 
 def watches_settings(context: FeatureContext) -> bool:
-    """A node reports its weak cryptography before any framework is enabled."""
+    """Returns whether to monitor settings. A node reports weak cryptography even before a framework is enabled."""
     return is_in_use(context) or always_accepts_v2(context) or key_ages(context).of_certificate().too_old
 
 

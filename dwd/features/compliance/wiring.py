@@ -99,7 +99,7 @@ async def s3_address(context: FeatureContext) -> str:
 
 
 def _fingerprint(chain: Path) -> bytes:
-    """Returns the SHA-256 of the first certificate. The canary trusts that one, whatever names it has."""
+    """Returns the SHA-256 of the first certificate. The self-test client pins it and ignores its names."""
     text = read_keys(chain).decode()
     begin = text.index(ssl.PEM_HEADER)
     first = text[begin : text.index(ssl.PEM_FOOTER, begin)] + ssl.PEM_FOOTER

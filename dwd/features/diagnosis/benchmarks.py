@@ -46,7 +46,9 @@ def sync(directory: Path, clock: Clock, *, samples: int = SAMPLES_MAX) -> Figure
     page = os.urandom(PAGE_BYTES)
     with tempfile.TemporaryFile(dir=directory, buffering=0) as file:
         _write(file.fileno(), page, 0)
-        return time_of(normal.SYNC, str(directory), _timed(lambda _: _write(file.fileno(), page, 0), clock, samples))
+        return time_of(
+            normal.SYNC, str(directory), _time_calls(lambda _: _write(file.fileno(), page, 0), clock, samples)
+        )
 
 
 def disk(directory: Path, clock: Clock) -> list[Figure]:
@@ -60,9 +62,9 @@ def disk(directory: Path, clock: Clock) -> list[Figure]:
     synced, piece = sync(directory, clock), os.urandom(PIECE_BYTES)
     with tempfile.TemporaryFile(dir=directory, buffering=0) as file:
         descriptor = file.fileno()
-        writes = _timed(lambda n: _write(descriptor, piece, n * PIECE_BYTES), clock, FILE_BYTES_MAX // PIECE_BYTES)
+        writes = _time_calls(lambda n: _write(descriptor, piece, n * PIECE_BYTES), clock, FILE_BYTES_MAX // PIECE_BYTES)
         portable.drop_cache(descriptor, 0, 0)
-        reads = _timed(lambda n: os.pread(descriptor, PIECE_BYTES, n * PIECE_BYTES), clock, len(writes))
+        reads = _time_calls(lambda n: os.pread(descriptor, PIECE_BYTES, n * PIECE_BYTES), clock, len(writes))
     target = str(directory)
     return [
         synced,
@@ -74,15 +76,15 @@ def disk(directory: Path, clock: Clock) -> list[Figure]:
 def codec(clock: Clock) -> list[Figure]:
     """Measures how fast blocks are coded, rebuilt after the worst loss they survive, and checksummed."""
     profile, block = parse_profile(PROFILE), os.urandom(BLOCK_BYTES)
-    left = dict(list(enumerate(encode(profile, block)))[profile.parity :])
+    surviving = dict(list(enumerate(encode(profile, block)))[profile.parity :])
     trials: list[tuple[Measure, str, Callable[[int], object]]] = [
         (normal.ENCODE, PROFILE, lambda _: encode(profile, block)),
-        (normal.REBUILD, PROFILE, lambda _: rebuild(profile, left, range(profile.parity))),
+        (normal.REBUILD, PROFILE, lambda _: rebuild(profile, surviving, range(profile.parity))),
         (normal.CHECKSUM, "CRC32C", lambda _: crc32c(block)),
     ]
     # The median leaves out the samples in which this thread waited for the interpreter.
     return [
-        rate_of(measure, target, [median(_timed(work, clock, SAMPLES_MAX))], BLOCK_BYTES)
+        rate_of(measure, target, [median(_time_calls(work, clock, SAMPLES_MAX))], BLOCK_BYTES)
         for measure, target, work in trials
     ]
 
@@ -92,7 +94,7 @@ def _write(descriptor: int, content: bytes, offset: int) -> None:
     os.fdatasync(descriptor)
 
 
-def _timed(work: Callable[[int], object], clock: Clock, samples_max: int) -> list[float]:
+def _time_calls(work: Callable[[int], object], clock: Clock, samples_max: int) -> list[float]:
     samples: list[float] = []
     while len(samples) < samples_max and sum(samples) < TRIAL_SECONDS:
         began = clock.monotonic()

@@ -35,7 +35,7 @@ T = TypeVar("T")
 
 
 class Probes:
-    """Runs blocking looks at disks, which may never return, without tying up the daemon's threads.
+    """Runs disk probes, which may block forever, without tying up the daemon's threads.
 
     Invariant: there is at most one thread for each name. Whoever asks while it runs waits for the same answer, so a
     disk that hangs costs one thread however often it is asked.
@@ -47,7 +47,10 @@ class Probes:
         self._running: dict[str, asyncio.Future[Any]] = {}
 
     async def run(self, name: str, work: Callable[[], T], *, seconds: float) -> T:
-        """Returns what `work` does. Raises DeadlineExceeded, Busy, and what `work` raises, an OSError as DwError."""
+        """Runs `work` in a thread and returns its result.
+
+        Raises DeadlineExceeded, Busy and the errors of `work`, with OSError translated to DwError.
+        """
         running = self._running.get(name) or self._start(name, work)
         done, _ = await asyncio.wait([running], timeout=seconds)
         if not done:
@@ -86,41 +89,41 @@ class Examiner:
     probes: Probes = field(default_factory=Probes)
 
     async def examine(self, clock: Clock) -> Machine:
-        """Looks at everything at once, for LOOK_SECONDS at most. A disk that fails is told as such. Raises DwError."""
-        own = self.installation
+        """Runs all probes concurrently, for at most LOOK_SECONDS. Disk errors go into the result. Raises DwError."""
+        installation = self.installation
         process, fallbacks, listeners, disks = await asyncio.gather(
             self.probes.run("process", system.process, seconds=LOOK_SECONDS),
-            self._fallbacks(),
-            asyncio.gather(*map(self._listener, own.listeners)),
-            asyncio.gather(*(self._disk(path, clock) for path in (own.data, *own.devices))),
+            self._probe_fallbacks(),
+            asyncio.gather(*map(self._probe_listener, installation.listeners)),
+            asyncio.gather(*(self._probe_disk(path, clock) for path in (installation.data, *installation.devices))),
         )
         return Machine(
-            node=own.name,
+            node=installation.name,
             process=process,
-            descriptors_needed=own.descriptors_needed,
-            gateway_workers=own.gateway_workers,
-            device_processes=own.device_processes,
-            loopback=own.loopback,
+            descriptors_needed=installation.descriptors_needed,
+            gateway_workers=installation.gateway_workers,
+            device_processes=installation.device_processes,
+            loopback=installation.loopback,
             disks=(replace(disks[0], holds_log=True), *disks[1:]),
             listeners=tuple(listeners),
             fallbacks=fallbacks,
         )
 
-    async def _fallbacks(self) -> tuple[str, ...]:
+    async def _probe_fallbacks(self) -> tuple[str, ...]:
         try:
             return await self.probes.run("fallbacks", self.installation.fallbacks, seconds=LOOK_SECONDS)
         except DwError:  # a process that is short of descriptors must still be able to say so
             return ()
 
-    async def _disk(self, path: Path, clock: Clock) -> Disk:
+    async def _probe_disk(self, path: Path, clock: Clock) -> Disk:
         try:
-            return await self.probes.run(f"look at {path}", partial(_looked_at, path, clock), seconds=LOOK_SECONDS)
+            return await self.probes.run(f"look at {path}", partial(_inspect_disk, path, clock), seconds=LOOK_SECONDS)
         except Busy:  # the process is short of something, which says nothing of the disk
             return Disk(path=str(path))
         except DwError as error:
             return Disk(path=str(path), error=error.message)
 
-    async def _listener(self, listener: Listener) -> Listener:
+    async def _probe_listener(self, listener: Listener) -> Listener:
         if not listener.certificate:
             return listener
         path = Path(listener.certificate)
@@ -138,15 +141,15 @@ def examiner(context: FeatureContext) -> Examiner:
     return Examiner(context.get(Installation))
 
 
-def _looked_at(path: Path, clock: Clock) -> Disk:
-    found = system.disk(path)
+def _inspect_disk(path: Path, clock: Clock) -> Disk:
+    disk = system.disk(path)
     try:
         seconds = benchmarks.sync(path, clock, samples=SYNC_SAMPLES).value
-        return replace(found, sync_seconds=seconds, fallbacks=disk_fallbacks(path))
+        return replace(disk, sync_seconds=seconds, fallbacks=disk_fallbacks(path))
     except OSError as error:
         if meaning(error.errno) is not Meaning.FULL:
             raise
-        return replace(found, free=0)
+        return replace(disk, free=0)
 
 
 @cache

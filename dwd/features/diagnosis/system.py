@@ -1,4 +1,4 @@
-"""Reads what Linux tells of this process and of the disks below a directory. Every function blocks.
+"""Reads information about this process and its disks from Linux. Every function blocks.
 
 A sandbox may hide any of these files. What cannot be read is left out, and is no error.
 
@@ -27,27 +27,27 @@ def process(root: Path = ROOT) -> Process:
         used = count_open()
     except OSError:
         used = limit
-    children = _children(root)
-    statuses = [kernel_text(one / "status") for one in (root / "proc/self", *children)]
+    children = _list_children(root)
+    statuses = [kernel_text(folder / "status") for folder in (root / "proc/self", *children)]
     return Process(
         descriptors_limit=limit,
-        descriptors_open=max([used, *map(_open_in, children)]),
+        descriptors_open=max([used, *map(_count_descriptors, children)]),
         memory_limit=memory_bytes(root),
-        resident=sum(_kibibytes(one, "VmRSS") for one in statuses) * KIB,
-        swapped=sum(_kibibytes(one, "VmSwap") for one in statuses) * KIB,
+        resident=sum(_parse_kibibytes(status, "VmRSS") for status in statuses) * KIB,
+        swapped=sum(_parse_kibibytes(status, "VmSwap") for status in statuses) * KIB,
         cores=cores(root),
         boot=kernel_text(root / "proc/sys/kernel/random/boot_id"),
         system=f"{platform.system()} {platform.release()} {platform.machine()}, Python {platform.python_version()}",
     )
 
 
-def _children(root: Path) -> list[Path]:
+def _list_children(root: Path) -> list[Path]:
     """Returns the folder of each worker and device process, which share the daemon's limits."""
     numbers = kernel_text(root / f"proc/self/task/{os.getpid()}/children").split()
     return [root / "proc" / number for number in numbers]
 
 
-def _open_in(process: Path) -> int:
+def _count_descriptors(process: Path) -> int:
     try:
         return sum(1 for _ in (process / "fd").iterdir())
     except OSError:  # it has exited, or is sandboxed
@@ -55,7 +55,7 @@ def _open_in(process: Path) -> int:
 
 
 def disk(path: Path, root: Path = ROOT) -> Disk:
-    """Describes the disk below `path`. Raises OSError where the directory cannot be looked at."""
+    """Describes the disk that holds `path`. Raises OSError if the directory is inaccessible."""
     device, space = path.stat().st_dev, os.statvfs(path)
     number = f"{os.major(device)}:{os.minor(device)}"
     block = (root / "sys/dev/block" / number).resolve()
@@ -65,7 +65,7 @@ def disk(path: Path, root: Path = ROOT) -> Disk:
     return Disk(
         path=str(path),
         name=block.name,
-        file_system=_file_system(path.resolve(), root),
+        file_system=_find_file_system(path.resolve(), root),
         rotational={"0": False, "1": True}.get(kernel_text(block / "queue/rotational")),
         scheduler=chosen[1] if chosen else "",
         free=space.f_bavail * space.f_frsize,
@@ -73,11 +73,11 @@ def disk(path: Path, root: Path = ROOT) -> Disk:
     )
 
 
-def _file_system(path: Path, root: Path) -> str:
+def _find_file_system(path: Path, root: Path) -> str:
     mount = find_mount(path, kernel_text(root / "proc/self/mountinfo"))
     return "" if mount is None else mount.file_system
 
 
-def _kibibytes(status: str, name: str) -> int:
-    found = re.search(rf"^{name}:\s*(\d+) kB", status, re.MULTILINE)
-    return int(found[1]) if found else 0
+def _parse_kibibytes(status: str, name: str) -> int:
+    match = re.search(rf"^{name}:\s*(\d+) kB", status, re.MULTILINE)
+    return int(match[1]) if match else 0

@@ -1,4 +1,4 @@
-"""The Drills service: reports, schedules, canaries and the stop."""
+"""Implements the Drills service, which lists, schedules and stops drills, and serves their reports."""
 
 from __future__ import annotations
 
@@ -32,19 +32,20 @@ Context = grpc.aio.ServicerContext[Any, Any]
 
 
 class DrillsServicer(drills_pb2_grpc.DrillsServicer):
-    """Each node has one."""
-
     def __init__(self, context: FeatureContext) -> None:
         self._context, self._dr = context, dr_context(context)
         self._rendering = asyncio.Lock()
 
     async def ListDrills(self, request: pb.ListDrillsRequest, context: Context) -> pb.ListDrillsReply:
-        dr, one = self._dr, request.scenario
+        dr, scenario = self._dr, request.scenario
         return pb.ListDrillsReply(
-            scenarios=[await self._scenario(name, whole=bool(one)) for name in ([one] if one else SCENARIO_INFO)],
-            canaries=self._canaries(await Canaries(dr).notes()),
+            scenarios=[
+                await self._describe_scenario(name, whole=bool(scenario))
+                for name in ([scenario] if scenario else SCENARIO_INFO)
+            ],
+            canaries=self._describe_canaries(await Canaries(dr).notes()),
             running=[job_name(row.job) for row in await live_drills(dr)],
-            injected=[kept.value.what async for kept in injections(dr).each()],
+            injected=[record.value.what async for record in injections(dr).each()],
             signer=await Archive(dr).public_key(),
         )
 
@@ -71,11 +72,11 @@ class DrillsServicer(drills_pb2_grpc.DrillsServicer):
             times = Timetable(cron=request.cron, zone=request.zone or "UTC", window_seconds=request.window_seconds)
             by = str(peer_of(context))
             await set_schedule(dr, name, kind=KIND, arguments=arguments, timetable=times, asked_by=by)
-        return await self._scenario(request.scenario, whole=False)
+        return await self._describe_scenario(request.scenario, whole=False)
 
     async def SetCanaries(self, request: pb.SetCanariesRequest, context: Context) -> pb.CanaryInfo:
         owner = await first_admin(self._context)
-        return self._canaries(await Canaries(self._dr).switch(request.every_seconds, owner=owner))
+        return self._describe_canaries(await Canaries(self._dr).switch(request.every_seconds, owner=owner))
 
     async def StopDrills(self, request: pb.StopDrillsRequest, context: Context) -> pb.StopDrillsReply:
         stopped, left = await stop(self._dr, parse_job_name(request.job) if request.job else None)
@@ -87,16 +88,20 @@ class DrillsServicer(drills_pb2_grpc.DrillsServicer):
         await lend(self._dr, parse_job_name(request.job), request.identity, deadline=self._context.deadline())
         return pb.LendDrillIdentityReply()
 
-    async def _scenario(self, name: str, *, whole: bool) -> pb.DrillScenario:
-        made = pb.DrillScenario(name=name, does=scenario_info(name).does)
+    async def _describe_scenario(self, name: str, *, whole: bool) -> pb.DrillScenario:
+        message = pb.DrillScenario(name=name, does=scenario_info(name).does)
         reports = await Archive(self._dr).history(name)
-        made.runs.extend(map(_run, reports if whole else reports[-1:]))
-        if kept := await schedules(self._dr).find(SCHEDULES + name):
-            schedule = kept.value
-            made.cron, made.due_unix_ms, made.trouble = schedule.timetable.cron, schedule.due_unix_ms, schedule.trouble
-        return made
+        message.runs.extend(map(_describe_run, reports if whole else reports[-1:]))
+        if record := await schedules(self._dr).find(SCHEDULES + name):
+            schedule = record.value
+            message.cron, message.due_unix_ms, message.trouble = (
+                schedule.timetable.cron,
+                schedule.due_unix_ms,
+                schedule.trouble,
+            )
+        return message
 
-    def _canaries(self, notes: Notes) -> pb.CanaryInfo:
+    def _describe_canaries(self, notes: Notes) -> pb.CanaryInfo:
         return pb.CanaryInfo(
             every_seconds=notes.every_seconds,
             written=notes.count,
@@ -105,7 +110,7 @@ class DrillsServicer(drills_pb2_grpc.DrillsServicer):
         )
 
 
-def _run(report: Report) -> pb.DrillRun:
+def _describe_run(report: Report) -> pb.DrillRun:
     return pb.DrillRun(
         job=report.job,
         result=report.result,

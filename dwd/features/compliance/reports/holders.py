@@ -30,16 +30,16 @@ from dwd.objects.access.stored_format import bucket_rules
 from dwd.runtime.turns import in_turns
 
 CANARY = "dwd:review-"
-"""It begins the name of the user whom a self-test lets expire. No other name has a colon."""
+"""The name prefix of the user that the self-test expires. No other user name has a colon."""
 RIGHTS_MAX = 40
 RIGHT_CHARACTERS_MAX = 200
-"""What is beyond these limits is summed up, so that a page of a review fits one record."""
+"""Rights beyond these limits are truncated, so that a page of a review fits in one record."""
 
 
 class Holders:
-    """It holds no state. Every method raises what reading and changing control raises.
+    """Lists and revokes the access of accounts. It is stateless, and raises the errors of control group calls.
 
-    `scope_of` tells the buckets to which an operator's name and key are confined.
+    `scope_of` takes an operator's name and key, and returns the buckets to which that operator is restricted.
     """
 
     def __init__(
@@ -51,34 +51,39 @@ class Holders:
         """Returns the operators, users, roles and tokens that are in force, with their rights."""
         now_ms = self._clock.unix_ms()
         operators = (await self._meta.read(ListOperators(), deadline=self._deadline())).operators
-        found = [
-            _of_operator(row, self._scope_of(row.name, row.key))
+        entries = [
+            _describe_operator(row, self._scope_of(row.name, row.key))
             for row in operators
             if row.standing is Standing.ENABLED and not 0 < row.expires_unix_ms <= now_ms
         ]
         users = (row async for row in self._users() if not row.name.startswith(CANARY))
-        found += [_of_user(row, self._meta.view) async for row in users if row.standing is Standing.ENABLED]
+        entries += [_describe_user(row, self._meta.view) async for row in users if row.standing is Standing.ENABLED]
         view = self._meta.view
         roles = set(view.iam_names(Entity.ROLE)) - set(view.iam_names(Entity.ROLE, DISABLED))
-        found += [_of_role(view, name) for name in sorted(roles)]
-        tokens = (row async for row in self._tokens() if row.standing is Standing.ENABLED)
-        return found + [_of_token(row) async for row in tokens if row.expires_unix_ms > now_ms]
+        entries += [_describe_role(view, name) for name in sorted(roles)]
+        tokens = (row async for row in self._list_tokens() if row.standing is Standing.ENABLED)
+        return entries + [_describe_token(row) async for row in tokens if row.expires_unix_ms > now_ms]
 
     async def with_rights(self) -> list[Entry]:
         """Returns the accounts with their keys and their rights to buckets, and what buckets grant to everyone."""
-        accounts, granted = await self.accounts(), await self._granted()
+        accounts, granted = await self.accounts(), await self._collect_bucket_rights()
         accounts += [Entry(holder=EVERYONE, rights=())] if granted[EVERYONE] else []
         owners = {key: holder.person async for key, holder in self._access.holders.each()}
-        found = []
-        for one in accounts:
-            keys = await self._keys(one.name) if one.kind == "user" else []
-            credentials = [one.name] if one.kind == "token" else keys
-            persons = [one.name] if one.kind == "operator" else [owners[key] for key in credentials if key in owners]
-            rights = [*one.rights, *granted[one.holder]]
+        entries = []
+        for account in accounts:
+            keys = await self._keys(account.name) if account.kind == "user" else []
+            credentials = [account.name] if account.kind == "token" else keys
+            persons = (
+                [account.name] if account.kind == "operator" else [owners[key] for key in credentials if key in owners]
+            )
+            rights = [*account.rights, *granted[account.holder]]
             for person in dict.fromkeys(persons):
-                rights += [*([] if one.kind == "operator" else [f"assigned to {person}"]), *granted[f"person/{person}"]]
-            found.append(replace(one, rights=_bounded([*rights, *(f"key {key}" for key in keys)])))
-        return found
+                rights += [
+                    *([] if account.kind == "operator" else [f"assigned to {person}"]),
+                    *granted[f"person/{person}"],
+                ]
+            entries.append(replace(account, rights=_truncate_rights([*rights, *(f"key {key}" for key in keys)])))
+        return entries
 
     async def end(self, entry: Entry) -> None:
         """Disables a user or role, or revokes an operator or token. Raises SafetyRefused for the last admin."""
@@ -93,13 +98,13 @@ class Holders:
         with suppress(NotFound):
             await self._meta.control(commands[entry.kind], deadline=self._deadline())
 
-    async def _granted(self) -> defaultdict[str, list[str]]:
+    async def _collect_bucket_rights(self) -> defaultdict[str, list[str]]:
         granted, view = defaultdict[str, list[str]](list), self._meta.view
         with_acls = defaultdict[str, list[str]](list)
         for page in view.bucket_pages():
             for row in page:
                 rules = await in_turns(bucket_rules(row.name, row.owner, view.documents(row.name)))
-                for holder, right in _grants(row.name, rules):
+                for holder, right in _list_grants(row.name, rules):
                     granted[holder].append(right)
                 if rules.ownership is not Ownership.ENFORCED:
                     with_acls[f"user/{rules.owner}" if rules.block.ignore_public_acls else EVERYONE].append(row.name)
@@ -126,7 +131,7 @@ class Holders:
                 after = row.name
                 yield row
 
-    async def _tokens(self) -> AsyncIterator[ApiTokenRow]:
+    async def _list_tokens(self) -> AsyncIterator[ApiTokenRow]:
         after, more = "", True
         while more:
             page = await self._meta.read(ListApiTokens(after=after), deadline=self._deadline())
@@ -139,40 +144,46 @@ class Holders:
         return self._clock.monotonic() + CALL_SECONDS
 
 
-def _of_operator(row: OperatorRow, scope: Sequence[str]) -> Entry:
+def _describe_operator(row: OperatorRow, scope: Sequence[str]) -> Entry:
     rights = (f"role {row.role.name.lower()}", *(f"restricted to {bucket}" for bucket in scope))
     return Entry(holder=f"operator/{row.name}", created=row.created, admin=row.role is Role.ADMIN, rights=rights)
 
 
-def _of_user(row: UserRow, view: ControlView) -> Entry:
-    own = view.iam(Entity.USER, row.name)
+def _describe_user(row: UserRow, view: ControlView) -> Entry:
+    iam_record = view.iam(Entity.USER, row.name)
     rights = (
         *(("admin of all buckets",) if row.admin else ()),
-        *(f"policy {name}" for name in Entity.POLICY.among(own)),
-        *(_with_policies(view, kind, name) for kind in (Entity.GROUP, Entity.ROLE) for name in kind.among(own)),
+        *(f"policy {name}" for name in Entity.POLICY.among(iam_record)),
+        *(
+            _format_policies(view, kind, name)
+            for kind in (Entity.GROUP, Entity.ROLE)
+            for name in kind.among(iam_record)
+        ),
     )
     return Entry(holder=f"user/{row.name}", created=row.created, admin=row.admin, rights=rights)
 
 
-def _with_policies(view: ControlView, kind: Entity, name: str) -> str:
+def _format_policies(view: ControlView, kind: Entity, name: str) -> str:
     return f"{kind.label} {name} with the policies {', '.join(Entity.POLICY.among(view.iam(kind, name))) or 'none'}"
 
 
-def _of_role(view: ControlView, name: str) -> Entry:
+def _describe_role(view: ControlView, name: str) -> Entry:
     role = view.iam(Entity.ROLE, name)
-    trusted = (f"assumed by tokens of {one} with {role.get(CLAIMS)}" for one in Entity.PROVIDER.among(role))
-    policies = (f"policy {one}" for one in Entity.POLICY.among(role))
+    trusted = (f"assumed by tokens of {provider} with {role.get(CLAIMS)}" for provider in Entity.PROVIDER.among(role))
+    policies = (f"policy {policy}" for policy in Entity.POLICY.among(role))
     return Entry(holder=ROLE + name, created=stamp_of(int(role[CREATED])), rights=(*trusted, *policies))
 
 
-def _of_token(row: ApiTokenRow) -> Entry:
-    """A token is no admin who counts, even with that role, because it runs out and cannot renew itself."""
+def _describe_token(row: ApiTokenRow) -> Entry:
+    """Builds a token's entry. A token never counts as an admin, because it expires and cannot renew itself."""
     role = f"{row.name}: role {row.role.name.lower()}" + (f" as user {row.user}" if row.user else "")
-    scopes = (f"{one.access.name.lower().replace('_', ' and ')} {one.bucket}/{one.prefix}" for one in row.scopes)
+    scopes = (
+        f"{scope.access.name.lower().replace('_', ' and ')} {scope.bucket}/{scope.prefix}" for scope in row.scopes
+    )
     return Entry(holder=f"token/{row.token}", created=row.created, rights=(role, *scopes))
 
 
-def _grants(bucket: str, rules: BucketRules) -> Iterator[tuple[str, str]]:
+def _list_grants(bucket: str, rules: BucketRules) -> Iterator[tuple[str, str]]:
     """Yields holders with what the bucket allows them. Conditions and denials may narrow that."""
     yield f"user/{rules.owner}", f"owns {bucket}"
     for grant in rules.acl:
@@ -183,15 +194,20 @@ def _grants(bucket: str, rules: BucketRules) -> Iterator[tuple[str, str]]:
             yield EVERYONE, right
     for statement in rules.policy.statements if rules.policy else ():
         if statement.allows:
-            named, actions = statement.principals, first_few(sorted(one.label for one in statement.actions), 3)
-            holders = [EVERYONE] if named.everyone or named.others else list(map(_holder, named.users))
+            principals, actions = (
+                statement.principals,
+                first_few(sorted(action.label for action in statement.actions), 3),
+            )
+            holders = (
+                [EVERYONE] if principals.everyone or principals.others else list(map(_to_holder, principals.users))
+            )
             yield from ((holder, f"{bucket}: {actions} via bucket policy") for holder in holders)
 
 
-def _holder(principal: str) -> str:
+def _to_holder(principal: str) -> str:
     return principal if principal.startswith(ROLE) else f"user/{principal}"
 
 
-def _bounded(rights: Sequence[str]) -> tuple[str, ...]:
+def _truncate_rights(rights: Sequence[str]) -> tuple[str, ...]:
     rest = [f"and {len(rights) - RIGHTS_MAX:,} more"] if len(rights) > RIGHTS_MAX else []
     return (*(right[:RIGHT_CHARACTERS_MAX] for right in rights[:RIGHTS_MAX]), *rest)

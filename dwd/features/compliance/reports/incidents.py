@@ -1,4 +1,4 @@
-"""Keeps incidents in control, and gathers their time lines from the history of events.
+"""Stores incidents in the control group, and builds their timelines from the event history.
 
     incident.open/N, incident.closed/N   the incident; the open ones fit one page of every node's copy
     incident.story/N                     its notes and events
@@ -33,9 +33,9 @@ from dwd.meta.records import Kept, Records, numbered, until_uncontended
 
 OPEN_MAX = 200
 INCIDENTS_MAX = 10_000
-"""Incidents are never removed. The limit keeps them from filling control."""
+"""Incidents are never removed, so this limit keeps them from filling the control group."""
 LEAD_MS = 15 * 60_000
-"""The time line begins so long before the incident."""
+"""How long before the incident its timeline starts."""
 _OPEN, _CLOSED, _TIMELINE, _COUNT = (f"incident.{kind}" for kind in ("open", "closed", "story", "count"))
 
 
@@ -45,7 +45,7 @@ class _Count:
 
 
 class Incidents:
-    """It holds no state. Every method raises what reading and changing control raises."""
+    """Opens, updates and lists incidents. It is stateless, and raises the errors of control group calls."""
 
     def __init__(self, meta: MetaClient, clock: Clock) -> None:
         self._meta, self._clock = meta, clock
@@ -55,7 +55,7 @@ class Incidents:
         self._count = Records(_COUNT, _Count, meta=meta, clock=clock)
 
     async def open(self, title: str, change: Change, *, began_ms: int, by: str) -> Incident:
-        """Raises InvalidArgument, AlreadyExists, Conflict."""
+        """Opens an incident under the next number. Raises InvalidArgument, AlreadyExists, Conflict."""
         title = rules.check_line(title, "the title", rules.TITLE_CHARACTERS_MAX)
         now_ms = self._clock.unix_ms()
         if not title.strip():
@@ -83,10 +83,10 @@ class Incidents:
             )
             first = replace(change, status=rules.OPEN, severity=change.severity or "medium", owner=change.owner or by)
             incident, timeline = rules.changed(blank, Timeline(), first, by=by, now_ms=now_ms)
-            counted = SetRecord(
+            set_count = SetRecord(
                 path=f"{_COUNT}/all", body=to_json(_Count(number)), expected=count.revision if count else ABSENT
             )
-            await self._keep(incident, timeline, "opened", revision=ABSENT, also=(counted,))
+            await self._store(incident, timeline, "opened", revision=ABSENT, also=(set_count,))
             return incident
 
         return await until_uncontended("incidents", attempt)
@@ -95,49 +95,49 @@ class Incidents:
         """Updates or closes an incident. Raises NotFound, InvalidArgument, Conflict."""
 
         async def attempt() -> Incident:
-            old, kept = await self._find(name)
-            incident, timeline = rules.changed(old, kept.value, change, by=by, now_ms=self._clock.unix_ms())
-            await self._keep(
-                incident, timeline, CLOSED if change.status == CLOSED else "updated", revision=kept.revision
+            old, stored = await self._find(name)
+            incident, timeline = rules.changed(old, stored.value, change, by=by, now_ms=self._clock.unix_ms())
+            await self._store(
+                incident, timeline, CLOSED if change.status == CLOSED else "updated", revision=stored.revision
             )
             return incident
 
         return await until_uncontended("incidents", attempt)
 
     async def show(self, name: str) -> tuple[Incident, Timeline]:
-        """The story of an open incident includes the events up to now. Raises NotFound."""
-        incident, kept = await self._find(name)
-        return incident, kept.value if incident.status == CLOSED else await self._with_events(incident, kept.value)
+        """Returns an incident and its timeline, with the events up to now if it is open. Raises NotFound."""
+        incident, stored = await self._find(name)
+        return incident, stored.value if incident.status == CLOSED else await self._add_events(incident, stored.value)
 
     async def each(self, *, closed: bool) -> AsyncIterator[Incident]:
-        """Yields the closed ones if they are asked for, and then the open ones, each oldest first."""
-        still_open = {kept.name: kept.value async for kept in self._open.each()}
+        """Yields the closed incidents if `closed` is set, then the open ones. Each group comes oldest first."""
+        still_open = {record.name: record.value async for record in self._open.each()}
         if closed:
-            async for kept in self._closed.each():
-                still_open.pop(kept.name, None)
-                yield kept.value
+            async for record in self._closed.each():
+                still_open.pop(record.name, None)
+                yield record.value
         for incident in still_open.values():
             yield incident
 
     async def latest(self, most: int, *, closed: bool) -> tuple[list[Incident], bool]:
         """Returns the last of what `each` yields, newest first, and whether there are more."""
-        found: deque[Incident] = deque(maxlen=most + 1)
+        newest: deque[Incident] = deque(maxlen=most + 1)
         async for incident in self.each(closed=closed):
-            found.appendleft(incident)
-        return list(found)[:most], len(found) > most
+            newest.appendleft(incident)
+        return list(newest)[:most], len(newest) > most
 
     async def probe(self, _scope: Scope) -> CheckFinding | None:
-        """This and `self_test` are the check operations.incidents."""
+        """Reports open incidents without a recent update, for the check operations.incidents."""
         view = self._meta.view
         oldest_ms = self._clock.unix_ms() - INCIDENT_SILENCE.of(view.topology()) * 1000
-        silent = [kept.value.id for kept in self._open.known(view) if kept.value.updated_unix_ms < oldest_ms]
+        silent = [record.value.id for record in self._open.known(view) if record.value.updated_unix_ms < oldest_ms]
         if not silent:
             return None
         hint = f"add an update with `dwctl incident update {silent[0]} --note TEXT`"
         return violation(f"no recent update on open incident {first_few(silent)}", hint)
 
     async def self_test(self, _scope: Scope) -> str:
-        """The canary is never stored, because no incident can be removed."""
+        """Tries to close a test incident without a cause. It is never stored, because incidents cannot be removed."""
         canary = Incident(
             id="i0", title="", severity="", owner="", began_unix_ms=0, opened_unix_ms=0, updated_unix_ms=0
         )
@@ -148,27 +148,27 @@ class Incidents:
         raise NotRefused("incident.not_refused", "an incident could be closed without a cause")
 
     async def _find(self, name: str) -> tuple[Incident, Kept[Timeline]]:
-        """Reads the story first: whoever goes by its revision has then seen an incident that is no older."""
-        key = _key(name)
+        """Reads the timeline and then the incident, so the incident is never older than the timeline's revision."""
+        key = _to_key(name)
         timeline = await self._timelines.find(key)
-        found = timeline and (await self._open.find(key) or await self._closed.find(key))
-        if not timeline or not found:
+        record = timeline and (await self._open.find(key) or await self._closed.find(key))
+        if not timeline or not record:
             raise NotFound("incident.not_found", f"incident {name[:32]!r} not found", hint="see `dwctl incident list`")
-        return found.value, timeline
+        return record.value, timeline
 
     async def _require_room(self, number: int, title: str) -> None:
-        others = [kept.value async for kept in self._open.each()]
-        if same := next((one for one in others if one.title == title), None):
-            hint = f"update it with `dwctl incident update {same.id}`, or use another title"
-            raise AlreadyExists("incident.exists", f"open incident {same.id} already has this title", hint=hint)
-        if len(others) >= OPEN_MAX or number > INCIDENTS_MAX:
+        open_incidents = [record.value async for record in self._open.each()]
+        if duplicate := next((incident for incident in open_incidents if incident.title == title), None):
+            hint = f"update it with `dwctl incident update {duplicate.id}`, or use another title"
+            raise AlreadyExists("incident.exists", f"open incident {duplicate.id} already has this title", hint=hint)
+        if len(open_incidents) >= OPEN_MAX or number > INCIDENTS_MAX:
             message = f"a cluster can have at most {INCIDENTS_MAX:,} incidents, and at most {OPEN_MAX} open ones"
             raise Conflict("incident.too_many", message, hint="close the incidents that are resolved")
 
-    async def _keep(
+    async def _store(
         self, incident: Incident, timeline: Timeline, verb: str, *, revision: int, also: tuple[SetRecord, ...] = ()
     ) -> None:
-        key, body, timeline = _key(incident.id), to_json(incident), await self._with_events(incident, timeline)
+        key, body, timeline = _to_key(incident.id), to_json(incident), await self._add_events(incident, timeline)
         records = [SetRecord(path=f"{_TIMELINE}/{key}", body=to_json(timeline), expected=revision), *also]
         records.append(SetRecord(path=f"{_OPEN}/{key}", body=b"" if incident.status == CLOSED else body))
         if incident.status == CLOSED:
@@ -181,8 +181,8 @@ class Incidents:
         )
         await self._meta.control(SetRecords(records=tuple(records), events=(event,)), deadline=self._deadline())
 
-    async def _with_events(self, incident: Incident, timeline: Timeline) -> Timeline:
-        """Adds the events about its subjects, and then all warnings of its time."""
+    async def _add_events(self, incident: Incident, timeline: Timeline) -> Timeline:
+        """Adds the events about the timeline's subjects, then all warnings since shortly before the incident."""
         since = ListEvents(since_unix_ms=max(1, incident.began_unix_ms - LEAD_MS), limit=rules.EVENTS_MAX + 1)
         queries = [replace(since, about=(subject,)) for subject in timeline.about]
         for query in (*queries, replace(since, severity=Severity.WARNING)):
@@ -198,5 +198,5 @@ class Incidents:
         return self._clock.monotonic() + CALL_SECONDS
 
 
-def _key(name: str) -> str:
+def _to_key(name: str) -> str:
     return numbered(parse_number(name.removeprefix("i")) or 0)

@@ -14,35 +14,37 @@ from dwd.runtime.pinned_package import read_data
 
 @cache
 def library() -> Library:
-    """The first call takes a while, so make it off the event loop."""
-    checks = {CheckId(name): Implementation(**_frozen(row)) for name, row in _read("checks").items()}
+    """Loads and caches the catalogs. The first call is slow, so make it off the event loop."""
+    checks = {CheckId(name): Implementation(**_freeze_lists(row)) for name, row in _read("checks").items()}
     return Library(
-        catalogues={framework: _catalogue(framework, checks) for framework in Framework},
+        catalogues={framework: _load_catalog(framework, checks) for framework in Framework},
         checks=checks,
         evidence={name: Evidence(**row) for name, row in _read("evidence").items()},
     )
 
 
-def _catalogue(framework: Framework, checks: Mapping[CheckId, Implementation]) -> Catalogue:
+def _load_catalog(framework: Framework, checks: Mapping[CheckId, Implementation]) -> Catalogue:
     document = _read(framework)
     return Catalogue(
         framework=framework,
         standard=document["standard"],
         other_numbering=document["other_numbering"],
-        controls=tuple(_controls(document, checks)),
+        controls=tuple(_parse_controls(document, checks)),
     )
 
 
-def _controls(document: Any, known: Mapping[CheckId, Implementation]) -> Iterator[Control]:
+def _parse_controls(document: Any, known: Mapping[CheckId, Implementation]) -> Iterator[Control]:
     for group in document["groups"]:
         inherited = {"group": group["title"], "applies": group.get("applies", document["applies"])}
         for row in group["controls"]:
             checks = [CheckId(name) for name in row.get("checks", ())]
             evidence = [*(name for check in checks for name in known[check].evidence), *row.get("evidence", ())]
-            yield Control(**_frozen(inherited | row | {"checks": checks, "evidence": list(dict.fromkeys(evidence))}))
+            yield Control(
+                **_freeze_lists(inherited | row | {"checks": checks, "evidence": list(dict.fromkeys(evidence))})
+            )
 
 
-def _frozen(row: Mapping[str, Any]) -> dict[str, Any]:
+def _freeze_lists(row: Mapping[str, Any]) -> dict[str, Any]:
     return {name: tuple(value) if isinstance(value, list) else value for name, value in row.items()}
 
 

@@ -1,5 +1,6 @@
-"""Writes an evidence package as a stream (`dwd.base.formats.evidence_packages` has the format). No member is held
-whole.
+"""Streams an evidence package without buffering whole members.
+
+`dwd.base.formats.evidence_packages` describes the format.
 """
 
 from __future__ import annotations
@@ -70,14 +71,14 @@ async def packed(
 def member_of(name: str, content: bytes, *samples: Sample) -> Member:
     """Returns a member whose content is already in memory."""
 
-    async def whole() -> AsyncGenerator[bytes, None]:
+    async def stream() -> AsyncGenerator[bytes, None]:
         yield content
 
-    return Member(name=name, content=whole, samples=samples)
+    return Member(name=name, content=stream, samples=samples)
 
 
 class _Sink:
-    """Takes what zipfile writes. It cannot seek, so zipfile puts sizes after the contents."""
+    """Buffers zipfile's output. It cannot seek, so zipfile writes sizes after the contents."""
 
     def __init__(self) -> None:
         self.waiting, self.digest = bytearray(), hashlib.sha256()
@@ -87,7 +88,7 @@ class _Sink:
         return len(data)
 
     def flush(self) -> None:
-        """The bytes leave through `take`."""
+        """Does nothing, because `take` drains the buffer."""
 
     def take(self) -> bytes:
         piece = bytes(self.waiting[: 2 * PIECE_BYTES])
@@ -98,7 +99,7 @@ class _Sink:
 
 class _Writer:
     def __init__(self, unix_ms: int) -> None:
-        self._made = datetime.fromtimestamp(unix_ms / 1000, UTC).timetuple()[:6]
+        self._created_at = datetime.fromtimestamp(unix_ms / 1000, UTC).timetuple()[:6]
         self.sink = _Sink()
         self.listed: list[dict[str, object]] = []
         self.archive: zipfile.ZipFile = zipfile.ZipFile(self.sink, "w")  # type: ignore[call-overload]
@@ -106,7 +107,7 @@ class _Writer:
 
     async def add(self, member: Member) -> AsyncGenerator[bytes, None]:
         digest, size = hashlib.sha256(), 0
-        with self.archive.open(self._info(member.name), "w", force_zip64=True) as stream:
+        with self.archive.open(self._build_zip_info(member.name), "w", force_zip64=True) as stream:
             async with aclosing(member.content()) as chunks:
                 async for chunk in chunks:
                     for start in range(0, len(chunk), PIECE_BYTES):
@@ -120,10 +121,10 @@ class _Writer:
 
     def finish(self, last: Mapping[str, bytes]) -> None:
         for name, content in last.items():
-            self.archive.writestr(self._info(name), content)
+            self.archive.writestr(self._build_zip_info(name), content)
         self.archive.close()
 
-    def _info(self, name: str) -> zipfile.ZipInfo:
-        info = zipfile.ZipInfo(name, self._made)
+    def _build_zip_info(self, name: str) -> zipfile.ZipInfo:
+        info = zipfile.ZipInfo(name, self._created_at)
         info.compress_type, info.external_attr = zipfile.ZIP_DEFLATED, 0o100600 << 16
         return info

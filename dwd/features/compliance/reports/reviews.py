@@ -1,4 +1,4 @@
-"""Keeps access reviews in control, lets what nobody attests expire, and provides the check access.review.
+"""Stores access reviews in the control group, expires unattested access, and provides the check access.review.
 
     review.head/N              the review; all of them fit one page of every node's copy
     review.page/N/DRAFT/K      its entries, written before the head that names the draft
@@ -54,7 +54,7 @@ DUE_SECONDS_DEFAULT = 14 * DAY_SECONDS
 DUE_SECONDS_MAX = 90 * DAY_SECONDS
 NOTE_CHARACTERS_MAX = 200
 CLUSTER = "the cluster"
-"""It decides when a review is due."""
+"""The name recorded for the automatic decisions on an overdue review."""
 
 
 @frozen
@@ -69,11 +69,11 @@ class _Page:
 
 
 _Pages = dict[str, _Page]
-"""By the names of their records."""
+"""A review's pages by record name."""
 
 
 class Reviews:
-    """It holds no state. Every method raises what reading and changing control raises."""
+    """Runs access reviews. It is stateless, and raises the errors of control group calls."""
 
     def __init__(self, meta: MetaClient, clock: Clock, audit: AuditLog, holders: Holders) -> None:
         self._meta, self._clock, self._audit = meta, clock, audit
@@ -82,23 +82,23 @@ class Reviews:
         self.holders = holders
 
     def known(self) -> list[Review]:
-        """Returns all reviews by this node's copy, oldest first."""
-        return [kept.value.review for kept in self._heads.known(self._meta.view)]
+        """Returns all reviews from this node's copy of the control group, oldest first."""
+        return [record.value.review for record in self._heads.known(self._meta.view)]
 
     async def history(self) -> list[Review]:
         """Returns all reviews, oldest first."""
-        return [kept.value.review async for kept in self._heads.each()]
+        return [record.value.review async for record in self._heads.each()]
 
     async def show(self, name: str) -> tuple[Review, list[Entry]]:
-        """Raises NotFound."""
-        head = await self._heads.find(_key(name))
+        """Returns a review and its entries. Raises NotFound."""
+        head = await self._heads.find(_to_key(name))
         if head is None:
             hint = "see `dwctl compliance review history`"
             raise NotFound("review.not_found", f"access review {name[:32]!r} not found", hint=hint)
-        return head.value.review, _entries(await self._pages_of(head))
+        return head.value.review, _flatten_pages(await self._read_pages(head))
 
     async def open(self, due_seconds: int, *, by: str) -> Review:
-        """Lists who has which access now. Raises InvalidArgument, AlreadyExists, Conflict."""
+        """Opens a review of all current access. Raises InvalidArgument, AlreadyExists, Conflict."""
         if not 0 <= due_seconds <= DUE_SECONDS_MAX:
             raise InvalidArgument("review.due", "a review must be due within 90 days", hint="pass a shorter --due")
         last = next(reversed(await self.history()), None)
@@ -114,81 +114,81 @@ class Reviews:
         review = Review(id=name, by=by, opened_unix_ms=now_ms, due_unix_ms=due_ms, holders=len(entries))
         for start in range(0, len(entries), PAGE_ENTRIES):
             page = _Page(tuple(entries[start : start + PAGE_ENTRIES]))
-            await self._pages.put(f"{_key(name)}/{draft}/{numbered(start)}", page)
+            await self._pages.put(f"{_to_key(name)}/{draft}/{numbered(start)}", page)
         await self._heads.trim(REVIEWS_KEPT - 1, details=self._pages)
-        await self._heads.put(_key(name), _Head(review=review, draft=draft), expected=ABSENT)
-        await self._tell(review, "opened", f"was opened, and is due at {format_time(due_ms)}", by=by)
+        await self._heads.put(_to_key(name), _Head(review=review, draft=draft), expected=ABSENT)
+        await self._record_event(review, "opened", f"was opened, and is due at {format_time(due_ms)}", by=by)
         return review
 
     async def attest(self, holders: frozenset[str], *, note: str, by: str) -> tuple[Review, list[Entry]]:
-        """Attests the holders, or without any all that are undecided. Returns the review and those entries.
+        """Attests `holders`, or all undecided holders if it is empty. Returns the review and their entries.
 
         Raises NotFound, Conflict, InvalidArgument.
         """
         note = check_line(note, "the note", NOTE_CHARACTERS_MAX)
-        head = await self._open_head()
-        pages = await self._pages_of(head)
-        chosen = _chosen(_entries(pages), holders, Decision.ATTESTED)
-        pages = await self._decide(pages, {one.holder: (Decision.ATTESTED, note) for one in chosen}, by=by)
-        return await self._settle(head, pages, {*holders, *(one.holder for one in chosen)})
+        head = await self._find_open_head()
+        pages = await self._read_pages(head)
+        chosen = _select_undecided(_flatten_pages(pages), holders, Decision.ATTESTED)
+        pages = await self._decide(pages, {entry.holder: (Decision.ATTESTED, note) for entry in chosen}, by=by)
+        return await self._settle(head, pages, {*holders, *(entry.holder for entry in chosen)})
 
     async def expire(self, holders: frozenset[str], *, note: str, by: str) -> tuple[Review, list[Entry]]:
         """Takes the access of the holders away now. Raises SafetyRefused, and what `attest` does."""
         note = check_line(note, "the note", NOTE_CHARACTERS_MAX)
         if not holders:
             raise InvalidArgument("review.nobody", "no holder specified", hint="specify a holder, such as user/alice")
-        head = await self._open_head()
-        pages = await self._pages_of(head)
-        chosen = _chosen(_entries(pages), holders, Decision.EXPIRING, Decision.EXPIRED, Decision.GONE)
-        staying = [one for one in await self.holders.accounts() if one.holder not in holders]
+        head = await self._find_open_head()
+        pages = await self._read_pages(head)
+        chosen = _select_undecided(_flatten_pages(pages), holders, Decision.EXPIRING, Decision.EXPIRED, Decision.GONE)
+        staying = [account for account in await self.holders.accounts() if account.holder not in holders]
         for entry in chosen:
             if why := reason_to_spare(entry, staying):
                 hint = "attest the access, or resolve this first"
                 raise SafetyRefused("review.spared", f"cannot expire the access of {entry.holder}: {why}", hint=hint)
-        pages = await self._decide(pages, {one.holder: (Decision.EXPIRING, note) for one in chosen}, by=by)
+        pages = await self._decide(pages, {selected.holder: (Decision.EXPIRING, note) for selected in chosen}, by=by)
         return await self._settle(head, pages, holders)
 
     async def cancel(self, *, by: str) -> Review:
-        """Ends the open review, so that nothing more expires. It does not count as held. Raises NotFound."""
-        return await self._end(await self._open_head(), Stage.CANCELLED, by=by)
+        """Cancels the open review, so nothing more expires. It does not count as completed. Raises NotFound."""
+        return await self._end(await self._find_open_head(), Stage.CANCELLED, by=by)
 
     async def expire_overdue(self) -> None:
-        """Lets everything expire that is undecided in a review which is due."""
-        head = await self._open_head()
+        """Expires all undecided access if the open review is overdue."""
+        head = await self._find_open_head()
         if self._clock.unix_ms() < head.value.review.due_unix_ms:
             return
-        pages = await self._pages_of(head)
-        decisions = decisions_when_due(_entries(pages), await self.holders.accounts())
+        pages = await self._read_pages(head)
+        decisions = decisions_when_due(_flatten_pages(pages), await self.holders.accounts())
         await self._settle(head, await self._decide(pages, decisions, by=CLUSTER), ())
 
     async def _decide(self, pages: _Pages, decisions: dict[str, tuple[Decision, str]], *, by: str) -> _Pages:
-        """Returns the pages as they are afterwards."""
+        """Records the decisions and returns the updated pages."""
         now_ms, written = self._clock.unix_ms(), {}
         for name, page in pages.items():
             decided = {}
-            for one in page.entries:
-                decision, note = decisions.get(one.holder, (one.decision, ""))
-                if decision is not one.decision:
-                    decided[one.holder] = replace(one, decision=decision, note=note, by=by, decided_unix_ms=now_ms)
+            for entry in page.entries:
+                decision, note = decisions.get(entry.holder, (entry.decision, ""))
+                if decision is not entry.decision:
+                    decided[entry.holder] = replace(entry, decision=decision, note=note, by=by, decided_unix_ms=now_ms)
             written[name] = await self._rewrite(name, page, decided, while_in=UNDECIDED)
         return written
 
     async def _settle(self, head: Kept[_Head], pages: _Pages, shown: Collection[str]) -> tuple[Review, list[Entry]]:
-        """Takes away what is expiring, and finishes the review if nothing is left to decide."""
-        in_force = {(one.holder, one.created) for one in await self.holders.accounts()}
+        """Revokes the expiring access, and finishes the review if nothing is left to decide."""
+        in_force = {(entry.holder, entry.created) for entry in await self.holders.accounts()}
         for name, page in pages.items():
-            expiring = (one for one in page.entries if one.decision is Decision.EXPIRING)
-            ended = {one.holder: await self._take_away(head.value.review, one, in_force) for one in expiring}
+            expiring = (entry for entry in page.entries if entry.decision is Decision.EXPIRING)
+            ended = {entry.holder: await self._revoke(head.value.review, entry, in_force) for entry in expiring}
             await self._rewrite(name, page, ended, while_in={Decision.EXPIRING})
         # They are read anew, because somebody else may have decided on the last of the others meanwhile.
-        entries, review = _entries(await self._pages_of(head)), head.value.review
-        if not any(one.decision in UNSETTLED for one in entries):
-            expired = sum(one.decision is Decision.EXPIRED for one in entries)
+        entries, review = _flatten_pages(await self._read_pages(head)), head.value.review
+        if not any(entry.decision in UNSETTLED for entry in entries):
+            expired = sum(entry.decision is Decision.EXPIRED for entry in entries)
             remark = f": {expired} of {counted(len(entries), 'holder')} expired"
             review = await self._end(head, Stage.FINISHED, remark=remark)
-        return review, [one for one in entries if one.holder in shown]
+        return review, [entry for entry in entries if entry.holder in shown]
 
-    async def _take_away(self, review: Review, entry: Entry, in_force: set[tuple[str, int]]) -> Entry:
+    async def _revoke(self, review: Review, entry: Entry, in_force: set[tuple[str, int]]) -> Entry:
         if (entry.holder, entry.created) not in in_force:
             return replace(entry, decision=Decision.GONE)
         try:
@@ -204,36 +204,40 @@ class Reviews:
             detail=f"review {review.id}, by {entry.by}: {entry.note}",
         )
         self._audit.note(event)
-        await self._tell(
+        await self._record_event(
             review, "expired", f"revoked the access of {entry.holder}", by=entry.by, severity=Severity.WARNING
         )
         return replace(entry, decision=Decision.EXPIRED)
 
     async def _rewrite(self, name: str, page: _Page, new: dict[str, Entry], *, while_in: Collection[Decision]) -> _Page:
-        """Replaces entries, but none on which somebody else has decided in the meantime."""
+        """Replaces the entries whose decision is still in `while_in`, which preserves concurrent decisions."""
 
-        def rewritten(now: _Page | None) -> _Page:
-            entries = (now or page).entries
-            return _Page(tuple(new.get(one.holder, one) if one.decision in while_in else one for one in entries))
+        def merge(current: _Page | None) -> _Page:
+            entries = (current or page).entries
+            return _Page(
+                tuple(new.get(entry.holder, entry) if entry.decision in while_in else entry for entry in entries)
+            )
 
-        return await self._pages.update(name, rewritten) if new else page
+        return await self._pages.update(name, merge) if new else page
 
     async def _end(self, head: Kept[_Head], stage: Stage, *, by: str = "", remark: str = "") -> Review:
-        def ended(now: _Head | None) -> _Head:
-            now = now or head.value
-            review = replace(now.review, stage=stage, ended_unix_ms=self._clock.unix_ms())
-            return replace(now, review=review) if now.review.stage is Stage.OPEN else now
+        def mark_ended(current: _Head | None) -> _Head:
+            current = current or head.value
+            review = replace(current.review, stage=stage, ended_unix_ms=self._clock.unix_ms())
+            return replace(current, review=review) if current.review.stage is Stage.OPEN else current
 
-        review = (await self._heads.update(head.name, ended)).review
-        await self._tell(review, review.stage, f"was {review.stage}{remark}", by=by)
+        review = (await self._heads.update(head.name, mark_ended)).review
+        await self._record_event(review, review.stage, f"was {review.stage}{remark}", by=by)
         return review
 
-    async def _tell(self, review: Review, kind: str, what: str, *, by: str, severity: Severity = Severity.INFO) -> None:
+    async def _record_event(
+        self, review: Review, kind: str, what: str, *, by: str, severity: Severity = Severity.INFO
+    ) -> None:
         text, about = f"Access review {review.id} {what}", f"review/{review.id}"
         event = RecordEvent(kind=f"review.{kind}", text=text, about=(about,), severity=severity, by=by, key=text)
         await events.record(self._meta, event, deadline=self._clock.monotonic() + CALL_SECONDS)
 
-    async def _open_head(self) -> Kept[_Head]:
+    async def _find_open_head(self) -> Kept[_Head]:
         async for head in self._heads.each():
             if head.value.review.stage is Stage.OPEN:
                 return head
@@ -241,32 +245,35 @@ class Reviews:
             "review.none_open", "no access review is open", hint="start one with `dwctl compliance review open`"
         )
 
-    async def _pages_of(self, head: Kept[_Head]) -> _Pages:
-        return {kept.name: kept.value async for kept in self._pages.each(f"{head.name}/{head.value.draft}/")}
+    async def _read_pages(self, head: Kept[_Head]) -> _Pages:
+        return {record.name: record.value async for record in self._pages.each(f"{head.name}/{head.value.draft}/")}
 
 
-def _entries(pages: _Pages) -> list[Entry]:
+def _flatten_pages(pages: _Pages) -> list[Entry]:
     return [entry for page in pages.values() for entry in page.entries]
 
 
-def _chosen(entries: Sequence[Entry], holders: Collection[str], *repeated: Decision) -> list[Entry]:
-    """Returns the undecided among the holders, or all undecided. `repeated` are decisions that may be made again."""
-    if unknown := set(holders) - {one.holder for one in entries}:
+def _select_undecided(entries: Sequence[Entry], holders: Collection[str], *repeated: Decision) -> list[Entry]:
+    """Returns the undecided entries of `holders`, or of all holders if it is empty.
+
+    Raises NotFound for an unknown holder, and Conflict for one whose existing decision is not in `repeated`.
+    """
+    if unknown := set(holders) - {entry.holder for entry in entries}:
         hint = "use the names shown by `dwctl compliance review list`, such as user/alice"
         raise NotFound("review.no_holder", f"the review does not include {first_few(sorted(unknown))[:200]}", hint=hint)
-    for one in entries:
-        if one.holder in holders and one.decision not in {*UNDECIDED, *repeated}:
+    for entry in entries:
+        if entry.holder in holders and entry.decision not in {*UNDECIDED, *repeated}:
             hint = "change the access directly with `dwctl user`, `dwctl operator` or `dwctl token`"
-            raise Conflict("review.decided", f"{one.holder} is already {one.decision}", hint=hint)
-    return [one for one in entries if one.decision in UNDECIDED and (not holders or one.holder in holders)]
+            raise Conflict("review.decided", f"{entry.holder} is already {entry.decision}", hint=hint)
+    return [entry for entry in entries if entry.decision in UNDECIDED and (not holders or entry.holder in holders)]
 
 
-def _key(name: str) -> str:
+def _to_key(name: str) -> str:
     return numbered(parse_number(name.removeprefix("r")) or 0)
 
 
 class ReviewWatch:
-    """It works on the leader of control, and only while a review is overdue."""
+    """Expires the access in overdue reviews. Only the control group leader does this work."""
 
     name = "compliance.reviews"
     idle_seconds = 60.0
@@ -277,7 +284,7 @@ class ReviewWatch:
     async def work(self) -> Progress:
         if self._meta.leads(CONTROL_GROUP):
             now_ms = self._clock.unix_ms()
-            if any(one.stage is Stage.OPEN and one.due_unix_ms <= now_ms for one in self._reviews.known()):
+            if any(review.stage is Stage.OPEN and review.due_unix_ms <= now_ms for review in self._reviews.known()):
                 with suppress(NotFound):  # somebody has finished it just now
                     await self._reviews.expire_overdue()
         return Progress.IDLE
@@ -287,7 +294,7 @@ class ReviewWatch:
         return finding_of(self._reviews.known(), interval_ms=interval_ms, now_ms=self._clock.unix_ms())
 
     async def self_test(self, _scope: Scope) -> str:
-        """The canary is a user without keys. Its name is this cluster's own, because regions share their users."""
+        """Expires a test user that has no keys. Its name includes the cluster ID, because regions share users."""
         name = f"{CANARY}{self._cluster}"
         canary = Entry(holder=f"user/{name}", rights=())
         try:

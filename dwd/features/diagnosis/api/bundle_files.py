@@ -47,14 +47,14 @@ async def bundle_file(context: FeatureContext, node: NodeId, name: str) -> pb.Pi
         )
     content = await _MAKERS[name](context)
     # Half a line could hold half a secret, which no pattern would know.
-    kept = content if len(content) <= PIECE_BYTES_MAX else content[: content.rfind(b"\n", 0, PIECE_BYTES_MAX) + 1]
-    return pb.Piece(content=kept, cut_bytes=len(content) - len(kept))
+    trimmed = content if len(content) <= PIECE_BYTES_MAX else content[: content.rfind(b"\n", 0, PIECE_BYTES_MAX) + 1]
+    return pb.Piece(content=trimmed, cut_bytes=len(content) - len(trimmed))
 
 
-async def _machine(context: FeatureContext) -> bytes:
+async def _dump_machine(context: FeatureContext) -> bytes:
     peers = neighbours(context, CALLED_MAX)
     machine, errors = await asyncio.gather(
-        examiner(context).examine(context.clock), asyncio.gather(*(_why_unreached(context, row) for row in peers))
+        examiner(context).examine(context.clock), asyncio.gather(*(_probe_peer(context, row) for row in peers))
     )
     settings = {name: row.value for row in context.settings() if (name := f"{row.section}.{row.key}") in SETTINGS}
     unreached = {row.name: error for row, error in zip(peers, errors, strict=True) if error}
@@ -67,7 +67,7 @@ async def _machine(context: FeatureContext) -> bytes:
     return to_json(replace(machine, settings=settings, unreached=unreached, detours=detours))
 
 
-async def _why_unreached(context: FeatureContext, row: NodeRow) -> str:
+async def _probe_peer(context: FeatureContext, row: NodeRow) -> str:
     try:
         await ping(context, row.node)
     except VersionRefused:  # an earlier daemon, which did answer
@@ -77,61 +77,63 @@ async def _why_unreached(context: FeatureContext, row: NodeRow) -> str:
     return ""
 
 
-async def _metrics(_context: FeatureContext) -> bytes:
+async def _dump_metrics(_context: FeatureContext) -> bytes:
     await increments.gather()
     return b"".join(await in_turns(render()))
 
 
-async def _stacks(_context: FeatureContext) -> bytes:
+async def _dump_stacks(_context: FeatureContext) -> bytes:
     return stacks().encode()
 
 
-async def _log(_context: FeatureContext) -> bytes:
+async def _dump_log(_context: FeatureContext) -> bytes:
     return recent_lines.ALL.text()
 
 
-async def _warnings(_context: FeatureContext) -> bytes:
+async def _dump_warnings(_context: FeatureContext) -> bytes:
     return recent_lines.WARNINGS.text()
 
 
 _MAKERS: Mapping[str, Callable[[FeatureContext], Awaitable[bytes]]] = {
-    "log.jsonl": _log,
-    MACHINE: _machine,
-    "metrics.txt": _metrics,
-    "stacks.txt": _stacks,
-    "warnings.jsonl": _warnings,
+    "log.jsonl": _dump_log,
+    MACHINE: _dump_machine,
+    "metrics.txt": _dump_metrics,
+    "stacks.txt": _dump_stacks,
+    "warnings.jsonl": _dump_warnings,
 }
 
 
 def stacks() -> str:
     """Returns the stacks of this process's threads and tasks. It shows no value of any variable.
 
-    Lists each distinct stack once, innermost frame last, with how many stand there. Call it on the event loop.
+    Lists each distinct stack once, innermost frame last, with its count. Call it on the event loop.
     """
     names = {thread.ident: thread.name for thread in threading.enumerate()}
-    found: Counter[str] = Counter()
+    counts: Counter[str] = Counter()
     for ident, frame in sys._current_frames().items():  # noqa: SLF001 - the documented way
-        found[_entry(f"thread {names.get(ident, '?').rstrip('_0123456789')}", [*_callers(frame)][::-1])] += 1
+        counts[
+            _format_stack(f"thread {names.get(ident, '?').rstrip('_0123456789')}", [*_walk_callers(frame)][::-1])
+        ] += 1
     tasks = list(asyncio.all_tasks())
     for task in tasks[:TASKS_MAX]:
-        found[_entry(f"task {task.get_name().rstrip('-0123456789')}", [*_awaited(task.get_coro())])] += 1
+        counts[_format_stack(f"task {task.get_name().rstrip('-0123456789')}", [*_walk_awaits(task.get_coro())])] += 1
     head = f"{len(names)} threads, {len(tasks)} tasks\n"
-    return "\n".join([head, *(f"{count} x {entry}\n" for entry, count in found.most_common())])
+    return "\n".join([head, *(f"{count} x {entry}\n" for entry, count in counts.most_common())])
 
 
-def _entry(title: str, frames: list[FrameType]) -> str:
-    places = (f"  {one.f_globals.get('__name__')}:{one.f_lineno} {one.f_code.co_qualname}" for one in frames)
+def _format_stack(title: str, frames: list[FrameType]) -> str:
+    places = (f"  {frame.f_globals.get('__name__')}:{frame.f_lineno} {frame.f_code.co_qualname}" for frame in frames)
     return "\n".join([title, *places])
 
 
-def _callers(frame: FrameType | None) -> Iterator[FrameType]:
+def _walk_callers(frame: FrameType | None) -> Iterator[FrameType]:
     while frame is not None:
         yield frame
         frame = frame.f_back
 
 
-def _awaited(coroutine: Any) -> Iterator[FrameType]:
-    """Follows the awaits down. A task's own stack would end at its outermost coroutine."""
+def _walk_awaits(coroutine: Any) -> Iterator[FrameType]:
+    """Yields the frames along the await chain. A task's own stack shows only its outermost coroutine."""
     while (frame := getattr(coroutine, "cr_frame", None)) is not None:
         yield frame
         coroutine = coroutine.cr_await

@@ -1,4 +1,4 @@
-"""Calls the other nodes for diagnosis, and finds who reaches whom: each node tests its routes to the others."""
+"""Tests the connectivity between nodes, and calls other nodes for diagnosis."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from dwd.pb.admin.v1 import diagnosis_pb2_grpc
 from dwd.runtime.concurrency import for_each_concurrent, map_concurrent
 
 TESTED_MAX = 16
-"""A node tests so many others, and also tells of each detour that it uses. Every pair would be too many."""
+"""The most peers that a node tests, since all pairs would cost too much. It also reports every detour in use."""
 ASK_SECONDS = 3 * TEST_SECONDS + PEER_SECONDS
 ASKED_AT_ONCE = 32
 if TYPE_CHECKING:
@@ -26,30 +26,30 @@ if TYPE_CHECKING:
 
 
 async def show_links(context: FeatureContext) -> pb.ShowLinksReply:
-    """Raises Unavailable on a node without a copy of control."""
-    found: dict[str, pb.NodeLinks] = {}
+    """Collects the link tests of all nodes. Raises Unavailable without a local copy of the control group."""
+    by_node: dict[str, pb.NodeLinks] = {}
 
-    async def ask(row: NodeRow) -> None:
+    async def fetch_links(row: NodeRow) -> None:
         try:
             if row.node == context.node:
-                told = await links_here(context)
+                links = await links_here(context)
             else:
                 stub = stub_of(context, row.node)
-                told = await call(stub.GetLinks, pb.GetLinksRequest(), seconds=ASK_SECONDS, mutation=False)
+                links = await call(stub.GetLinks, pb.GetLinksRequest(), seconds=ASK_SECONDS, mutation=False)
         except DwError as error:
-            told = pb.NodeLinks(error=error.message)
-        told.node, found[row.name] = row.name, told
+            links = pb.NodeLinks(error=error.message)
+        links.node, by_node[row.name] = row.name, links
 
     rows = context.meta.view.topology().nodes
-    await for_each_concurrent(rows, ask, at_once=ASKED_AT_ONCE)
-    return pb.ShowLinksReply(nodes=[found[name] for name in sorted(found, key=natural)])
+    await for_each_concurrent(rows, fetch_links, at_once=ASKED_AT_ONCE)
+    return pb.ShowLinksReply(nodes=[by_node[name] for name in sorted(by_node, key=natural)])
 
 
 async def links_here(context: FeatureContext) -> pb.NodeLinks:
     """Tests the routes of this node."""
     peers = {row.node for row in neighbours(context, TESTED_MAX)}
 
-    async def link(peer: NodeId) -> pb.NodeLink:
+    async def test_link(peer: NodeId) -> pb.NodeLink:
         route = await context.routes.test(peer) if peer in peers else detours[peer]
         if route is None:
             return pb.NodeLink(to=name_of(context, peer), state="unreachable")
@@ -57,19 +57,19 @@ async def links_here(context: FeatureContext) -> pb.NodeLinks:
         return pb.NodeLink(to=name_of(context, peer), state=route.kind, via=via)
 
     detours = context.routes.detours()
-    links = await map_concurrent(peers | detours.keys(), link)
-    return pb.NodeLinks(links=sorted(links, key=lambda one: natural(one.to)))
+    links = await map_concurrent(peers | detours.keys(), test_link)
+    return pb.NodeLinks(links=sorted(links, key=lambda result: natural(result.to)))
 
 
 def name_of(context: FeatureContext, node: NodeId) -> str:
-    """Returns the node's id where its name is not known here."""
+    """Returns the node's name, or its ID if the name is unknown here."""
     topology = context.meta.view.topology_or_none()
     row = None if topology is None else topology.node(node)
     return hex_id(node) if row is None else row.name
 
 
 def stub_of(context: FeatureContext, node: NodeId, lane: ChannelKind = ChannelKind.URGENT) -> DiagnosisAsyncStub:
-    """Raises NotFound for a node without a known address."""
+    """Returns a Diagnosis client for the node. Raises NotFound if its address is unknown."""
     return diagnosis_pb2_grpc.DiagnosisStub(context.channels.to(node, lane))
 
 
@@ -81,6 +81,6 @@ def neighbours(context: FeatureContext, most: int) -> list[NodeRow]:
 
 
 async def ping(context: FeatureContext, node: NodeId, load: bytes = b"") -> None:
-    """Sends `load` to a node, on the lane of its size. Raises DwError."""
+    """Pings a node, over the bulk channel if there is a payload. Raises DwError."""
     stub = stub_of(context, node, ChannelKind.BULK if load else ChannelKind.URGENT)
     _ = await call(stub.Ping, pb.PingRequest(load=load), seconds=PEER_SECONDS, mutation=False)

@@ -28,22 +28,22 @@ PART_SECONDS = 20.0
 TARGET_SECONDS = 8.0
 PEERS_MAX = 3
 STREAMS = 4
-"""Chunks that are on their way at once, so that a rate is not that of round trips."""
+"""The number of chunks in flight, so that round trips do not limit the measured rate."""
 ABSENT_RECORD = "diagnosis/never-kept"
-"""Removing it is a commit like any other, and changes nothing."""
+"""A record that never exists. Deleting it costs a normal commit and changes nothing."""
 
 Trial = Callable[[], Awaitable[list[Figure]]]
 
 
 class Measurer:
-    """One a node. It measures one thing at a time, because two measurements would spoil each other."""
+    """Runs a node's benchmarks one at a time, because concurrent ones would distort each other."""
 
     def __init__(self, context: FeatureContext) -> None:
         self._context = context
         self._measuring = False
 
     async def measure(self, node: NodeId, part: str) -> pb.MeasurePartReply:
-        """Raises InvalidArgument, Busy, and what calling another node raises."""
+        """Runs a benchmark on the given node. Raises InvalidArgument, Busy and RPC errors."""
         if part not in set(Part):
             raise InvalidArgument("diagnosis.no_part", f"unknown benchmark {part[:64]!r}", hint=", ".join(Part))
         if node != self._context.node:
@@ -54,7 +54,7 @@ class Measurer:
             raise Busy("diagnosis.measuring", "another benchmark is running on this node", hint="retry in a minute")
         self._measuring = True
         try:
-            return await self._run(self._trials(Part(part)))
+            return await self._run(self._plan_trials(Part(part)))
         finally:
             self._measuring = False
 
@@ -66,30 +66,32 @@ class Measurer:
                 reply.failures.append(f"{target}: skipped because the time limit was reached")
                 continue
             try:
-                reply.figures.extend(map(_message, await trial()))
+                reply.figures.extend(map(_to_message, await trial()))
             except DwError as error:
                 reply.failures.append(f"{target}: {error.message}")
         return reply
 
-    def _trials(self, part: Part) -> Mapping[str, Trial]:
+    def _plan_trials(self, part: Part) -> Mapping[str, Trial]:
         context = self._context
-        own, run = context.get(Installation), partial(examiner(context).probes.run, seconds=TARGET_SECONDS)
+        installation, run = context.get(Installation), partial(examiner(context).probes.run, seconds=TARGET_SECONDS)
         match part:
             case Part.DISK:
                 return {
                     str(path): partial(run, f"measure {path}", partial(benchmarks.disk, path, context.clock))
-                    for path in (own.data, *own.devices)
+                    for path in (installation.data, *installation.devices)
                 }
             case Part.NETWORK:
-                return {row.name: partial(self._way, row.node, row.name) for row in neighbours(context, PEERS_MAX)}
+                return {
+                    row.name: partial(self._measure_link, row.node, row.name) for row in neighbours(context, PEERS_MAX)
+                }
             case Part.CODEC:
                 return {benchmarks.PROFILE: partial(run, "measure codec", partial(benchmarks.codec, context.clock))}
             case Part.COMMIT:
-                return {"control": self._commit}
+                return {"control": self._measure_commit}
             case _:
                 assert_never(part)
 
-    async def _way(self, node: NodeId, name: str) -> list[Figure]:
+    async def _measure_link(self, node: NodeId, name: str) -> list[Figure]:
         load = os.urandom(CHUNK_BYTES)
 
         async def send() -> None:
@@ -99,23 +101,25 @@ class Measurer:
             if error := next(filter(None, sent), None):
                 raise error
 
-        trips, sends = await self._timed(partial(ping, self._context, node)), await self._timed(send)
+        trips, sends = await self._time_calls(partial(ping, self._context, node)), await self._time_calls(send)
         return [
             benchmarks.time_of(normal.ROUND_TRIP, name, trips),
             benchmarks.rate_of(normal.SEND, name, sends, STREAMS * CHUNK_BYTES),
         ]
 
-    async def _commit(self) -> list[Figure]:
+    async def _measure_commit(self) -> list[Figure]:
         meta, deadline = self._context.meta, self._context.deadline(TARGET_SECONDS)
-        commits = await self._timed(lambda: meta.control(SetRecord(path=ABSENT_RECORD, body=b""), deadline=deadline))
-        reads = await self._timed(lambda: meta.read(ListRecords(prefix=ABSENT_RECORD, limit=1), deadline=deadline))
+        commits = await self._time_calls(
+            lambda: meta.control(SetRecord(path=ABSENT_RECORD, body=b""), deadline=deadline)
+        )
+        reads = await self._time_calls(lambda: meta.read(ListRecords(prefix=ABSENT_RECORD, limit=1), deadline=deadline))
         return [
             benchmarks.time_of(normal.COMMIT, "control", commits),
             benchmarks.time_of(normal.QUORUM_READ, "control", reads),
         ]
 
-    async def _timed(self, work: Callable[[], Awaitable[object]]) -> list[float]:
-        """Leaves out the first try, which may have to connect or to open a session."""
+    async def _time_calls(self, work: Callable[[], Awaitable[object]]) -> list[float]:
+        """Times repeated calls, except the first, which may have to connect or open a session."""
         _ = await work()
         samples: list[float] = []
         while len(samples) < benchmarks.SAMPLES_MAX and sum(samples) < benchmarks.TRIAL_SECONDS:
@@ -125,7 +129,7 @@ class Measurer:
         return samples
 
 
-def _message(figure: Figure) -> pb.MeasuredFigure:
+def _to_message(figure: Figure) -> pb.MeasuredFigure:
     measure = figure.measure
     is_normal = measure.is_normal(figure.value)
     return pb.MeasuredFigure(

@@ -1,4 +1,4 @@
-"""The Diagnosis service. What `dwctl top` shows is asked of all nodes at once, and comes from their memory."""
+"""Implements the Diagnosis service. Data for `dwctl top` is fetched concurrently from every node's memory."""
 
 from __future__ import annotations
 
@@ -57,8 +57,6 @@ Context = grpc.aio.ServicerContext[Any, Any]
 
 
 class DiagnosisServicer(diagnosis_pb2_grpc.DiagnosisServicer):
-    """One a node."""
-
     def __init__(self, context: FeatureContext) -> None:
         self._context = context
         self._measurer = Measurer(context)
@@ -88,26 +86,26 @@ class DiagnosisServicer(diagnosis_pb2_grpc.DiagnosisServicer):
         return pb.PingReply()
 
     def _node(self, name: str) -> NodeId:
-        """A node knows its own id also without a copy of control. Raises NotFound."""
+        """Resolves a node name. This node's own ID needs no copy of the control group. Raises NotFound."""
         if name in {"", hex_id(self._context.node)}:
             return self._context.node
         return node_named(self._context.meta.view.topology(), name).node
 
 
 async def overview(context: FeatureContext) -> pb.Overview:
-    """Raises Unavailable on a node without a copy of control."""
+    """Gathers the data for `dwctl top`. Raises Unavailable without a local copy of the control group."""
     nodes = context.meta.view.topology().nodes
     status, heal, traffic, shards, (history, _) = await asyncio.gather(
         cluster_status(context),
         cluster_healing(context),
-        map_concurrent(nodes, lambda row: _traffic(context, row.node)),
+        map_concurrent(nodes, lambda row: _fetch_traffic(context, row.node)),
         ShardsServicer(context).listing(),
         read_history(context, ListEvents(latest=True, limit=EVENTS_MAX), led=False),
     )
     return pb.Overview(
         status=status,
         heal=heal,
-        traffic=[one for one in traffic if one is not None],
+        traffic=[reply for reply in traffic if reply is not None],
         jobs=[job_info(context, row) for row in context.jobs.live()[:JOBS_MAX]],
         shards=shards.shards,
         events=map(event_message, history.events),
@@ -115,7 +113,7 @@ async def overview(context: FeatureContext) -> pb.Overview:
     )
 
 
-async def _traffic(context: FeatureContext, node: NodeId) -> pb.NodeTraffic | None:
+async def _fetch_traffic(context: FeatureContext, node: NodeId) -> pb.NodeTraffic | None:
     if node == context.node:
         return await traffic_here(context)
     try:
@@ -126,34 +124,34 @@ async def _traffic(context: FeatureContext, node: NodeId) -> pb.NodeTraffic | No
 
 
 async def traffic_here(context: FeatureContext) -> pb.NodeTraffic:
-    """Tells what the gateway's metrics have counted, in its workers too."""
+    """Returns this node's S3 traffic counters, including those of its gateway workers."""
     await increments.gather()
-    told = pb.NodeTraffic(node=hex_id(context.node), uptime_seconds=context.clock.monotonic() - context.started)
+    traffic = pb.NodeTraffic(node=hex_id(context.node), uptime_seconds=context.clock.monotonic() - context.started)
     operations: dict[str, pb.OperationTraffic] = defaultdict(pb.OperationTraffic)
-    for one in metrics.instruments():
-        match one.name, one:
+    for instrument in metrics.instruments():
+        match instrument.name, instrument:
             case "dwd.gateway.received", metrics.Counter() as counter:
-                told.received_bytes = int(sum(counter.values().values()))
+                traffic.received_bytes = int(sum(counter.values().values()))
             case "dwd.gateway.sent", metrics.Counter() as counter:
-                told.sent_bytes = int(sum(counter.values().values()))
+                traffic.sent_bytes = int(sum(counter.values().values()))
             case "dwd.gateway.requests", metrics.Counter() as counter:
                 for key, count in counter.values().items():
-                    operation, status = operations[_label(key, "operation")], _label(key, "status")
+                    operation, status = operations[_get_label(key, "operation")], _get_label(key, "status")
                     operation.refused += int(count) if status.startswith("4") else 0
                     operation.failed += int(count) if status.startswith("5") else 0
             case "dwd.gateway.request.duration", metrics.Histogram() as histogram:
-                told.bounds_seconds.extend(histogram.bounds)
+                traffic.bounds_seconds.extend(histogram.bounds)
                 for key, shape in histogram.values().items():
-                    operations[_label(key, "operation")].durations.extend(shape.counts)
+                    operations[_get_label(key, "operation")].durations.extend(shape.counts)
             case _:
                 pass
     for name, operation in operations.items():
         operation.name = name
-        told.operations.append(operation)
-    return told
+        traffic.operations.append(operation)
+    return traffic
 
 
-def _label(key: metrics.Key, name: str) -> str:
+def _get_label(key: metrics.Key, name: str) -> str:
     return str(dict(key).get(name, "other"))
 
 
@@ -169,28 +167,30 @@ async def run_checks(context: FeatureContext, skip: frozenset[str]) -> pb.RunChe
         raise InvalidArgument("doctor.no_check", f"unknown check {min(unknown)[:64]!r}", hint=hint)
     topology = context.meta.view.topology()
     facts = Facts(now_ms=context.clock.unix_ms(), asked=context.get(Installation).name)
-    asked = [_ask(name, source, context) for name, source in _SOURCES.items()]
-    asked += [
-        _ask(name, partial(_of_feature, name, source), context) for one in added for name, source in one.sources.items()
+    reads = [_read_source(name, source, context) for name, source in _SOURCES.items()]
+    reads += [
+        _read_source(name, partial(_read_feature_source, name, source), context)
+        for feature in added
+        for name, source in feature.sources.items()
     ]
-    for addition in await asyncio.gather(*asked):
+    for addition in await asyncio.gather(*reads):
         facts = addition(facts)
     return pb.RunChecksReply(
         cluster=topology.cluster.name if topology.cluster else context.cluster,
         nodes=len(topology.nodes),
         nodes_examined=len(facts.machines),
-        checks=[_message(result, skipped=result.check.name in skip) for result in examine(facts, checks)],
+        checks=[_to_message(result, skipped=result.check.name in skip) for result in examine(facts, checks)],
     )
 
 
-async def _of_feature(
+async def _read_feature_source(
     source: str, read: Callable[[Any], Awaitable[object]], context: FeatureContext
 ) -> sources.Addition:
-    found = await read(context)
-    return lambda facts: replace(facts, of_features={**facts.of_features, source: found})
+    result = await read(context)
+    return lambda facts: replace(facts, of_features={**facts.of_features, source: result})
 
 
-async def _ask(
+async def _read_source(
     source: str, read: Callable[[FeatureContext], Awaitable[sources.Addition]], context: FeatureContext
 ) -> sources.Addition:
     try:
@@ -203,13 +203,15 @@ async def _ask(
     return lambda facts: replace(facts, missing={**facts.missing, source: f"{source}: {why}"})
 
 
-def _message(result: Result, *, skipped: bool) -> pb.CheckResult:
+def _to_message(result: Result, *, skipped: bool) -> pb.CheckResult:
     check = result.check
-    told = pb.CheckResult(name=check.name, fault=check.fault, consequence=check.consequence, state="skipped")
+    message = pb.CheckResult(name=check.name, fault=check.fault, consequence=check.consequence, state="skipped")
     if not skipped:
-        told.state, told.more = result.state, result.more
-        told.missing.extend(result.missing)
-        for one in result.findings:
-            severity = one.severity.name.lower()
-            told.findings.add(severity=severity, subject=one.subject, evidence=one.evidence, command=one.command)
-    return told
+        message.state, message.more = result.state, result.more
+        message.missing.extend(result.missing)
+        for finding in result.findings:
+            severity = finding.severity.name.lower()
+            message.findings.add(
+                severity=severity, subject=finding.subject, evidence=finding.evidence, command=finding.command
+            )
+    return message

@@ -1,4 +1,4 @@
-"""The sources of the doctor's facts. Each asks what it must, and returns what adds its part to the facts."""
+"""Gathers facts for `dwctl doctor`. Each source returns a function that adds its results to `Facts`."""
 
 from __future__ import annotations
 
@@ -49,9 +49,9 @@ CONNECTIONS_AT_ONCE = 64
 
 
 async def status(context: FeatureContext) -> Addition:
-    found = await cluster_status(context)
-    names = {node.id: node.name for node in found.nodes}
-    up = {node.id for node in found.nodes if node.state == "up"}
+    reply = await cluster_status(context)
+    names = {node.id: node.name for node in reply.nodes}
+    up = {node.id for node in reply.nodes if node.state == "up"}
     nodes = tuple(
         Node(
             name=node.name,
@@ -60,12 +60,12 @@ async def status(context: FeatureContext) -> Addition:
             up=node.id in up,
             version=node.version,
             clock_offset_seconds=node.clock_offset_seconds,
-            in_maintenance=node.maintenance_until_unix_ms > found.now_unix_ms,
+            in_maintenance=node.maintenance_until_unix_ms > reply.now_unix_ms,
             failed_over=node.failed_over,
             audit_waiting=node.audit_waiting if node.HasField("audit_waiting") else None,
             audit_lost=node.audit_lost,
         )
-        for node in found.nodes
+        for node in reply.nodes
     )
     groups = tuple(
         Group(
@@ -73,28 +73,36 @@ async def status(context: FeatureContext) -> Addition:
             voters=tuple(names.get(member.node, member.node) for member in group.members if member.role == "voter"),
             has_leader=bool(group.leader),
         )
-        for group in found.groups
+        for group in reply.groups
     )
-    objects, certificates = found.usage.objects or found.last_known.usage.objects, tuple(_certificates(context, found))
+    objects, certificates = (
+        reply.usage.objects or reply.last_known.usage.objects,
+        tuple(_list_certificates(context, reply)),
+    )
     return lambda facts: replace(
         facts,
         nodes=nodes,
         groups=groups,
         certificates=certificates,
         objects=objects,
-        underprotected_blocks=found.redundancy.stored.underprotected_blocks,
-        unconverted_buckets=tuple(found.redundancy.stored.unconverted_buckets),
+        underprotected_blocks=reply.redundancy.stored.underprotected_blocks,
+        unconverted_buckets=tuple(reply.redundancy.stored.unconverted_buckets),
     )
 
 
-def _certificates(context: FeatureContext, found: admin_pb2.ClusterStatusReply) -> Iterator[Certificate]:
-    for node in found.nodes:
-        if (own := node.certificate).ends_unix_ms:
-            begins, ends = own.begins_unix_ms, own.ends_unix_ms
-            yield Certificate(kind="node", name=node.name, begins_ms=begins, ends_ms=ends, failing=own.failing)
-    for one in found.authorities:
-        if one.state == "signing":
-            yield Certificate(kind="authority", name=one.name, begins_ms=one.begins_unix_ms, ends_ms=one.ends_unix_ms)
+def _list_certificates(context: FeatureContext, reply: admin_pb2.ClusterStatusReply) -> Iterator[Certificate]:
+    for node in reply.nodes:
+        if (certificate := node.certificate).ends_unix_ms:
+            begins, ends = certificate.begins_unix_ms, certificate.ends_unix_ms
+            yield Certificate(kind="node", name=node.name, begins_ms=begins, ends_ms=ends, failing=certificate.failing)
+    for authority in reply.authorities:
+        if authority.state == "signing":
+            yield Certificate(
+                kind="authority",
+                name=authority.name,
+                begins_ms=authority.begins_unix_ms,
+                ends_ms=authority.ends_unix_ms,
+            )
     for row in context.meta.view.operators().operators:
         if row.expires_unix_ms and row.standing is Standing.ENABLED:
             yield Certificate(
@@ -103,13 +111,15 @@ def _certificates(context: FeatureContext, found: admin_pb2.ClusterStatusReply) 
 
 
 async def machines(context: FeatureContext) -> Addition:
-    async def ask(row: NodeRow) -> Machine:
+    async def fetch(row: NodeRow) -> Machine:
         return replace(from_json(Machine, (await bundle_file(context, row.node, MACHINE)).content), node=row.name)
 
     rows = sorted(context.meta.view.topology().nodes, key=lambda row: natural(row.name))
-    told = tuple((await fan_out(rows, ask)).values())
-    heard = {one.node for one in told}
-    return lambda facts: replace(facts, machines=told, missing=_with_silent(context, facts, Source.MACHINES, heard))
+    reports = tuple((await fan_out(rows, fetch)).values())
+    responded = {report.node for report in reports}
+    return lambda facts: replace(
+        facts, machines=reports, missing=_add_unresponsive(context, facts, Source.MACHINES, responded)
+    )
 
 
 async def ports(context: FeatureContext) -> Addition:
@@ -117,33 +127,35 @@ async def ports(context: FeatureContext) -> Addition:
 
     async def connect(place: tuple[NodeRow, str, str]) -> None:
         row, listener, address = place
-        target = _target(address, row.addresses.grpc)
-        if target is not None and (error := await _why_closed(*target)):
+        target = _resolve_target(address, row.addresses.grpc)
+        if target is not None and (error := await _probe_port(*target)):
             closed.append(ClosedPort(node=row.name, listener=listener, address=address, error=error))
 
     rows = context.meta.view.topology().nodes
-    places = [(row, *one) for row in rows for one in (("s3", row.addresses.s3), ("admin", row.addresses.admin))]
+    places = [
+        (row, *endpoint) for row in rows for endpoint in (("s3", row.addresses.s3), ("admin", row.addresses.admin))
+    ]
     await for_each_concurrent(places, connect, at_once=CONNECTIONS_AT_ONCE)
-    return lambda facts: replace(facts, closed_ports=tuple(sorted(closed, key=lambda one: (one.node, one.listener))))
+    return lambda facts: replace(facts, closed_ports=tuple(sorted(closed, key=lambda port: (port.node, port.listener))))
 
 
-def _target(address: str, grpc: str) -> tuple[str, int] | None:
-    """Returns where a listener is reached from another node. It is None for one that only its own machine may reach."""
+def _resolve_target(address: str, grpc: str) -> tuple[str, int] | None:
+    """Returns the host and port at which other nodes reach a listener, or None if it is local only."""
     host, _, port = address.rpartition(":")
-    host, called = host.strip("[]"), grpc.rpartition(":")[0].strip("[]")
-    if not port.isdigit() or (_is(host, "is_loopback") and not _is(called, "is_loopback")):
+    host, grpc_host = host.strip("[]"), grpc.rpartition(":")[0].strip("[]")
+    if not port.isdigit() or (_has_ip_property(host, "is_loopback") and not _has_ip_property(grpc_host, "is_loopback")):
         return None
-    return called if _is(host, "is_unspecified") else host, int(port)
+    return grpc_host if _has_ip_property(host, "is_unspecified") else host, int(port)
 
 
-def _is(host: str, quality: str) -> bool:
+def _has_ip_property(host: str, quality: str) -> bool:
     try:
         return bool(getattr(ipaddress.ip_address("127.0.0.1" if host == "localhost" else host), quality))
     except ValueError:
         return False
 
 
-async def _why_closed(host: str, port: int) -> str:
+async def _probe_port(host: str, port: int) -> str:
     try:
         async with asyncio.timeout(PEER_SECONDS):
             _, writer = await asyncio.open_connection(host, port)
@@ -156,50 +168,54 @@ async def _why_closed(host: str, port: int) -> str:
 
 
 async def devices(context: FeatureContext) -> Addition:
-    found, now_ms = await device_calls.list_devices(context), context.clock.unix_ms()
-    serving = [one for one in found.devices if one.state not in {"lost", "retired"}]
-    told = tuple(
+    reply, now_ms = await device_calls.list_devices(context), context.clock.unix_ms()
+    serving = [device for device in reply.devices if device.state not in {"lost", "retired"}]
+    device_facts = tuple(
         Device(
-            id=one.id,
-            node=one.node_name,
-            state=one.state,
-            reason=one.reason,
-            errors=one.errors,
-            avoided_by=tuple(avoidance.node_name for avoidance in one.avoided),
-            unscrubbed_days=(now_ms - one.scrub.began_unix_ms) / DAY_MS
-            if one.fragments and one.scrub.began_unix_ms
+            id=device.id,
+            node=device.node_name,
+            state=device.state,
+            reason=device.reason,
+            errors=device.errors,
+            avoided_by=tuple(avoidance.node_name for avoidance in device.avoided),
+            unscrubbed_days=(now_ms - device.scrub.began_unix_ms) / DAY_MS
+            if device.fragments and device.scrub.began_unix_ms
             else 0.0,
         )
-        for one in serving
-        if one.answered
+        for device in serving
+        if device.answered
     )
-    heard = {row.name for row in context.meta.view.topology().nodes} - {d.node_name for d in serving if not d.answered}
+    responded = {row.name for row in context.meta.view.topology().nodes} - {
+        d.node_name for d in serving if not d.answered
+    }
     return lambda facts: replace(
         facts,
-        devices=told,
-        scrub_period_days=found.scrub_period_days,
-        missing=_with_silent(context, facts, Source.DEVICES, heard),
+        devices=device_facts,
+        scrub_period_days=reply.scrub_period_days,
+        missing=_add_unresponsive(context, facts, Source.DEVICES, responded),
     )
 
 
 async def workers(context: FeatureContext) -> Addition:
-    found = await list_workers(context, local=False)
+    reply = await list_workers(context, local=False)
     names = {hex_id(row.node): row.name for row in context.meta.view.topology().nodes}
-    told = tuple(
+    reports = tuple(
         Worker(
-            node=names.get(one.node, one.node),
-            name=one.name,
-            paused=one.state == WorkerState.PAUSED.value,
-            error=one.last_error,
+            node=names.get(worker.node, worker.node),
+            name=worker.name,
+            paused=worker.state == WorkerState.PAUSED.value,
+            error=worker.last_error,
         )
-        for one in found.workers
+        for worker in reply.workers
     )
-    heard = {one.node for one in told}
-    return lambda facts: replace(facts, workers=told, missing=_with_silent(context, facts, Source.WORKERS, heard))
+    responded = {worker.node for worker in reports}
+    return lambda facts: replace(
+        facts, workers=reports, missing=_add_unresponsive(context, facts, Source.WORKERS, responded)
+    )
 
 
 async def control(context: FeatureContext) -> Addition:
-    """Reads this node's copy, so that it works without a quorum."""
+    """Reads facts from this node's copy of the control group, which works without a quorum."""
     view = context.meta.view
     domains, tier, topology = profiles.domains(context), profiles.tier(context), view.topology()
     buckets: list[Bucket] = []
@@ -223,7 +239,7 @@ async def control(context: FeatureContext) -> Addition:
     staged = topology.staged_layout
     staged_ms = stamp_ms(staged.staged) if staged is not None and not AUTOMATIC_LAYOUT.of(topology) else 0
     federation = view.federation()
-    regions = () if federation is None else tuple(one.name for one in federation.charter.members())
+    regions = () if federation is None else tuple(region.name for region in federation.charter.members())
     return lambda facts: replace(facts, buckets=tuple(buckets), jobs=jobs, staged_layout_ms=staged_ms, regions=regions)
 
 
@@ -250,6 +266,6 @@ async def read_policies(context: FeatureContext) -> Addition:
     return lambda facts: replace(facts, absent_keys=absent)
 
 
-def _with_silent(context: FeatureContext, facts: Facts, source: Source, heard: set[str]) -> Mapping[str, str]:
-    silent = sorted(row.name for row in context.meta.view.topology().nodes if row.name not in heard)
+def _add_unresponsive(context: FeatureContext, facts: Facts, source: Source, responded: set[str]) -> Mapping[str, str]:
+    silent = sorted(row.name for row in context.meta.view.topology().nodes if row.name not in responded)
     return {**facts.missing, source: f"no response from {first_few(silent)}"} if silent else facts.missing

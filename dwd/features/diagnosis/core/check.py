@@ -54,7 +54,7 @@ class FeatureChecks:
 def check(
     name: str, fault: str, consequence: str, *needs: str
 ) -> Callable[[Callable[[Facts], Iterable[DoctorFinding]]], Check]:
-    """Makes a check of the function that looks for its fault."""
+    """Returns a decorator that turns a function yielding findings into a Check."""
     return lambda look: Check(name=name, fault=fault, consequence=consequence, needs=needs, look=look)
 
 

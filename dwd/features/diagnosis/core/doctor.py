@@ -13,15 +13,18 @@ from dwd.features.diagnosis.core.checks import data, disks, fast_paths, nodes, q
 from dwd.features.diagnosis.core.facts import Facts
 
 _BUILT_IN: tuple[Check, ...] = tuple(
-    one for part in (nodes, quorums, resources, disks, fast_paths, data, security) for one in part.CHECKS
+    check for module in (nodes, quorums, resources, disks, fast_paths, data, security) for check in module.CHECKS
 )
 FINDINGS_MAX = 100
-"""The most that are kept of one check."""
+"""The most findings that are kept for each check."""
 
 
 @frozen
 class Result:
-    """`findings` has the gravest first, and `more` counts those left out. `missing` says what was not looked at."""
+    """The result of one check, with the most severe findings first.
+
+    `more` counts the omitted findings, and `missing` names the facts that were unavailable.
+    """
 
     check: Check
     findings: tuple[DoctorFinding, ...]
@@ -39,22 +42,22 @@ def all_checks(added: Iterable[FeatureChecks]) -> list[Check]:
     """Returns the built-in checks and those of the features, in the order in which they are listed."""
     checks = list(_BUILT_IN)
     for feature in added:
-        at = next((index for index, check in enumerate(checks, 1) if check.name == feature.after), len(checks))
-        checks[at:at] = feature.checks
+        position = next((index for index, check in enumerate(checks, 1) if check.name == feature.after), len(checks))
+        checks[position:position] = feature.checks
     return checks
 
 
 def examine(facts: Facts, checks: Iterable[Check]) -> list[Result]:
-    """Returns a result for each check, the gravest first."""
+    """Returns a result for each check, the most severe first."""
     results = [_run(check, facts) for check in checks]
     return sorted(results, key=lambda result: -result.findings[0].severity if result.findings else 0)
 
 
 def _run(check: Check, facts: Facts) -> Result:
-    found = sorted(check.look(facts), key=lambda finding: -finding.severity)
+    findings = sorted(check.look(facts), key=lambda finding: -finding.severity)
     return Result(
         check=check,
-        findings=tuple(found[:FINDINGS_MAX]),
-        more=max(0, len(found) - FINDINGS_MAX),
+        findings=tuple(findings[:FINDINGS_MAX]),
+        more=max(0, len(findings) - FINDINGS_MAX),
         missing=tuple(dict.fromkeys(facts.missing[source] for source in check.needs if source in facts.missing)),
     )

@@ -1,4 +1,4 @@
-"""Everything that the checks go by. Nodes are named as people name them, and times are Unix milliseconds."""
+"""Defines the facts that the checks examine. Nodes are identified by name, and times are Unix milliseconds."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ class Node:
     in_maintenance: bool = False
     failed_over: bool = False
     audit_waiting: int | None = None
-    """The acts in its spool, while the audit trail is unavailable to it."""
+    """The number of audit events that the node has spooled while it cannot reach the audit log."""
     audit_lost: int = 0
 
 
@@ -49,7 +49,7 @@ class Group:
 
 @frozen
 class Device:
-    """A device in service, of a node that answers."""
+    """An in-service device on a responsive node."""
 
     id: str
     node: str
@@ -59,7 +59,7 @@ class Device:
     avoided_by: tuple[str, ...] = ()
     """The nodes that ask it last or not at all, because it answered them slowly."""
     unscrubbed_days: float = 0.0
-    """Since the beginning of its newest pass; 0 where it holds nothing."""
+    """Days since the latest scrub started, or 0 if the device is empty."""
 
 
 @frozen
@@ -82,7 +82,7 @@ class Bucket:
 
 @frozen
 class MissedGoal:
-    """The survival goal of a bucket, where it is not kept or is at risk."""
+    """A bucket's survival goal that is not met or is at risk."""
 
     bucket: str
     goal: str
@@ -115,7 +115,7 @@ class Certificate:
 
 @frozen
 class ClosedPort:
-    """A listener of `node` that took no connection from the node that asks."""
+    """A listener of `node` to which the node running the checks could not connect."""
 
     node: str
     listener: str
@@ -125,7 +125,7 @@ class ClosedPort:
 
 @frozen
 class Facts:
-    """What was found. `missing` says of each source what it did not tell."""
+    """The input of all checks. `missing` maps each failed or incomplete source to the reason."""
 
     now_ms: int
     asked: str
@@ -148,7 +148,7 @@ class Facts:
     """Condition keys that no request has, by the kind and name of what holds the policy."""
     jobs: tuple[Job, ...] = ()
     staged_layout_ms: int = 0
-    """Since when a layout waits for an operator; 0 where none does."""
+    """When the layout that awaits an operator was staged, or 0 if there is none."""
     of_features: Mapping[str, Any] = field(default_factory=dict)
     """The results of the sources that features add. A source that failed has no entry."""
     regions: tuple[str, ...] = ()

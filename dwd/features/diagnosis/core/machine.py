@@ -1,4 +1,4 @@
-"""What a node tells of its own machine and configuration. Sizes are bytes.
+"""Defines a node's report about its machine and configuration. Sizes are in bytes.
 
 Hazard: these values travel between nodes as JSON. A type may only gain fields, and those need defaults.
 """
@@ -16,20 +16,20 @@ FULL_CRITICAL = 0.95
 
 @frozen
 class Disk:
-    """The disk below one directory. What the kernel does not tell is empty or None."""
+    """The disk that holds a directory. Fields that the kernel does not report are empty or None."""
 
     path: str
     holds_log: bool = False
     """This is the data directory. Every other directory is a device."""
     name: str = ""
-    """The whole disk, like "sda". Where there is none, the number of the file system stands for it."""
+    """The name of the whole disk, such as "sda", or else the file system's device number."""
     file_system: str = ""
     rotational: bool | None = None
     scheduler: str = ""
     free: int = 0
     total: int = 0
     sync_seconds: float | None = None
-    """The median of a few small writes until they were durable."""
+    """The median latency of a few small synced writes."""
     error: str = ""
     """Why the disk could not be examined."""
     fallbacks: tuple[str, ...] = ()
@@ -37,24 +37,24 @@ class Disk:
 
 @frozen
 class Process:
-    """What the system allows the daemon, and what it uses."""
+    """The daemon's resource limits and usage."""
 
     descriptors_limit: int
     descriptors_open: int
     memory_limit: int
-    """The machine's memory, or the limit of a control group where that is lower."""
+    """The machine's memory, or the limit of a cgroup where that is lower."""
     resident: int
     swapped: int
     cores: float
-    """The cores that the daemon may run on, or the quota of a control group where that is lower."""
+    """The cores that the daemon may run on, or the quota of a cgroup where that is lower."""
     boot: str = ""
-    """It is equal for processes that share a kernel."""
+    """The boot ID, which is equal for processes that share a kernel."""
     system: str = ""
 
 
 @frozen
 class Machine:
-    """One node."""
+    """One node's report about itself."""
 
     node: str
     process: Process
@@ -66,11 +66,11 @@ class Machine:
     disks: tuple[Disk, ...] = ()
     listeners: tuple[Listener, ...] = ()
     settings: Mapping[str, str] = field(default_factory=dict)
-    """The settings of its file that checks look at, by `section.key`."""
+    """The dwd.toml settings that the checks use, by `section.key`."""
     unreached: Mapping[str, str] = field(default_factory=dict)
-    """The nodes that it called in vain, with the errors."""
+    """The error for each peer that this node could not reach."""
     detours: Mapping[str, str] = field(default_factory=dict)
-    """The nodes that it reaches only through another, which is named, or only by small packets."""
+    """Maps each peer without a normal route to its relay node, or to "" if only small packets get through."""
     fallbacks: tuple[str, ...] = ()
     missing_sql_protections: tuple[str, ...] = ()
     """The parts of the sandbox that its last SQL worker lacked. It is empty until the first query."""

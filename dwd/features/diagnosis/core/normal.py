@@ -24,7 +24,7 @@ class Part(StrEnum):
 
 @frozen
 class Measure:
-    """A time is normal up to `bound`, and a rate from `bound` on. `advice` is for a figure that is not."""
+    """A measured quantity. `bound` is the highest normal time or lowest normal rate; `advice` applies beyond it."""
 
     name: str
     unit: str
@@ -47,13 +47,13 @@ class Figure:
 
 _BUSY_DISK = "Check for other disk activity (iostat -x 1) and for disk errors (smartctl -a)."
 _BUSY_CORES = "The daemon is not getting enough CPU time. Check for competing processes and a CPU quota."
-_WAY = "Test the network link (ping, iperf3). If it is fine, the nodes are not getting enough CPU time."
+_SLOW_LINK = "Test the network link (ping, iperf3). If it is fine, the nodes are not getting enough CPU time."
 
 SYNC = Measure(name="sync 4 KiB", unit=SECONDS, bound=0.010, advice=f"Every write waits for a sync. {_BUSY_DISK}")
 WRITE = Measure(name="write", unit=RATE, bound=80 * MIB, advice=_BUSY_DISK)
 READ = Measure(name="read", unit=RATE, bound=80 * MIB, advice=_BUSY_DISK)
-ROUND_TRIP = Measure(name="round trip", unit=SECONDS, bound=0.005, advice=_WAY)
-SEND = Measure(name="send", unit=RATE, bound=80 * MIB, advice=_WAY)
+ROUND_TRIP = Measure(name="round trip", unit=SECONDS, bound=0.005, advice=_SLOW_LINK)
+SEND = Measure(name="send", unit=RATE, bound=80 * MIB, advice=_SLOW_LINK)
 ENCODE = Measure(name="encode", unit=RATE, bound=1_024 * MIB, advice=_BUSY_CORES)
 REBUILD = Measure(name="rebuild", unit=RATE, bound=512 * MIB, advice=_BUSY_CORES)
 CHECKSUM = Measure(name="checksum", unit=RATE, bound=1_024 * MIB, advice=_BUSY_CORES)

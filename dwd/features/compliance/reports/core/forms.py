@@ -35,7 +35,7 @@ _MEANING = (
 
 @frozen
 class _Form:
-    """`head` names the columns of the controls, and `to_complete` the lines that people fill in."""
+    """The layout of a report. `head` has the column titles, and `to_complete` the lines filled in by hand."""
 
     title: str
     head: tuple[str, ...]

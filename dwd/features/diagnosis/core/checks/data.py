@@ -1,4 +1,4 @@
-"""Whether data is protected, and whether the work that protects it goes on."""
+"""Checks that data is redundant, and that the background work protecting it is running."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from dwd.features.diagnosis.core.facts import Facts, Source
 VAULT_WORKER = "keys.vault"
 REPAIRING = frozenset({"blocks.repair", "blocks.walk"})
 FORGOTTEN_MS = 3_600_000
-"""What waits for an operator so long has probably been forgotten."""
+"""Anything that has waited this long for an operator has probably been forgotten."""
 
 
 @check(
@@ -47,9 +47,9 @@ def no_redundancy(facts: Facts) -> Iterator[DoctorFinding]:
 )
 def survival_goal(facts: Facts) -> Iterator[DoctorFinding]:
     for missed in facts.missed_goals:
-        found, state = (warning, "at risk") if missed.only_at_risk else (critical, "not met")
+        make_finding, state = (warning, "at risk") if missed.only_at_risk else (critical, "not met")
         evidence = f"goal {missed.goal} is {state}: {missed.reason}"
-        yield found(f"bucket {missed.bucket}", evidence, "dwctl topology goals")
+        yield make_finding(f"bucket {missed.bucket}", evidence, "dwctl topology goals")
 
 
 @check(
@@ -85,8 +85,8 @@ def failing_worker(facts: Facts) -> Iterator[DoctorFinding]:
 )
 def stuck_job(facts: Facts) -> Iterator[DoctorFinding]:
     for job in facts.jobs:
-        if job.paused and (rested := facts.now_ms - job.updated_ms) > FORGOTTEN_MS:
-            evidence = f"{job.kind} has been paused for {format_duration(rested / 1000)}"
+        if job.paused and (paused_ms := facts.now_ms - job.updated_ms) > FORGOTTEN_MS:
+            evidence = f"{job.kind} has been paused for {format_duration(paused_ms / 1000)}"
             yield warning(job.id, evidence, f"dwctl job resume {job.id}")
         elif job.blocker and (age := facts.now_ms - job.created_ms) > FORGOTTEN_MS:
             evidence = f"{job.kind} started {format_duration(age / 1000)} ago and is waiting for {job.blocker}"

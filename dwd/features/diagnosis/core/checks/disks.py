@@ -1,4 +1,4 @@
-"""Whether the disks are durable, fast, separate, roomy and answering."""
+"""Checks that disks are durable, fast, separate and responsive, and have free space."""
 
 from __future__ import annotations
 
@@ -14,13 +14,13 @@ from dwd.features.diagnosis.core.machine import FULL_CRITICAL, Disk
 SYNC_SECONDS_MAX = 0.05
 """Even a spinning disk without a cache syncs in half of this."""
 FULL_WARNING = 0.85
-"""With the default reserve a device takes no more writes from here on."""
+"""With the default reserve, a device that is this full accepts no more writes."""
 VOLATILE = frozenset({"tmpfs", "ramfs"})
 REMOTE = ("nfs", "cifs", "smb", "9p", "ceph", "fuse")
 QUEUEING_FAIRLY = frozenset({"bfq", "cfq"})
 NOT_QUEUEING = frozenset({"none", "noop"})
 VIRTUAL = ("vd", "xvd", "loop", "dm-", "md", "rbd", "nbd")
-"""Such disks often claim to rotate, and what lies below them does the scheduling."""
+"""Virtual disks often claim to be rotational, and the layer below them schedules the I/O."""
 SILENT = frozenset({"hung", "failed", "read_only"})
 SCRUB_PERIODS_MAX = 2
 
@@ -32,7 +32,7 @@ SCRUB_PERIODS_MAX = 2
     Source.MACHINES,
 )
 def slow_sync(facts: Facts) -> Iterator[DoctorFinding]:
-    for node, disk in _disks(facts):
+    for node, disk in _list_distinct_disks(facts):
         if disk.sync_seconds is not None and disk.sync_seconds > SYNC_SECONDS_MAX:
             took, limit = format_duration(disk.sync_seconds), format_duration(SYNC_SECONDS_MAX)
             evidence = f"fdatasync takes {took} in {disk.path}; a healthy disk takes less than {limit}"
@@ -46,7 +46,7 @@ def slow_sync(facts: Facts) -> Iterator[DoctorFinding]:
     Source.MACHINES,
 )
 def scheduler(facts: Facts) -> Iterator[DoctorFinding]:
-    for node, disk in _disks(facts):
+    for node, disk in _list_distinct_disks(facts):
         if disk.rotational is False and disk.scheduler in QUEUEING_FAIRLY:
             kind, better = "solid-state", "none"
         elif disk.rotational and disk.scheduler in NOT_QUEUEING and not disk.name.startswith(VIRTUAL):
@@ -64,7 +64,7 @@ def scheduler(facts: Facts) -> Iterator[DoctorFinding]:
     Source.MACHINES,
 )
 def disk_full(facts: Facts) -> Iterator[DoctorFinding]:
-    for node, disk in _disks(facts):
+    for node, disk in _list_distinct_disks(facts):
         share = 1 - disk.free / disk.total if disk.total else 0.0
         reserve = reserve_of(disk.total) if disk.holds_log else 0
         if share >= FULL_WARNING or disk.free < 2 * reserve:
@@ -80,15 +80,15 @@ def disk_full(facts: Facts) -> Iterator[DoctorFinding]:
     Source.MACHINES,
 )
 def file_system(facts: Facts) -> Iterator[DoctorFinding]:
-    trial = all(machine.loopback for machine in facts.machines)
-    for node, disk in _disks(facts):
+    is_development = all(machine.loopback for machine in facts.machines)
+    for node, disk in _list_distinct_disks(facts):
         kind = disk.file_system
         if kind in VOLATILE or kind == "overlay" or kind.startswith(REMOTE):
-            found = advice if trial else critical if kind in VOLATILE else warning
+            make_finding = advice if is_development else critical if kind in VOLATILE else warning
             command = f"dwctl node replace {node} NEW # with a node on local ext4 or XFS"
             if not disk.holds_log:
                 command = "dwctl device drain DEVICE # after adding a device on local ext4 or XFS"
-            yield found(node, f"{disk.path} is on {kind}", command)
+            yield make_finding(node, f"{disk.path} is on {kind}", command)
 
 
 @check(
@@ -160,7 +160,7 @@ def scrub_late(facts: Facts) -> Iterator[DoctorFinding]:
             yield warning(device.node, evidence, f"dwctl scrub start --device {device.id}")
 
 
-def _disks(facts: Facts) -> Iterator[tuple[str, Disk]]:
+def _list_distinct_disks(facts: Facts) -> Iterator[tuple[str, Disk]]:
     """Yields each disk of each node once, however many directories lie on it."""
     for machine in facts.machines:
         seen = set()

@@ -1,4 +1,4 @@
-"""Whether each daemon has the fast paths of its Python, libraries, kernel and file systems."""
+"""Checks that each daemon has the fast paths of its Python, libraries, kernel and file systems."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ EFFECTS: Mapping[str, tuple[str, str]] = {
     ),
 }
 """What each fallback costs, and the command that helps."""
-_OF_A_LATER_RELEASE = ("a fallback is in use", "dwctl upgrade status # a newer release reports the details")
+_UNKNOWN_FALLBACK = ("a fallback is in use", "dwctl upgrade status # a newer release reports the details")
 
 
 @check(
@@ -45,14 +45,14 @@ _OF_A_LATER_RELEASE = ("a fallback is in use", "dwctl upgrade status # a newer r
 def fast_path(facts: Facts) -> Iterator[DoctorFinding]:
     places: defaultdict[str, list[str]] = defaultdict(list)
     for machine in facts.machines:
-        for name, place in _fallbacks(machine):
+        for name, place in _list_fallbacks(machine):
             places[name].append(place)
     for name, where in places.items():
-        effect, command = EFFECTS.get(name, _OF_A_LATER_RELEASE)
+        effect, command = EFFECTS.get(name, _UNKNOWN_FALLBACK)
         yield advice(name, f"unavailable on {first_few(where)}, so {effect}", command)
 
 
-def _fallbacks(machine: Machine) -> Iterator[tuple[str, str]]:
+def _list_fallbacks(machine: Machine) -> Iterator[tuple[str, str]]:
     """Yields each fallback that costs this node something, and where it is used."""
     for name in machine.fallbacks:
         yield name, machine.node

@@ -1,4 +1,4 @@
-"""Whether the nodes reach each other, and agree on time, version and settings."""
+"""Checks that the nodes reach each other, and agree on time, version and settings."""
 
 from __future__ import annotations
 
@@ -33,8 +33,8 @@ SETTINGS = (*ALIKE, LOG_LEVEL)
 def node_down(facts: Facts) -> Iterator[DoctorFinding]:
     for node in facts.nodes:
         if not node.up:
-            found, expected = (advice, "; the node is in maintenance") if node.in_maintenance else (warning, "")
-            yield found(
+            make_finding, expected = (advice, "; the node is in maintenance") if node.in_maintenance else (warning, "")
+            yield make_finding(
                 node.name, f"{facts.asked} gets no response from {node.address}{expected}", f"dwctl why {node.name}"
             )
 
@@ -119,12 +119,12 @@ def unreachable_port(facts: Facts) -> Iterator[DoctorFinding]:
 )
 def clock(facts: Facts) -> Iterator[DoctorFinding]:
     for node in facts.nodes:
-        off = abs(node.clock_offset_seconds)
-        if off * 1000 > RIGHT_MS:
-            found = critical if off * 1000 > OFF_MS else warning
-            way = "ahead of" if node.clock_offset_seconds > 0 else "behind"
-            evidence = f"the clock is {format_duration(off)} {way} the other nodes"
-            yield found(node.name, evidence, f"timedatectl set-ntp true # on {node.name}")
+        skew_seconds = abs(node.clock_offset_seconds)
+        if skew_seconds * 1000 > RIGHT_MS:
+            make_finding = critical if skew_seconds * 1000 > OFF_MS else warning
+            direction = "ahead of" if node.clock_offset_seconds > 0 else "behind"
+            evidence = f"the clock is {format_duration(skew_seconds)} {direction} the other nodes"
+            yield make_finding(node.name, evidence, f"timedatectl set-ntp true # on {node.name}")
 
 
 @check(
@@ -135,10 +135,10 @@ def clock(facts: Facts) -> Iterator[DoctorFinding]:
 )
 def settings_differ(facts: Facts) -> Iterator[DoctorFinding]:
     for key in ALIKE:
-        values = {one.node: one.settings[key] or '""' for one in facts.machines if key in one.settings}
+        values = {machine.node: machine.settings[key] or '""' for machine in facts.machines if key in machine.settings}
         if spread := nodes_by_value(values):
-            odd = min(values, key=lambda node: list(values.values()).count(values[node]))
-            yield warning(key, spread, f"dwctl config show {odd} # fix its dwd.toml and restart it")
+            outlier = min(values, key=lambda node: list(values.values()).count(values[node]))
+            yield warning(key, spread, f"dwctl config show {outlier} # fix its dwd.toml and restart it")
 
 
 @check(
@@ -155,7 +155,7 @@ def debug_log(facts: Facts) -> Iterator[DoctorFinding]:
 
 
 def nodes_by_value(values: dict[str, str]) -> str:
-    """Says which nodes have which value, the commonest first. It is empty where all agree."""
+    """Describes which nodes have which value, most common first. Returns "" if all agree."""
     holders: dict[str, list[str]] = defaultdict(list)
     for node, value in values.items():
         holders[value].append(node)

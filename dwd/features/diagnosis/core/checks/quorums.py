@@ -1,4 +1,4 @@
-"""Whether the voters and failure domains survive what they seem to."""
+"""Checks that voters and failure domains give the expected fault tolerance."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from dwd.features.diagnosis.core.facts import Facts, Source
 from dwd.raft.core.quorum import majority
 
 SAFE_VOTERS = 3
-"""The fewest voters, or zones, of which one may be lost."""
+"""The fewest voters or zones that can tolerate the loss of one."""
 
 
 @check("no-leader", "A Raft group has no leader", "All requests that need the group are rejected.", Source.STATUS)
@@ -71,8 +71,8 @@ def one_zone(facts: Facts) -> Iterator[DoctorFinding]:
     zones = Counter(node.zone for node in facts.nodes)
     if len(facts.nodes) >= SAFE_VOTERS > len(zones):
         evidence = "; ".join(f"zone {zone} has {counted(count, 'node')}" for zone, count in zones.most_common())
-        found = warning if len(zones) == 1 else advice
-        yield found("cluster", evidence, "dwctl layout show # set each node's zone with [node] zone")
+        make_finding = warning if len(zones) == 1 else advice
+        yield make_finding("cluster", evidence, "dwctl layout show # set each node's zone with [node] zone")
 
 
 @check(
@@ -104,11 +104,11 @@ def shared_machine(facts: Facts) -> Iterator[DoctorFinding]:
     for machine in facts.machines:
         if machine.process.boot:
             sharing[machine.process.boot].append(machine.node)
-    found = advice if all(machine.loopback for machine in facts.machines) else warning
+    make_finding = advice if all(machine.loopback for machine in facts.machines) else warning
     for nodes in sharing.values():
         if len(nodes) > 1:
             command = f"dwctl node replace {nodes[-1]} NEW # with a node on a separate machine"
-            yield found(first_few(nodes), "the nodes share one kernel", command)
+            yield make_finding(first_few(nodes), "the nodes share one kernel", command)
 
 
 @check(

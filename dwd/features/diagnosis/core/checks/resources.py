@@ -1,4 +1,4 @@
-"""Whether the system gives each daemon the descriptors, memory and processors that it needs."""
+"""Checks that the system gives each daemon the descriptors, memory and processors that it needs."""
 
 from __future__ import annotations
 

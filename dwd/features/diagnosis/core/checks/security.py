@@ -24,28 +24,30 @@ RENEWING = {
     Source.MACHINES,
 )
 def certificate(facts: Facts) -> Iterator[DoctorFinding]:
-    for one in facts.certificates:
-        long_gone = one.kind == "operator" and facts.now_ms - one.ends_ms > WARN.total_seconds() * 1000
+    for cert in facts.certificates:
+        long_gone = cert.kind == "operator" and facts.now_ms - cert.ends_ms > WARN.total_seconds() * 1000
         if not long_gone:
-            yield from _ending(one, facts.now_ms, RENEWING[one.kind].format(name=one.name))
+            yield from _check_expiry(cert, facts.now_ms, RENEWING[cert.kind].format(name=cert.name))
     for machine in facts.machines:
         for listener in machine.listeners:
             if listener.ends_unix_ms:
                 kind, life = f"{listener.name} listener of", (listener.begins_unix_ms, listener.ends_unix_ms)
-                shown = Certificate(kind=kind, name=machine.node, begins_ms=life[0], ends_ms=life[1])
-                yield from _ending(
-                    shown, facts.now_ms, f"cp NEW.pem {listener.certificate} # also copy its key; no restart is needed"
+                listener_cert = Certificate(kind=kind, name=machine.node, begins_ms=life[0], ends_ms=life[1])
+                yield from _check_expiry(
+                    listener_cert,
+                    facts.now_ms,
+                    f"cp NEW.pem {listener.certificate} # also copy its key; no restart is needed",
                 )
 
 
-def _ending(one: Certificate, now_ms: int, command: str) -> Iterator[DoctorFinding]:
-    life = Life(begins_unix_ms=one.begins_ms, ends_unix_ms=one.ends_ms)
+def _check_expiry(cert: Certificate, now_ms: int, command: str) -> Iterator[DoctorFinding]:
+    life = Life(begins_unix_ms=cert.begins_ms, ends_unix_ms=cert.ends_ms)
     alarm = alarm_of(life, now_ms)
     if alarm is not Alarm.NONE:
         ends = "has expired" if alarm is Alarm.EXPIRED else f"expires in {time_left(life.seconds_left(now_ms))}"
-        evidence = f"the certificate {ends}" + (f": {one.failing}" if one.failing else "")
-        found = critical if alarm >= Alarm.URGENT and one.kind != "operator" else warning
-        yield found(f"{one.kind} {one.name}", evidence, command)
+        evidence = f"the certificate {ends}" + (f": {cert.failing}" if cert.failing else "")
+        make_finding = critical if alarm >= Alarm.URGENT and cert.kind != "operator" else warning
+        yield make_finding(f"{cert.kind} {cert.name}", evidence, command)
 
 
 @check(
