@@ -16,7 +16,7 @@ _MASKED = re.compile(r"\d{6}\*{4,9}(?:\d{4}|\*{4})")
 
 
 class MaskedNumbers(Kind[tuple[str, ...]]):
-    """A list of card numbers as refusals show them. Whole numbers are not taken, for settings are no secret."""
+    """A list of masked card numbers. Full numbers are rejected, because settings are not secret."""
 
     @property
     def allowed(self) -> str:

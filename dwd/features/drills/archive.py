@@ -1,4 +1,4 @@
-"""Keeps the reports of drills in control, and the key that signs them."""
+"""Stores drill reports and their signing key in the control group."""
 
 from __future__ import annotations
 
@@ -17,9 +17,9 @@ from dwd.meta.jobs.kinds import RunningJob
 from dwd.meta.records import numbered
 
 REPORTS_KEPT = 200
-"""The number is counted for each scenario."""
+"""The number of reports kept for each scenario."""
 TREND_MAX = 12
-_ONE = "current"
+_RECORD_NAME = "current"
 
 
 @frozen
@@ -28,7 +28,7 @@ class Signer:
 
 
 class Archive:
-    """One drill runs at a time, so there is one draft."""
+    """Stores finished reports and a single draft, because only one drill runs at a time."""
 
     def __init__(self, dr: DrContext) -> None:
         self._reports, self._drafts = dr.records("drill.report", Report), dr.records("drill.draft", Report)
@@ -36,61 +36,63 @@ class Archive:
         self._signers = dr.records("drill.signer", Signer)
 
     async def draft(self, job: JobId) -> Report | None:
-        """Returns what the job has noted, if it ever began."""
-        kept = await self._drafts.find(_ONE)
-        return kept.value if kept and kept.value.job == job_name(job) else None
+        """Returns the job's draft report, or None if it has none."""
+        record = await self._drafts.find(_RECORD_NAME)
+        return record.value if record and record.value.job == job_name(job) else None
 
     async def keep_draft(self, job: RunningJob, report: Report) -> None:
-        await self._drafts.put(_ONE, report, fence=job.fence)
+        await self._drafts.put(_RECORD_NAME, report, fence=job.fence)
 
     async def file(self, job: RunningJob, report: Report) -> None:
-        """Keeps a report with the trend that leads to it, and drops the oldest."""
+        """Stores a report with the trend of comparable drills, and drops the oldest reports."""
         await self.signer()
-        earlier = [kept async for kept in self._reports.each(f"{report.scenario}/")]
+        earlier = [record async for record in self._reports.each(f"{report.scenario}/")]
         await self._reports.trim(REPORTS_KEPT - 1, prefix=f"{report.scenario}/", fence=job.fence)
-        alike = [one.value for one in earlier if (one.value.live, one.value.repo) == (report.live, report.repo)]
-        report = replace(report, trend=tuple(one.point() for one in (*alike, report)[-TREND_MAX:]))
+        comparable = [
+            record.value for record in earlier if (record.value.live, record.value.repo) == (report.live, report.repo)
+        ]
+        report = replace(report, trend=tuple(run.point() for run in (*comparable, report)[-TREND_MAX:]))
         if report.result is not Result.STOPPED:
             await self._verdicts.put(report.scenario, report.point(), fence=job.fence)
         await self._reports.put(f"{report.scenario}/{numbered(job.id)}", report, fence=job.fence)
 
     def verdicts(self) -> dict[str, Point]:
         """Returns each scenario's last drill that was not stopped, as this node's copy of control has it."""
-        return {kept.name: kept.value for kept in self._verdicts.known(self._view)}
+        return {record.name: record.value for record in self._verdicts.known(self._view)}
 
     async def find(self, scenario: str, job: JobId) -> Report | None:
-        kept = await self._reports.find(f"{scenario}/{numbered(job)}")
-        return kept.value if kept else None
+        record = await self._reports.find(f"{scenario}/{numbered(job)}")
+        return record.value if record else None
 
     async def history(self, scenario: str) -> list[Report]:
         """Returns the reports of a scenario, oldest first."""
-        return [kept.value async for kept in self._reports.each(f"{scenario}/")]
+        return [record.value async for record in self._reports.each(f"{scenario}/")]
 
     async def named(self, name: str) -> Report:
         """Returns a job's report, or a scenario's newest. Raises NotFound, InvalidArgument."""
         if name in SCENARIO_INFO:
-            found = await self.history(name)
+            reports = await self.history(name)
         else:
-            found = [
+            reports = [
                 report for scenario in SCENARIO_INFO if (report := await self.find(scenario, parse_job_name(name)))
             ]
-        if not found:
+        if not reports:
             raise NotFound("drill.no_report", f"no report found for {name}", hint="see `dwctl drill list`")
-        return found[-1]
+        return reports[-1]
 
     async def public_key(self) -> str:
         """Returns the signer's key in hex. It is empty before the first report."""
-        kept = await self._signers.find(_ONE)
-        return kept.value.public if kept else ""
+        record = await self._signers.find(_RECORD_NAME)
+        return record.value.public if record else ""
 
     async def signer(self) -> Ed25519PrivateKey:
         """Returns the key, which is made at its first use."""
-        while (kept := await self._signers.find(_ONE)) is None:
+        while (record := await self._signers.find(_RECORD_NAME)) is None:
             key = Ed25519PrivateKey.generate()
-            made = Signer(public=key.public_key().public_bytes_raw().hex())
+            signer = Signer(public=key.public_key().public_bytes_raw().hex())
             try:
-                await self._signers.put(_ONE, made, expected=ABSENT, secret=key.private_bytes_raw())
+                await self._signers.put(_RECORD_NAME, signer, expected=ABSENT, secret=key.private_bytes_raw())
             except Conflict as error:
                 if error.code != "meta.record_changed":
                     raise
-        return Ed25519PrivateKey.from_private_bytes(self._signers.secret(kept))
+        return Ed25519PrivateKey.from_private_bytes(self._signers.secret(record))

@@ -1,8 +1,8 @@
-"""Writes canary objects continuously, and notes in control when each was acknowledged.
+"""Writes canary objects continuously, and records in the control group when each was acknowledged.
 
-Drills hold what was restored against these notes, which never pass through a repository.
+Drills compare restored data with these records, which never pass through a backup repository.
 
-Invariant: canary n + 1 is sent only after n was noted. So at any time at most one write exists that is not noted.
+Invariant: canary n + 1 is sent only after n is recorded, so at most one write is ever unrecorded.
 """
 
 from __future__ import annotations
@@ -56,7 +56,7 @@ class Notes:
 
 
 class Canaries:
-    """Implements `Worker`. Keys begin with the cluster's id, because regions share the bucket."""
+    """The worker that writes canaries. Keys start with the cluster ID, because regions share the bucket."""
 
     name = "dr.canary"
     idle_seconds = 1.0
@@ -67,16 +67,16 @@ class Canaries:
 
     @cached_property
     def _objects(self) -> ObjectService:
-        """Has no screen, because no rule on data may stop the canaries."""
+        """An object service without content screening, so that no data rule can block a canary."""
         return ObjectService(replace(self._dr.objects, screen=None))
 
     def key(self, slot: int) -> str:
         return f"{self._dr.cluster}/{slot:02}"
 
     async def notes(self) -> Notes:
-        """Returns the newest notes."""
-        kept = await self._head.find(self._dr.cluster)
-        return kept.value if kept else Notes()
+        """Returns the newest page of acknowledgment times."""
+        record = await self._head.find(self._dr.cluster)
+        return record.value if record else Notes()
 
     async def switch(self, every_seconds: int, *, owner: str) -> Notes:
         """Sets the period, and makes the bucket for `owner`. Raises InvalidArgument, Conflict."""
@@ -111,39 +111,39 @@ class Canaries:
         if len(notes.acknowledged) == PAGE:
             await self._pages.put(numbered(notes.first // PAGE % PAGES_KEPT), notes)
         modified_unix_ms = await self.put(self.key(number % SLOTS), content(number))
-        at = max(dr.clock.unix_ms(), modified_unix_ms, notes.last_unix_ms)
+        acknowledged_ms = max(dr.clock.unix_ms(), modified_unix_ms, notes.last_unix_ms)
 
-        def noted(found: Notes | None) -> Notes:
-            old = found or notes
+        def append_time(current: Notes | None) -> Notes:
+            old = current or notes
             if old.count != number:
                 return old
             if len(old.acknowledged) == PAGE:
-                return replace(old, first=number, acknowledged=(at,))
-            return replace(old, acknowledged=(*old.acknowledged, at))
+                return replace(old, first=number, acknowledged=(acknowledged_ms,))
+            return replace(old, acknowledged=(*old.acknowledged, acknowledged_ms))
 
-        await self._head.update(dr.cluster, noted)
+        await self._head.update(dr.cluster, append_time)
 
     async def put(self, key: str, body: bytes) -> int:
-        """Writes an object to the bucket without noting it, and returns its time in Unix ms."""
-        given, deadline = GivenBody(body), self._dr.deadline()
-        made = await self._objects.put(TRANSFER, BUCKET, key, given, headers=ObjectHeaders(), deadline=deadline)
-        return made.modified_unix_ms
+        """Writes an object without recording it as a canary, and returns its modification time in Unix ms."""
+        stream, deadline = GivenBody(body), self._dr.deadline()
+        stored = await self._objects.put(TRANSFER, BUCKET, key, stream, headers=ObjectHeaders(), deadline=deadline)
+        return stored.modified_unix_ms
 
     async def newest_before(self, unix_ms: int) -> tuple[int, int] | None:
-        """Returns number and time of the last canary acknowledged before then, if the notes reach back so far."""
+        """Returns the number and time of the last canary acknowledged before `unix_ms`, if it is still on record."""
         page: Notes | None = await self.notes()
         while page is not None:
-            if at := bisect_left(page.acknowledged, unix_ms):
-                return page.first + at - 1, page.acknowledged[at - 1]
-            page = await self._page_of(page.first - 1)
+            if index := bisect_left(page.acknowledged, unix_ms):
+                return page.first + index - 1, page.acknowledged[index - 1]
+            page = await self._find_page(page.first - 1)
         return None
 
     async def acknowledged(self, number: int) -> int | None:
         """Returns the time of a canary, if it is in the notes."""
         head = await self.notes()
-        page = head if number >= head.first else await self._page_of(number)
+        page = head if number >= head.first else await self._find_page(number)
         return page.acknowledged[number - page.first] if page and number < page.count else None
 
-    async def _page_of(self, number: int) -> Notes | None:
-        kept = await self._pages.find(numbered(number // PAGE % PAGES_KEPT))
-        return kept.value if kept and kept.value.first <= number < kept.value.count else None
+    async def _find_page(self, number: int) -> Notes | None:
+        record = await self._pages.find(numbered(number // PAGE % PAGES_KEPT))
+        return record.value if record and record.value.first <= number < record.value.count else None

@@ -34,24 +34,24 @@ async def stop(dr: DrContext, job: JobId | None) -> tuple[list[JobId], list[str]
     chosen = [row.job for row in await live_drills(dr) if job in {None, row.job}]
     if job is not None and not chosen:
         raise NotFound("drill.not_running", f"{job_name(job)} is not a running drill", hint="see `dwctl drill list`")
-    for one in chosen:
+    for drill in chosen:
         with suppress(Conflict):  # it has just ended
-            await dr.jobs.ask(one, JobWish.CANCEL, deadline=dr.deadline())
+            await dr.jobs.ask(drill, JobWish.CANCEL, deadline=dr.deadline())
 
-    async def left() -> list[str]:
-        return [kept.value.what async for kept in injections(dr).each() if job in {None, kept.value.job}]
+    async def list_remaining() -> list[str]:
+        return [record.value.what async for record in injections(dr).each() if job in {None, record.value.job}]
 
     with suppress(TimeoutError):
         async with asyncio.timeout(deadline - dr.clock.monotonic()):
-            while await left() or any(row.job in chosen for row in await live_drills(dr)):
+            while await list_remaining() or any(row.job in chosen for row in await live_drills(dr)):
                 with suppress(DwError):  # the answer says what stays
                     await undo_abandoned(dr)
                 await asyncio.sleep(POLL_SECONDS)
-    return chosen, await left()
+    return chosen, await list_remaining()
 
 
 class Janitor:
-    """Implements `Worker`."""
+    """The worker that removes abandoned scratch directories and reverts abandoned faults."""
 
     name = "dr.drill_janitor"
     idle_seconds = 3.0

@@ -58,8 +58,8 @@ class DrillRun:
 
     def check(self, claim: str, holds: bool, evidence: str) -> None:
         """Records the result of a check. The drill continues even if the check failed."""
-        made = Check(claim=claim, holds=holds, evidence=one_line(evidence))
-        self.report = replace(self.report, proof=(*self.report.proof, made))
+        check = Check(claim=claim, holds=holds, evidence=one_line(evidence))
+        self.report = replace(self.report, proof=(*self.report.proof, check))
 
     def declare(self) -> None:
         """Declares the disaster, which starts the clock."""
@@ -71,7 +71,7 @@ class DrillRun:
 
     def recovered(self, basis: str) -> None:
         """Records the elapsed time as the RTO, unless a failed check leaves the recovery unverified."""
-        if all(one.holds for one in self.report.proof):
+        if all(check.holds for check in self.report.proof):
             self.report = replace(self.report, rto=replace(self.report.rto, seconds=self.elapsed(), basis=basis))
 
     def stalled(self, seconds: float, basis: str) -> None:
@@ -83,13 +83,13 @@ class DrillRun:
         self.report = replace(self.report, rpo=replace(self.report.rpo, seconds=max(0, span_ms) / 1000, basis=basis))
 
     async def until(self, what: str, look: Callable[[], Awaitable[A]], good: Callable[[A], object] = bool) -> A:
-        """Returns the first good answer. Errors count as bad answers. Raises DwError after PATIENCE_SECONDS."""
+        """Polls `look` until `good` accepts its result, retrying on DwError. Raises DwError after PATIENCE_SECONDS."""
         await self.job.report(blocker=what)
         deadline, last = self.dr.deadline(PATIENCE_SECONDS), ""
         while self.dr.clock.monotonic() < deadline:
             try:
-                if good(found := await look()):
-                    return found
+                if good(result := await look()):
+                    return result
             except DwError as error:
                 last = f"; the last error was: {error.message}"
             await asyncio.sleep(POLL_SECONDS)

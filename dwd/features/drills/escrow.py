@@ -19,7 +19,7 @@ from dwd.features.backup.context import DrContext
 from dwd.features.drills.drill_run import POLL_SECONDS, DrillRun
 
 IDENTITY_BYTES_MAX = 4_096
-_KIND, _ONE = "drill.envelope", "current"
+_KIND, _RECORD_NAME = "drill.envelope", "current"
 _SUITE = hpke.Suite(hpke.KEM.X25519, hpke.KDF.HKDF_SHA256, hpke.AEAD.AES_128_GCM)
 
 
@@ -33,13 +33,13 @@ class Envelope:
 async def borrow(drill: DrillRun) -> bytes:
     """Waits for the identity, and returns it."""
     envelopes, key, job = drill.dr.records(_KIND, Envelope), X25519PrivateKey.generate(), drill.job
-    await envelopes.put(_ONE, Envelope(job=job.id, public=key.public_key().public_bytes_raw()), fence=job.fence)
+    await envelopes.put(_RECORD_NAME, Envelope(job=job.id, public=key.public_key().public_bytes_raw()), fence=job.fence)
 
-    async def look() -> bytes:
-        return kept.value.sealed if (kept := await envelopes.find(_ONE)) else b""
+    async def read_sealed() -> bytes:
+        return record.value.sealed if (record := await envelopes.find(_RECORD_NAME)) else b""
 
-    sealed = await drill.until("the escrow identity: `dwctl drill run key-loss --identity FILE`", look)
-    await envelopes.remove(_ONE, fence=job.fence)
+    sealed = await drill.until("the escrow identity: `dwctl drill run key-loss --identity FILE`", read_sealed)
+    await envelopes.remove(_RECORD_NAME, fence=job.fence)
     return _SUITE.decrypt(sealed, key)
 
 
@@ -48,12 +48,12 @@ async def lend(dr: DrContext, job: JobId, identity: bytes, *, deadline: float) -
     if not 0 < len(identity) <= IDENTITY_BYTES_MAX:
         raise InvalidArgument("drill.identity", "invalid identity", hint="pass a file created by `dwctl backup keygen`")
     envelopes = dr.records(_KIND, Envelope)
-    while (kept := await envelopes.find(_ONE)) is None or kept.value.job != job:
+    while (record := await envelopes.find(_RECORD_NAME)) is None or record.value.job != job:
         if (await dr.jobs.get(job, deadline=dr.deadline())).over or dr.clock.monotonic() > deadline:
             name = job_name(job)
             raise Conflict(
                 "drill.not_asking", f"{name} is not waiting for an identity", hint=f"see `dwctl job show {name}`"
             )
         await asyncio.sleep(POLL_SECONDS)
-    sealed = _SUITE.encrypt(identity, X25519PublicKey.from_public_bytes(kept.value.public))
-    await envelopes.put(_ONE, replace(kept.value, sealed=sealed), expected=kept.revision)
+    sealed = _SUITE.encrypt(identity, X25519PublicKey.from_public_bytes(record.value.public))
+    await envelopes.put(_RECORD_NAME, replace(record.value, sealed=sealed), expected=record.revision)

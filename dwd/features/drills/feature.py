@@ -17,7 +17,7 @@ _WORKERS = "dwd.features.drills.wiring:workers"
 
 @cache
 def _has_leftovers(scratch: Path) -> bool:
-    """It looks only once, because the drills of this process clean up after themselves."""
+    """Returns whether old drill directories exist. It is cached, because this process cleans up its own drills."""
     return any(scratch.glob("drill-*"))
 
 

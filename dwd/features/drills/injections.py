@@ -1,4 +1,4 @@
-"""What drills do to the real cluster, and how any node undoes it.
+"""Tracks the faults that drills inject into the real cluster, so that any node can revert them.
 
 Invariants:
 * an injection is recorded before it is made, and forgotten only when control shows that it is gone;
@@ -46,7 +46,9 @@ async def run_child(dr: DrContext, job: RunningJob, kind: str, arguments: Mappin
     """Runs a job on behalf of a drill, never by force. Raises DwError unless it succeeds."""
     jobs = dr.jobs
     plan, digest = await jobs.plan(kind, arguments, force=False)
-    command = CreateJob(kind=kind, arguments=arguments_of(arguments), plan=plan, plan_hash=digest, asked_by=_by(job.id))
+    command = CreateJob(
+        kind=kind, arguments=arguments_of(arguments), plan=plan, plan_hash=digest, asked_by=_format_requester(job.id)
+    )
     child = JobId((await job.control(command)).count)
     while (row := dr.meta.view.job(child)) is None or not row.over:
         await job.report(blocker=f"{kind} {job_name(child)}")
@@ -58,60 +60,65 @@ async def run_child(dr: DrContext, job: RunningJob, kind: str, arguments: Mappin
 
 async def undo(dr: DrContext, job: JobId) -> bool:
     """Takes the next step of undoing what a drill injected, and returns whether nothing is left."""
-    kept = await injections(dr).find(job_name(job))
-    if kept is None:
+    record = await injections(dr).find(job_name(job))
+    if record is None:
         return True
-    jobs, one = dr.jobs, kept.value
+    jobs, injection = dr.jobs, record.value
     live = (await jobs.page(over=False, limit=JOBS_LIVE_MAX, deadline=dr.deadline())).jobs
-    if children := [row for row in live if row.asked_by == _by(job)]:
+    if children := [row for row in live if row.asked_by == _format_requester(job)]:
         for row in children:
             if row.kind != "region.failback" and row.state is not JobState.CANCELLING:
                 with suppress(Conflict):  # it has just ended
                     await jobs.ask(row.job, JobWish.CANCEL, deadline=dr.deadline())
         return False
-    if one.node is not None:
-        node = (await dr.meta.read(GetTopology(), deadline=dr.deadline())).node(one.node)
+    if injection.node is not None:
+        node = (await dr.meta.read(GetTopology(), deadline=dr.deadline())).node(injection.node)
         if (
             node is not None
             and node.standing is not NodeStanding.ACTIVE
             and not any(_takes_out(row, node) for row in live)
         ):
-            command = SetNodeStanding(node=one.node, standing=NodeStanding.ACTIVE)
+            command = SetNodeStanding(node=injection.node, standing=NodeStanding.ACTIVE)
             await dr.meta.control(command, deadline=dr.deadline())
-    if one.region and not await _failed_back(dr, one):
+    if injection.region and not await _ensure_failback(dr, injection):
         return False
-    await injections(dr).remove(kept.name)
+    await injections(dr).remove(record.name)
     return True
 
 
 async def undo_abandoned(dr: DrContext) -> None:
-    """Takes a step for each injection whose drill does not run."""
-    async for kept in injections(dr).each():
-        row = (await dr.meta.read(GetJob(job=kept.value.job), deadline=dr.deadline())).job
+    """Takes the next step in reverting each fault whose drill is not running."""
+    async for record in injections(dr).each():
+        row = (await dr.meta.read(GetJob(job=record.value.job), deadline=dr.deadline())).job
         if row is None or row.state is not JobState.RUNNING:
-            await undo(dr, kept.value.job)
+            await undo(dr, record.value.job)
 
 
-async def _failed_back(dr: DrContext, one: Injection) -> bool:
-    """Starts the failback, unless the drill's own move is no longer the region's last: a real one must stand."""
+async def _ensure_failback(dr: DrContext, injection: Injection) -> bool:
+    """Returns True if no failback is needed, and otherwise starts one.
+
+    Only the drill's own failover is reverted. A later, real failover must stay in effect.
+    """
     federation = dr.meta.view.federation()
     if federation is None:
         return True
-    region = federation.charter.named(one.region)
-    moves = [m for m in federation.charter.failovers if m.source == region.number and m.outcome is Outcome.DONE]
-    if not region.successor or not moves or moves[-1].by != _by(one.job):
+    region = federation.charter.named(injection.region)
+    moves = [
+        move for move in federation.charter.failovers if move.source == region.number and move.outcome is Outcome.DONE
+    ]
+    if not region.successor or not moves or moves[-1].by != _format_requester(injection.job):
         return True
-    arguments = {"region": one.region, "reason": "drill"}
-    await dr.jobs.start("region.failback", arguments, asked_by=_by(one.job), deadline=dr.deadline())
+    arguments = {"region": injection.region, "reason": "drill"}
+    await dr.jobs.start("region.failback", arguments, asked_by=_format_requester(injection.job), deadline=dr.deadline())
     return False
 
 
 def _takes_out(row: JobRow, node: NodeRow) -> bool:
-    """Returns whether this job wants the node out of service in earnest."""
-    named = [one.value for one in row.arguments if one.name == "node"]
+    """Returns whether this job is draining, removing or replacing the node."""
+    targets = [argument.value for argument in row.arguments if argument.name == "node"]
     leaving = row.kind in {"node.drain", "node.remove", "node.replace"} and row.state is not JobState.CANCELLING
-    return leaving and any(one == node.name or hex_id(node.node).startswith(one) for one in named)
+    return leaving and any(target == node.name or hex_id(node.node).startswith(target) for target in targets)
 
 
-def _by(job: JobId) -> str:
+def _format_requester(job: JobId) -> str:
     return f"drill/{job_name(job)}"

@@ -1,7 +1,7 @@
-"""The job `drill.run`: it guards a scenario, undoes what that did, and files the report.
+"""Implements the job `drill.run`, which supervises a scenario, reverts its faults and stores the report.
 
-A rehearsal is never resumed, since its clock and its scratch cluster go with the runner. Whoever takes over ends it as
-stopped. The draft tells the successor how far it got, and is final once it has an end.
+A drill is never resumed, because its timer and scratch cluster are lost with the runner. The next runner ends it as
+stopped. The draft report shows how far it got, and is final once it has an end time.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ from dwd.runtime.observability.metrics import Audience
 BEAT_SECONDS = 0.2
 LOOK_SECONDS = 2.0
 BAD_LOOKS_MAX = 3
-"""Trouble counts once it is seen so often in a row. One late answer of a node stops nothing."""
+"""A problem counts after this many consecutive health checks, so one slow reply does not stop a drill."""
 UNDO_SECONDS = 120.0
 _OUTCOMES = {Result.PASSED: Outcome.SUCCESSFUL, Result.FAILED: Outcome.FAILED, Result.TIMED_OUT: Outcome.TIMED_OUT}
 
@@ -87,13 +87,13 @@ class DrillKind:
                     f"drill {job_name(row.job)} is already running",
                     hint="wait for it to finish, or stop it",
                 )
-        async for kept in injections(self._dr).each():
+        async for record in injections(self._dr).each():
             raise Busy(
                 "drill.under_way",
-                f"drill {kept.name} has not been reverted yet: {kept.value.what}",
+                f"drill {record.name} has not been reverted yet: {record.value.what}",
                 hint="see `dwctl drill list`",
             )
-        if not forced and (trouble := await self._lasting_trouble()):
+        if not forced and (trouble := await self._find_persistent_problem()):
             hint = "run `dwctl why cluster` and fix the problem first" + ("" if spec.live else ", or pass --force")
             raise SafetyRefused("drill.degraded", f"cannot run a drill on a degraded cluster: {trouble}", hint=hint)
         outline = await self._scenario_of(spec).outline(spec)
@@ -120,9 +120,9 @@ class DrillKind:
                 await job.wait(LOOK_SECONDS)
             if repo := from_json(_Details, job.plan.details).repo:
                 await repo_lock.enter(self._dr, repo, job)
-            drill = await self._begun(job)
+            drill = await self._load_run(job)
             await drill.note(f"the drill started on node {drill.report.runner}")
-            report = await self._played(drill)
+            report = await self._run_and_evaluate(drill)
             await self._archive.keep_draft(job, replace(report, ended_unix_ms=self._dr.clock.unix_ms()))
         await self._conclude(job, "the drill was paused, or the node that ran it was lost")
 
@@ -131,12 +131,12 @@ class DrillKind:
         if report.result is not Result.PASSED:
             message = f"{report.scenario} {report.result}: {report.failures[0]}"
             raise DwError(f"drill.{report.result.name.lower()}", message, hint=f"see `dwctl drill report {report.job}`")
-        job.conclude(f"{report.scenario} passed: " + ", ".join(f"{name} {one}" for name, one in report.figures()))
+        job.conclude(f"{report.scenario} passed: " + ", ".join(f"{name} {figure}" for name, figure in report.figures()))
 
     async def cancelled(self, job: RunningJob) -> None:
         await self._conclude(job, "an operator stopped the drill")
 
-    async def _begun(self, job: RunningJob) -> DrillRun:
+    async def _load_run(self, job: RunningJob) -> DrillRun:
         dr, topology = self._dr, self._dr.meta.view.topology()
         spec = replace(parse_spec(job.arguments), repo=from_json(_Details, job.plan.details).repo)
         report = await self._archive.draft(job.id) or Report(
@@ -154,8 +154,8 @@ class DrillKind:
         )
         return DrillRun(dr, job, spec, report)
 
-    async def _played(self, drill: DrillRun) -> Report:
-        """Returns the judged report. Raises LeaseLost only."""
+    async def _run_and_evaluate(self, drill: DrillRun) -> Report:
+        """Runs the scenario and returns the report with its result. Raises only LeaseLost."""
         limit = asyncio.timeout(drill.spec.timeout_seconds)
         try:
             async with limit:
@@ -176,7 +176,7 @@ class DrillKind:
         return judged(drill.report)
 
     async def _guarded(self, drill: DrillRun) -> None:
-        """Plays the scenario beside its guards. The plan was made earlier and elsewhere, so it is checked again."""
+        """Runs the scenario while monitoring health and disk space. The plan may be stale, so it is checked again."""
         dr, scenario = self._dr, self._scenario_of(drill.spec)
         require_space(dr.scratch, (await scenario.outline(drill.spec)).scratch_bytes)
         if drill.spec.live:
@@ -184,7 +184,10 @@ class DrillKind:
         async with scratch_dir(dr.scratch) as place, Server(clock=dr.clock, rng=SystemRng()) as server:
             try:
                 async with asyncio.TaskGroup() as tasks:
-                    guards = [tasks.create_task(one) for one in (_beat(drill.job, place), self._watch(drill.job))]
+                    guards = [
+                        tasks.create_task(monitor)
+                        for monitor in (_send_heartbeats(drill.job, place), self._watch(drill.job))
+                    ]
                     await scenario.play(drill, ScratchCluster(place, server))
                     for guard in guards:
                         guard.cancel()
@@ -201,37 +204,37 @@ class DrillKind:
                 await self._require_health(latency)
 
     async def _require_health(self, latency: LatencyCheck | None = None) -> None:
-        if trouble := await self._lasting_trouble(latency):
+        if trouble := await self._find_persistent_problem(latency):
             raise SafetyRefused("drill.degraded", f"this cluster became degraded: {trouble}")
 
-    async def _lasting_trouble(self, latency: LatencyCheck | None = None) -> str:
-        found: list[str] = []
-        for look in range(BAD_LOOKS_MAX):
-            await asyncio.sleep(LOOK_SECONDS if look else 0)
+    async def _find_persistent_problem(self, latency: LatencyCheck | None = None) -> str:
+        problems: list[str] = []
+        for attempt in range(BAD_LOOKS_MAX):
+            await asyncio.sleep(LOOK_SECONDS if attempt else 0)
             try:
-                found = [*await self._troubles(), *await burning(self._dr.meta, self._dr.clock)]
+                problems = [*await self._troubles(), *await burning(self._dr.meta, self._dr.clock)]
                 if latency is not None and (slow := await latency.slowed()):
-                    found.append(slow)
+                    problems.append(slow)
                 if (await self._canaries.notes()).overdue(self._dr.clock.unix_ms()):
-                    found.append("canary writes are failing")
+                    problems.append("canary writes are failing")
             except DwError as error:
-                found = [error.message]
-            if not found:
+                problems = [error.message]
+            if not problems:
                 break
-        return one_line("; ".join(found))
+        return one_line("; ".join(problems))
 
     async def _conclude(self, job: RunningJob, otherwise: str) -> None:
-        """Undoes and reports. `otherwise` is the reason to give where the rehearsal has not ended by itself."""
-        dr, report = self._dr, (await self._begun(job)).report
+        """Reverts the faults and stores the report. `otherwise` is the reason to give if the drill was interrupted."""
+        dr, report = self._dr, (await self._load_run(job)).report
         if await self._archive.find(report.scenario, job.id) is not None:
             return
         if not report.ended_unix_ms:
             report = broken_off(report, Result.STOPPED, otherwise)
         if report.live:
-            report = with_undoing(report, done=await self._undone(job))
+            report = with_undoing(report, done=await self._revert_faults(job))
         report = replace(report, ended_unix_ms=dr.clock.unix_ms())
         if report.scenario == "full-restore" and report.result in _OUTCOMES:
-            await verify_results(dr, report.repo).put(Depth.RESTORE, _verdict(job, report), fence=job.fence)
+            await verify_results(dr, report.repo).put(Depth.RESTORE, _build_verify_result(job, report), fence=job.fence)
         if report.result is not Result.STOPPED:
             figures = {Indicator.DRILL_RTO: report.longer_rto(), Indicator.DRILL_RPO: report.rpo}
             await count_drill(dr.meta, dr.clock, job=report.job, scenario=report.scenario, figures=figures)
@@ -240,7 +243,7 @@ class DrillKind:
         log = _log.info if report.result is Result.PASSED else _log.warning
         log("drill finished", job=report.job, scenario=report.scenario, result=report.result.value)
 
-    async def _undone(self, job: RunningJob) -> bool:
+    async def _revert_faults(self, job: RunningJob) -> bool:
         deadline = self._dr.deadline(UNDO_SECONDS)
         while self._dr.clock.monotonic() < deadline:
             with suppress(DwError):  # the report says so if it lasts, and the janitor shows the error
@@ -251,15 +254,15 @@ class DrillKind:
         return False
 
 
-async def _beat(job: RunningJob, place: ScratchDirectory) -> None:
+async def _send_heartbeats(job: RunningJob, place: ScratchDirectory) -> None:
     while True:
         place.beat()
         await job.wait(BEAT_SECONDS)
 
 
-def _verdict(job: RunningJob, report: Report) -> VerifyResult:
-    """Judges the backup alone. An RTO is taken only of a proven restore, and a missed objective is no damage."""
-    proven = report.rto.seconds is not None and all(one.holds for one in report.proof)
+def _build_verify_result(job: RunningJob, report: Report) -> VerifyResult:
+    """Returns the verdict on the backup alone. A measured RTO implies a verified restore, even if it was too slow."""
+    proven = report.rto.seconds is not None and all(check.holds for check in report.proof)
     return VerifyResult(
         outcome=Outcome.SUCCESSFUL if proven else _OUTCOMES[report.result],
         job=job.id,

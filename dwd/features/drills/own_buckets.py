@@ -7,6 +7,6 @@ from dwd.meta.view import ControlView
 
 
 def is_drill_bucket(view: ControlView, name: str) -> bool:
-    """A bucket of that name that an ordinary user owns, or that has object lock, does not count."""
+    """Returns whether this is the canary bucket, which must belong to an admin and have no object lock."""
     row = view.bucket(name) if name == canaries.BUCKET else None
     return bool(row and not row.object_lock and (owner := view.user(row.owner)) and owner.admin)

@@ -1,4 +1,4 @@
-"""Says in gauges which drills failed, and which are overdue. The leader of control does that."""
+"""Exports gauges for failed and overdue drills from the control group leader."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from dwd.runtime.observability.metrics import Audience, Label, gauge
 from dwd.runtime.worker import Progress
 
 SCHEDULES = "drill/"
-"""The names of the drills' schedules begin so."""
+"""The name prefix of drill schedules."""
 
 _FAILED = gauge(
     "dwd.drills.failed",
@@ -35,7 +35,7 @@ _Values = list[tuple[float, dict[str, Label]]]
 
 
 class DrillWatch:
-    """Implements `Worker`. It reads this node's copy of control, and asks nobody."""
+    """The worker that updates the gauges. It reads only this node's copy of the control group."""
 
     name = "drill.watch"
     idle_seconds = 10.0
@@ -51,15 +51,17 @@ class DrillWatch:
         self._failed, self._overdue = [], []
         if self._dr.meta.leads(CONTROL_GROUP):
             last = self._archive.verdicts()
-            self._failed = [(float(one.result is not Result.PASSED), {"scenario": name}) for name, one in last.items()]
-            self._overdue = [(seconds, {"scenario": name}) for name, seconds in self._lateness(last)]
+            self._failed = [
+                (float(point.result is not Result.PASSED), {"scenario": name}) for name, point in last.items()
+            ]
+            self._overdue = [(seconds, {"scenario": name}) for name, seconds in self._measure_overdue(last)]
         return Progress.IDLE
 
-    def _lateness(self, last: dict[str, Point]) -> Iterator[tuple[str, float]]:
+    def _measure_overdue(self, last: dict[str, Point]) -> Iterator[tuple[str, float]]:
         now = self._dr.clock.unix_ms()
-        for kept in schedules(self._dr).known(self._dr.meta.view):
-            if kept.name.startswith(SCHEDULES):
-                scenario = kept.name.removeprefix(SCHEDULES)
-                since = max(kept.value.set_unix_ms, last[scenario].began_unix_ms if scenario in last else 0)
+        for record in schedules(self._dr).known(self._dr.meta.view):
+            if record.name.startswith(SCHEDULES):
+                scenario = record.name.removeprefix(SCHEDULES)
+                since = max(record.value.set_unix_ms, last[scenario].began_unix_ms if scenario in last else 0)
                 with suppress(InvalidArgument):  # this node may lack the time zone
-                    yield scenario, max(0, now - kept.value.timetable.next_after(since or now)) / 1000
+                    yield scenario, max(0, now - record.value.timetable.next_after(since or now)) / 1000

@@ -33,8 +33,6 @@ _TARGETS = "specify an address, a network such as 10.1.0.0/16, a key or token ID
 
 
 class MonitorServicer(monitor_pb2_grpc.MonitorServicer):
-    """One a node."""
-
     def __init__(self, context: FeatureContext) -> None:
         self._context, self._worker = context, intrusion_worker(context)
 
@@ -53,8 +51,8 @@ class MonitorServicer(monitor_pb2_grpc.MonitorServicer):
                 )
                 for detector, row in TABLE.items()
             ),
-            lockouts=len(self._in_force()),
-            allowances=len(self._allowances()),
+            lockouts=len(self._list_active_lockouts()),
+            allowances=len(self._list_allowances()),
         )
         if not policy.watching:
             status.why_not = "the setting security.monitor is off"
@@ -62,7 +60,7 @@ class MonitorServicer(monitor_pb2_grpc.MonitorServicer):
             status.why_not = "at least one node runs a release without attack detection"
         else:
             try:
-                status.failing.extend(_failing(await self._worker.failing(ask=True)))
+                status.failing.extend(_encode_failures(await self._worker.failing(ask=True)))
             except DwError as error:
                 status.why_not = error.message
         return status
@@ -75,21 +73,21 @@ class MonitorServicer(monitor_pb2_grpc.MonitorServicer):
             detector=detector_named(request.detector) if request.detector else None,
             limit=min(request.limit or EVENTS_DEFAULT, EVENTS_MAX),
         )
-        return pb.ListSecurityEventsReply(events=map(_event, records), more=more)
+        return pb.ListSecurityEventsReply(events=map(_encode_event, records), more=more)
 
     async def ListLockouts(self, request: pb.ListLockoutsRequest, context: Context) -> pb.LockoutsReply:
-        return self._lockouts(self._in_force())
+        return self._build_lockouts_reply(self._list_active_lockouts())
 
     async def Unlock(self, request: pb.UnlockRequest, context: Context) -> pb.LockoutsReply:
         store, now_ms = self._worker.store, self._context.clock.unix_ms()
-        return self._lockouts(await unlock(store, request.target, now_ms))
+        return self._build_lockouts_reply(await unlock(store, request.target, now_ms))
 
     async def ListAllowances(self, request: pb.ListAllowancesRequest, context: Context) -> pb.ListAllowancesReply:
-        return pb.ListAllowancesReply(allowances=map(_allowance, self._allowances()))
+        return pb.ListAllowancesReply(allowances=map(_encode_allowance, self._list_allowances()))
 
     async def AddAllowance(self, request: pb.AddAllowanceRequest, context: Context) -> pb.Allowance:
         now_ms = self._context.clock.unix_ms()
-        made = await allow(
+        allowance = await allow(
             self._worker.store,
             request.target,
             detectors=request.detectors,
@@ -98,34 +96,34 @@ class MonitorServicer(monitor_pb2_grpc.MonitorServicer):
             author=str(peer_of(context)),
             now_ms=now_ms,
         )
-        return _allowance(made)
+        return _encode_allowance(allowance)
 
     async def RemoveAllowance(self, request: pb.RemoveAllowanceRequest, context: Context) -> pb.Allowance:
-        return _allowance(await disallow(self._worker.store, request.target))
+        return _encode_allowance(await disallow(self._worker.store, request.target))
 
     async def ReportRequests(self, request: pb.ReportRequestsRequest, context: Context) -> pb.ReportRequestsReply:
         self._worker.receive(decode_report(request))
         return pb.ReportRequestsReply()
 
     async def TellFailing(self, request: pb.TellFailingRequest, context: Context) -> pb.TellFailingReply:
-        return pb.TellFailingReply(failing=_failing(await self._worker.failing(ask=False)))
+        return pb.TellFailingReply(failing=_encode_failures(await self._worker.failing(ask=False)))
 
-    def _in_force(self) -> list[Lockout]:
+    def _list_active_lockouts(self) -> list[Lockout]:
         return Lockouts(self._worker.store.lockouts()).in_force(self._context.clock.unix_ms())
 
-    def _allowances(self) -> list[Allowance]:
-        return [one for one in self._worker.store.allowances() if one.holds(self._context.clock.unix_ms())]
+    def _list_allowances(self) -> list[Allowance]:
+        return [entry for entry in self._worker.store.allowances() if entry.holds(self._context.clock.unix_ms())]
 
-    def _lockouts(self, lockouts: Iterable[Lockout]) -> pb.LockoutsReply:
-        messages = map(_lockout, sorted(lockouts, key=lambda one: one.since_ms))
+    def _build_lockouts_reply(self, lockouts: Iterable[Lockout]) -> pb.LockoutsReply:
+        messages = map(_encode_lockout, sorted(lockouts, key=lambda lockout: lockout.since_ms))
         return pb.LockoutsReply(lockouts=messages, now_unix_ms=self._context.clock.unix_ms())
 
 
-def _failing(counts: Iterable[tuple[str, int]]) -> list[pb.FailingAddress]:
+def _encode_failures(counts: Iterable[tuple[str, int]]) -> list[pb.FailingAddress]:
     return [pb.FailingAddress(address=address, failures=failures) for address, failures in counts]
 
 
-def _event(record: Record) -> pb.SecurityEvent:
+def _encode_event(record: Record) -> pb.SecurityEvent:
     event = record.act
     return pb.SecurityEvent(
         sequence=record.sequence,
@@ -141,33 +139,37 @@ def _event(record: Record) -> pb.SecurityEvent:
     )
 
 
-def _lockout(one: Lockout) -> pb.Lockout:
+def _encode_lockout(lockout: Lockout) -> pb.Lockout:
     return pb.Lockout(
-        account=one.subject.who,
-        credential=one.subject.credential,
-        place=one.subject.place,
-        answer=one.answer,
-        detector=one.detector,
-        since_unix_ms=one.since_ms,
-        until_unix_ms=one.until_ms,
-        strikes=one.strikes,
+        account=lockout.subject.who,
+        credential=lockout.subject.credential,
+        place=lockout.subject.place,
+        answer=lockout.answer,
+        detector=lockout.detector,
+        since_unix_ms=lockout.since_ms,
+        until_unix_ms=lockout.until_ms,
+        strikes=lockout.strikes,
     )
 
 
-def _allowance(one: Allowance) -> pb.Allowance:
+def _encode_allowance(allowance: Allowance) -> pb.Allowance:
     return pb.Allowance(
-        target=one.target, detectors=one.detectors, until_unix_ms=one.until_ms, comment=one.comment, author=one.author
+        target=allowance.target,
+        detectors=allowance.detectors,
+        until_unix_ms=allowance.until_ms,
+        comment=allowance.comment,
+        author=allowance.author,
     )
 
 
 async def unlock(store: IntrusionStore, target: str, now_ms: int) -> list[Lockout]:
     """Ends the lockouts that the target names, and forgets their strikes. Returns them. Raises NotFound."""
-    target = _canonical(target)
-    named = [one for one in await store.newest_lockouts() if one.subject.is_named(target)]
-    if not (ended := [one for one in named if now_ms < one.until_ms]):
+    target = _normalize_target(target)
+    matching = [lockout for lockout in await store.newest_lockouts() if lockout.subject.is_named(target)]
+    if not (ended := [lockout for lockout in matching if now_ms < lockout.until_ms]):
         hint = f"see `dwctl security lockouts`; {_TARGETS}"
         raise NotFound("security.no_lockout", f"{target} has no active lockout", hint=hint)
-    await store.write({one.subject.name: None for one in named}, {})
+    await store.write({lockout.subject.name: None for lockout in matching}, {})
     return ended
 
 
@@ -182,7 +184,7 @@ async def allow(
     now_ms: int,
 ) -> Allowance:
     """Adds the target to the allow-list, replacing any earlier entry. Raises InvalidArgument, Busy."""
-    target = _canonical(target)
+    target = _normalize_target(target)
     if not (parse_cidr(target) or target.startswith(_ACCOUNTS) or store.credential(target)):
         raise InvalidArgument(
             "security.target", f"{target} is not an address, an active account or an active key", hint=_TARGETS
@@ -191,38 +193,38 @@ async def allow(
         hint = f"state the reason in one line of at most {COMMENT_CHARACTERS_MAX} characters"
         raise InvalidArgument("security.comment", "an allow-list entry requires a comment", hint=hint)
     chosen = tuple(dict.fromkeys(map(detector_named, detectors)))
-    listed = [kept for records in store.allow_lists async for kept in records.each()]
-    if sum(kept.value.holds(now_ms) for kept in listed if kept.name != target) >= ALLOWANCES_MAX:
+    listed = [record for records in store.allow_lists async for record in records.each()]
+    if sum(record.value.holds(now_ms) for record in listed if record.name != target) >= ALLOWANCES_MAX:
         hint = "remove an entry, or specify a network instead of individual addresses"
         raise Busy("security.allowances", f"the allow-list is limited to {ALLOWANCES_MAX} entries", hint=hint)
-    made = Allowance(target=target, detectors=chosen, until_ms=until_ms, comment=comment, author=author)
-    for kept in listed:
-        records = store.list_for(kept.value)
-        moves = kept.name == target and records is not store.list_for(made)
-        if moves or (kept.name != target and not kept.value.holds(now_ms)):
-            _ = await records.remove(kept.name, expected=kept.revision)
-    _ = await store.list_for(made).put(target, made)
-    return made
+    allowance = Allowance(target=target, detectors=chosen, until_ms=until_ms, comment=comment, author=author)
+    for record in listed:
+        records = store.list_for(record.value)
+        moves = record.name == target and records is not store.list_for(allowance)
+        if moves or (record.name != target and not record.value.holds(now_ms)):
+            _ = await records.remove(record.name, expected=record.revision)
+    _ = await store.list_for(allowance).put(target, allowance)
+    return allowance
 
 
 async def disallow(store: IntrusionStore, target: str) -> Allowance:
     """Takes the target off the allow-list. Raises NotFound."""
-    target = _canonical(target)
-    found = [kept.value for records in store.allow_lists if (kept := await records.find(target)) is not None]
-    if not found:
+    target = _normalize_target(target)
+    entries = [record.value for records in store.allow_lists if (record := await records.find(target)) is not None]
+    if not entries:
         hint = "see `dwctl security allow list`"
         raise NotFound("security.not_allowed", f"{target} is not on the allow-list", hint=hint)
-    for one in found:
-        _ = await store.list_for(one).remove(target)
-    return found[0]
+    for entry in entries:
+        _ = await store.list_for(entry).remove(target)
+    return entries[0]
 
 
 def detector_named(name: str) -> Detector:
-    """Raises InvalidArgument."""
+    """Parses a detector's name. Raises InvalidArgument."""
     return parse_choice(Detector, name, "detector", "security.detector")
 
 
-def _canonical(target: str) -> str:
+def _normalize_target(target: str) -> str:
     if not 0 < len(target) <= TARGET_CHARACTERS_MAX or not target.isprintable():
         raise InvalidArgument("security.target", "the target is empty, too long or not printable", hint=_TARGETS)
     return format_cidr(place) if (place := parse_cidr(target)) else target

@@ -23,7 +23,7 @@ class Result(StrEnum):
 
 @frozen
 class Figure:
-    """A time beside its objective. `basis` says between which moments it was measured."""
+    """A measured RTO or RPO with its objective. `basis` describes how it was measured."""
 
     objective_seconds: float
     seconds: float | None = None
@@ -63,7 +63,7 @@ class Point:
 
 @frozen
 class Report:
-    """`scope` is what was agreed to, and `timeline` what was done. `live` says that this cluster was acted on."""
+    """A drill's report. `scope` is the approved plan, and `live` means that it acted on the real cluster."""
 
     job: str
     scenario: str
@@ -91,9 +91,9 @@ class Report:
         return [("RTO", self.rto), *at_client, ("RPO", self.rpo)]
 
     def longer_rto(self) -> Figure:
-        """Returns the RTO, or that at a client if it is longer. An RTO that was not measured is the longest."""
-        own, other = self.rto, self.client_rto
-        return other if other and own.seconds is not None and (other.seconds or 0) > own.seconds else own
+        """Returns the longer of the overall RTO and the client's. An unmeasured overall RTO counts as longer."""
+        overall, client = self.rto, self.client_rto
+        return client if client and overall.seconds is not None and (client.seconds or 0) > overall.seconds else overall
 
     def point(self) -> Point:
         return Point(
@@ -107,17 +107,20 @@ class Report:
 
 def judged(report: Report) -> Report:
     """Judges a drill that ran to its end. It passes if every check holds and every figure meets its objective."""
-    failures = (*_refuted(report), *(f"{name} is {figure}" for name, figure in report.figures() if not figure.met))
+    failures = (
+        *_list_failed_checks(report),
+        *(f"{name} is {figure}" for name, figure in report.figures() if not figure.met),
+    )
     return replace(report, result=Result.FAILED if failures else Result.PASSED, failures=failures)
 
 
 def broken_off(report: Report, result: Result, reason: str) -> Report:
-    """Judges a drill that ended early."""
-    return replace(report, result=result, failures=(one_line(reason), *_refuted(report)))
+    """Returns the report of a drill that ended early, with the given result and reason."""
+    return replace(report, result=result, failures=(one_line(reason), *_list_failed_checks(report)))
 
 
 def with_undoing(report: Report, *, done: bool) -> Report:
-    """Adds whether the real cluster is as it was. A drill that leaves something behind has failed."""
+    """Records whether all injected faults were reverted. If not, the drill fails."""
     evidence = (
         "the control group has no record of an injected fault"
         if done
@@ -130,14 +133,14 @@ def with_undoing(report: Report, *, done: bool) -> Report:
 
 
 def one_line(text: str) -> str:
-    """Returns text of bounded length that cannot steer a terminal."""
+    """Returns the text as one line of bounded length, without terminal control characters."""
     return visible(text[:TEXT_CHARACTERS_MAX].replace("\n", " "))[:TEXT_CHARACTERS_MAX]
 
 
 def shown(seconds: float | None) -> str:
-    """Returns a figure as people read it."""
+    """Formats an RTO or RPO for display."""
     return "not measured" if seconds is None else format_duration(seconds) if seconds else "0 s"
 
 
-def _refuted(report: Report) -> Iterator[str]:
-    return (f"check failed: {one.claim} ({one.evidence})" for one in report.proof if not one.holds)
+def _list_failed_checks(report: Report) -> Iterator[str]:
+    return (f"check failed: {check.claim} ({check.evidence})" for check in report.proof if not check.holds)

@@ -11,7 +11,7 @@ _CANARY_BYTES = 1_024
 
 
 def content(number: int, size: int = _CANARY_BYTES) -> bytes:
-    """Returns the number, and then bytes that follow from it."""
+    """Returns a canary's body: its number, followed by pseudorandom bytes derived from it."""
     head = number.to_bytes(_NUMBER_BYTES)
     return head + hashlib.shake_128(head).digest(size - _NUMBER_BYTES)
 

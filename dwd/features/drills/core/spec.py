@@ -75,16 +75,16 @@ def scenario_info(scenario: str) -> ScenarioInfo:
 
 def parse_spec(arguments: Mapping[str, str]) -> DrillSpec:
     """Reads a job's arguments. Raises NotFound, InvalidArgument."""
-    offer = scenario_info(scenario := arguments.get("scenario", ""))
-    if strange := sorted(set(arguments) - {*_COMMON, *offer.takes}):
-        hint = f"supported arguments: {', '.join((*offer.takes, *_COMMON[1:]))}"
+    info = scenario_info(scenario := arguments.get("scenario", ""))
+    if unknown := sorted(set(arguments) - {*_COMMON, *info.takes}):
+        hint = f"supported arguments: {', '.join((*info.takes, *_COMMON[1:]))}"
         raise InvalidArgument(
-            "drill.arguments", f"{scenario} does not accept the argument {strange[0][:32]!r}", hint=hint
+            "drill.arguments", f"{scenario} does not accept the argument {unknown[0][:32]!r}", hint=hint
         )
     return DrillSpec(
         scenario=scenario,
-        rto_seconds=parse_duration(arguments.get("rto", offer.rto)),
-        rpo_seconds=parse_duration(arguments.get("rpo", offer.rpo)),
-        timeout_seconds=parse_duration(arguments.get("timeout", offer.timeout)),
-        **{name: arguments.get(name, "") for name in offer.takes},
+        rto_seconds=parse_duration(arguments.get("rto", info.rto)),
+        rpo_seconds=parse_duration(arguments.get("rpo", info.rpo)),
+        timeout_seconds=parse_duration(arguments.get("timeout", info.timeout)),
+        **{name: arguments.get(name, "") for name in info.takes},
     )

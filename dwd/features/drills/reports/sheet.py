@@ -1,4 +1,4 @@
-"""Says what a report tells people, as plain text in tables, and signs its file. HTML and PDF only lay it out."""
+"""Builds a report's text and tables, and signs its file. The HTML and PDF renderers only do the layout."""
 
 from __future__ import annotations
 
@@ -14,13 +14,13 @@ from dwd.features.drills.core.report import Figure, Report, shown
 
 def sheet_of(report: Report, signer: str) -> Sheet:
     began = report.began_unix_ms
-    made = [
+    sections = [
         Section("Failures", (100,), (), [(text,) for text in report.failures]),
         Section(
             "Results",
             (8, 15, 15, 10, 52),
             ("", "measured", "objective", "", "method"),
-            [_figure(*one) for one in report.figures()],
+            [_format_figure(*named_figure) for named_figure in report.figures()],
         ),
         Section("Approved scope", (100,), (), [(text,) for text in report.scope]),
         Section("Timeline", (14, 86), (), [(shown((e.unix_ms - began) / 1000), e.text) for e in report.timeline]),
@@ -35,7 +35,7 @@ def sheet_of(report: Report, signer: str) -> Sheet:
                 (p.job, format_time(p.began_unix_ms), p.result, shown(p.rpo_seconds), shown(p.rto_seconds))
                 for p in report.trend
             ],
-            _bars(report),
+            _build_bars(report),
         ),
         Section(
             "Signature",
@@ -48,11 +48,11 @@ def sheet_of(report: Report, signer: str) -> Sheet:
         ),
     ]
     title = f"Recovery drill {report.scenario}"
-    return Sheet(title=title, verdict=report.result, summary=_summary(report), sections=made)
+    return Sheet(title=title, verdict=report.result, summary=_format_summary(report), sections=sections)
 
 
-def _summary(report: Report) -> str:
-    """Says who had what done to which cluster."""
+def _format_summary(report: Report) -> str:
+    """Describes where and when the drill ran, and who requested it."""
     took = shown((report.ended_unix_ms - report.began_unix_ms) / 1000)
     where = "the live cluster" if report.live else f"a scratch cluster on node {report.runner} of cluster"
     return (
@@ -61,19 +61,19 @@ def _summary(report: Report) -> str:
     )
 
 
-def _bars(report: Report) -> list[Bar]:
+def _build_bars(report: Report) -> list[Bar]:
     """Returns each RTO of the trend as a share of the longest."""
-    longest = max((one.rto_seconds or 0.0 for one in report.trend), default=0.0) or 1
-    return [Bar((one.rto_seconds or 0.0) / longest, one.result) for one in report.trend]
+    longest = max((point.rto_seconds or 0.0 for point in report.trend), default=0.0) or 1
+    return [Bar((point.rto_seconds or 0.0) / longest, point.result) for point in report.trend]
 
 
-def _figure(name: str, figure: Figure) -> tuple[str, ...]:
+def _format_figure(name: str, figure: Figure) -> tuple[str, ...]:
     verdict = "" if figure.seconds is None else "met" if figure.met else "missed"
     return name, shown(figure.seconds), shown(figure.objective_seconds), verdict, figure.basis
 
 
 def signed(report: Report, form: str, key: Ed25519PrivateKey) -> bytes:
-    """Returns the file. It takes a while, so call it off the event loop. Raises InvalidArgument."""
+    """Renders and signs the report. It is slow, so call it off the event loop. Raises InvalidArgument."""
     if form not in FORMS:
         raise InvalidArgument("drill.format", f"unknown format {form[:16]!r}", hint="specify json, html or pdf")
     signer = key.public_key().public_bytes_raw().hex()

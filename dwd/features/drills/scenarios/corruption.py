@@ -19,7 +19,7 @@ _SAMPLE = slice(1_000, 1_032)
 
 
 class Corruption:
-    """Implements `Scenario`."""
+    """The scenario that corrupts fragments, and checks that they are found and repaired."""
 
     async def outline(self, spec: DrillSpec) -> DrillPlan:
         del spec
@@ -36,18 +36,18 @@ class Corruption:
         victims = (await probes.write(bucket, OBJECTS))[:DAMAGED]
         await drill.note(f"a scratch node stores {OBJECTS} objects as rs-2-1 on 3 devices")
         drill.declare()
-        flipped = await asyncio.to_thread(_flip, scratch.root, [probes.body(one)[_SAMPLE] for one in victims])
+        flipped = await asyncio.to_thread(_flip, scratch.root, [probes.body(number)[_SAMPLE] for number in victims])
         await drill.note(f"{flipped} bytes were corrupted in its volume files", then="a scrub")
         await scratch.dwctl("scrub", "start", "--full-speed", "--yes")
-        found = sum(one["scrub"]["last_found"] for one in (await scratch.dwctl("device", "list"))["devices"])
-        drill.check("the scrub finds the damage", found == flipped == DAMAGED, f"{found} of {flipped} fragments")
-        await drill.note(f"a scrub found {found} bad fragments")
+        detected = sum(device["scrub"]["last_found"] for device in (await scratch.dwctl("device", "list"))["devices"])
+        drill.check("the scrub finds the damage", detected == flipped == DAMAGED, f"{detected} of {flipped} fragments")
+        await drill.note(f"a scrub found {detected} bad fragments")
 
-        async def mended() -> set[str]:
+        async def list_repaired() -> set[str]:
             ledger = await scratch.dwctl("heal", "list", "--state", "done")
-            return {one["key"] for one in ledger["repairs"] if one["decoded"]}
+            return {repair["key"] for repair in ledger["repairs"] if repair["decoded"]}
 
-        keys = await drill.until("repairs", mended, lambda keys: len(keys) >= found)
+        keys = await drill.until("repairs", list_repaired, lambda keys: len(keys) >= detected)
         evidence = f"repaired objects: {', '.join(sorted(keys))}"
         drill.check("the repair history lists exactly the damaged objects", keys == set(map(str, victims)), evidence)
         await drill.note(f"the repair history lists {len(keys)} repairs", then="a verification")
@@ -58,15 +58,15 @@ class Corruption:
 
 
 def _flip(root: Path, samples: Iterable[bytes]) -> int:
-    """Flips the first byte of each sample where it is first found, and returns how many were."""
+    """Flips the first byte of each sample's first occurrence, and returns the number of flips."""
     left, flipped = set(samples), 0
     for volume in root.glob("n1/data/devices/*/volumes/*"):
         if not volume.stat().st_size:
             continue
         with volume.open("r+b") as stream, mmap.mmap(stream.fileno(), 0) as mapped:
             for sample in tuple(left):
-                if (at := mapped.find(sample)) >= 0:
-                    mapped[at] ^= 0xFF
+                if (offset := mapped.find(sample)) >= 0:
+                    mapped[offset] ^= 0xFF
                     left.remove(sample)
                     flipped += 1
             mapped.flush()

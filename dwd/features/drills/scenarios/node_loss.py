@@ -22,7 +22,7 @@ OBJECTS = 16
 
 
 class KilledNode:
-    """Implements `Scenario`."""
+    """The scenario that kills a scratch node and rebuilds its data."""
 
     async def outline(self, spec: DrillSpec) -> DrillPlan:
         del spec
@@ -53,7 +53,7 @@ class KilledNode:
 
 
 class DrainedNode:
-    """Implements `Scenario`. The plan of the drain judges whether the cluster can spare the node."""
+    """The scenario that drains a real node. The drain's plan decides whether the cluster can spare it."""
 
     def __init__(self, dr: DrContext) -> None:
         self._dr = dr

@@ -18,7 +18,7 @@ RPO_BASIS = "from the last write recovered without a gap to the last acknowledge
 
 
 class Probes:
-    """`acknowledged[n]` is the time of object n, in Unix ms."""
+    """Writes and verifies test objects. `acknowledged[n]` is when object n was acknowledged, in Unix ms."""
 
     def __init__(self, drill: DrillRun, size: int) -> None:
         self._drill, self._size = drill, size
@@ -29,7 +29,7 @@ class Probes:
         return content(number, self._size)
 
     async def write(self, bucket: RemoteBucket, count: int = 1) -> range:
-        """Writes more objects, each until it is taken, and returns their numbers."""
+        """Writes more objects, retrying each until it succeeds, and returns their numbers."""
         numbers = range(len(self.acknowledged), len(self.acknowledged) + count)
         for number in numbers:
             await self._drill.until("writes", partial(bucket.put, str(number), GivenBody(self.body(number))))
@@ -38,14 +38,14 @@ class Probes:
 
     async def missing(self, bucket: RemoteBucket) -> list[int]:
         """Returns the objects that are absent. Wrong bytes fail the drill at any time."""
-        found = []
+        absent = []
         for number in range(len(self.acknowledged)):
             body = await self._drill.until("reads", partial(fetch, bucket, str(number)), lambda _: True)
             if body is None:
-                found.append(number)
+                absent.append(number)
             elif body != self.body(number):
                 raise ValueError(f"object {number} was served with incorrect data")
-        return found
+        return absent
 
     async def prove(self, bucket: RemoteBucket, claim: str) -> list[int]:
         """Checks that every object is there, and returns those that are not."""
@@ -54,7 +54,7 @@ class Probes:
         return lost
 
     def take_rpo(self, lost: Collection[int], *, newest: int) -> None:
-        """Takes the RPO. `newest` is the last object before the disaster."""
+        """Records the RPO. `newest` is the last object before the disaster."""
         since = [self._began, *self.acknowledged][min(lost, default=newest + 1)]
         self._drill.lost(self.acknowledged[newest] - since, RPO_BASIS)
 

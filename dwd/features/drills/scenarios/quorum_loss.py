@@ -42,8 +42,10 @@ class QuorumLoss:
         name = await new_bucket(drill, scratch)
         probes, bucket = Probes(drill, KIB), scratch.bucket(name)
         await probes.write(bucket, SETTLED)
-        before = await _objects(drill, scratch)
-        groups = (await drill.until("replication", partial(scratch.dwctl, "raft", "status"), _applied))["groups"]
+        before = await _count_objects(drill, scratch)
+        groups = (await drill.until("replication", partial(scratch.dwctl, "raft", "status"), _is_fully_applied))[
+            "groups"
+        ]
         await drill.note(f"{before} objects are replicated to all 3 nodes of a scratch cluster")
         await scratch.dev("kill", "n1")
         late = await probes.write(scratch.bucket(name, node=2), LATE)
@@ -57,9 +59,9 @@ class QuorumLoss:
             starting.cancel()
         await drill.note(f"n1 was started, and recovery plan {plan['hash']} was applied")
         await probes.write(bucket)
-        lost, after = await probes.missing(bucket), await _objects(drill, scratch)
-        shard = next(one for one in plan["groups"] if one["group"])
-        settled = next(one["commit_index"] for one in groups if one["group"])
+        lost, after = await probes.missing(bucket), await _count_objects(drill, scratch)
+        shard = next(group for group in plan["groups"] if group["group"])
+        settled = next(group["commit_index"] for group in groups if group["group"])
         drill.check(
             "nothing was lost beyond what the plan reported",
             shard["losses_possible"] and shard["kept_index"] >= settled and set(lost) <= set(late),
@@ -83,12 +85,12 @@ async def _recover(scratch: ScratchCluster) -> Any:
     return plan
 
 
-async def _objects(drill: DrillRun, scratch: ScratchCluster) -> int:
+async def _count_objects(drill: DrillRun, scratch: ScratchCluster) -> int:
     status = partial(scratch.dwctl, "cluster", "status")
-    return int((await drill.until("a count", status, lambda found: found["usage"]["objects"]))["usage"]["objects"])
+    return int((await drill.until("a count", status, lambda reply: reply["usage"]["objects"]))["usage"]["objects"])
 
 
-def _applied(status: Any) -> bool:
+def _is_fully_applied(status: Any) -> bool:
     return all(
         member["own"] and member["own"]["applied_index"] >= group["commit_index"]
         for group in status["groups"]

@@ -1,4 +1,4 @@
-"""Rehearses the loss of a region: cut off in a scratch federation, or left in good order in the real one.
+"""Rehearses a region failover: unplanned in a scratch federation, or planned in the real one.
 
 A client writes all through the drill, with a load balancer in front of it.
 Source: deploy/haproxy/regions.cfg for the probes and their timing.
@@ -30,10 +30,10 @@ from dwd.regions.failover.core.health_matrix import Health
 from dwd.runtime.concurrency import first_error
 
 WRITE_SECONDS = 2.0
-"""The client gives a write up after so long."""
+"""The client's timeout for one write."""
 PAUSE_SECONDS = 0.1
 CHECK_SECONDS = 2.0
-"""A check may take so long, and the next one begins so long after it."""
+"""Both the timeout of a health check and the pause before the next one."""
 CHECKS_IN_A_ROW = 2
 PROBES = ("/health/region", "/health/ready")
 """The second one decides only while the first fails everywhere."""
@@ -43,7 +43,7 @@ _FENCE = ("failover", "region", "east", "--to", "west", "--unplanned", "--reason
 
 
 class CutRegion:
-    """Implements `Scenario`."""
+    """The scenario that isolates a scratch region, fails it over, and fails it back."""
 
     async def outline(self, spec: DrillSpec) -> DrillPlan:
         del spec
@@ -78,13 +78,13 @@ class CutRegion:
             await drill.note("the load balancer routed the client to west")
             await self._fail_back(drill, scratch, probes, len(lost))
             await drill.until("a client write in east", partial(client.is_served_by, "east"))
-            _take_gap(
+            _record_client_rto(
                 drill, client, "a client behind a load balancer that checks /health/region, until it was back in east"
             )
         await drill.note("east is serving its clients again")
 
     async def _lose_east(self, drill: DrillRun, scratch: ScratchCluster, probes: Probes, unsent: range) -> list[int]:
-        """Returns the objects that west lacks. East is frozen, so that its clients lose it too."""
+        """Fails east over and returns the objects that west lacks. East is frozen, so its clients lose it too."""
         west, in_west = scratch.bucket(BUCKET, region="west"), partial(scratch.dwctl, region="west")
         drill.declare()
         await scratch.dev("link", "cut", "east", "--reset")
@@ -122,7 +122,7 @@ class CutRegion:
 
 
 class PlannedMove:
-    """Implements `Scenario`. It runs in the region that takes the clients, where it can see writes being accepted."""
+    """The scenario for a real, planned failover. It runs in the target region, where it can observe writes."""
 
     def __init__(self, dr: DrContext, failover: FailoverContext) -> None:
         self._dr, self._failover = dr, failover
@@ -157,7 +157,7 @@ class PlannedMove:
         async with meanwhile(client.run()):
             await self._move(drill, own)
             await drill.until(f"a client write in {own}", partial(client.is_served_by, own))
-            _take_gap(
+            _record_client_rto(
                 drill, client, f"a client that stays in {own}; the clients of {drill.spec.region} were not measured"
             )
 
@@ -179,15 +179,19 @@ class PlannedMove:
         await drill.note(f"{region} was failed back")
 
 
-def _take_gap(drill: DrillRun, client: Client, who: str) -> None:
+def _record_client_rto(drill: DrillRun, client: Client, who: str) -> None:
     counts = f"{client.failures} of {client.writes} writes failed"
     drill.stalled(client.gap_seconds, f"the longest time without an acknowledged write for {who}; {counts}")
 
 
 def _knows_lag(health: Any) -> bool:
     """Returns whether west has a report in which east no longer reaches it, and is ahead."""
-    seen = (one for region in health["regions"] if region["name"] == "west" for one in region["observations"])
-    return any(one["by"] == "east" and one["round_trip_seconds"] is None and one["lag_seconds"] for one in seen)
+    observations = (
+        entry for region in health["regions"] if region["name"] == "west" for entry in region["observations"]
+    )
+    return any(
+        entry["by"] == "east" and entry["round_trip_seconds"] is None and entry["lag_seconds"] for entry in observations
+    )
 
 
 class Client:
@@ -209,7 +213,7 @@ class Client:
         return self._region == region
 
     async def run(self) -> None:
-        """Runs until it is cancelled."""
+        """Writes until it is cancelled."""
         while True:
             try:
                 async with asyncio.timeout(WRITE_SECONDS):
@@ -229,14 +233,14 @@ class Balancer:
         self._is_up = dict.fromkeys(product(PROBES, regions), True)
 
     def choose(self) -> str:
-        """Raises Unavailable."""
+        """Returns the first region that passes its health checks. Raises Unavailable."""
         for (_, region), is_up in self._is_up.items():
             if is_up:
                 return region
         raise Unavailable("drill.no_region", "no region passes its health checks")
 
     async def run(self) -> None:
-        """Runs until it is cancelled."""
+        """Runs the health checks until it is cancelled."""
         async with asyncio.TaskGroup() as tasks:
             for probe, region in self._is_up:
                 _ = tasks.create_task(self._check(probe, region))
@@ -256,7 +260,7 @@ class Balancer:
 
 @asynccontextmanager
 async def meanwhile(*works: Coroutine[Any, Any, None]) -> AsyncIterator[None]:
-    """Runs these beside the block, and cancels them at its end. Raises the first error of any."""
+    """Runs the coroutines in the background, and cancels them when the block ends. Raises the first error."""
     try:
         async with asyncio.TaskGroup() as tasks:
             started = [tasks.create_task(work) for work in works]

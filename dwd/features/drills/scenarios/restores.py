@@ -25,7 +25,7 @@ KEY_LOSS = "key-loss"
 
 
 class Restore:
-    """Implements `Scenario`."""
+    """The scenario that restores a backup into a scratch node."""
 
     def __init__(self, dr: DrContext) -> None:
         self._dr = dr
@@ -46,13 +46,13 @@ class Restore:
 
     async def play(self, drill: DrillRun, scratch: ScratchCluster) -> None:
         drill.declare()
-        asked = parse_at(drill.spec.at)
-        disaster_ms = stamp_ms(asked) if asked else self._dr.clock.unix_ms()
-        identity = await self._escrow(drill) if drill.spec.scenario == KEY_LOSS else None
+        target = parse_at(drill.spec.at)
+        disaster_ms = stamp_ms(target) if target else self._dr.clock.unix_ms()
+        identity = await self._receive_escrow_identity(drill) if drill.spec.scenario == KEY_LOSS else None
         source = await restore_into(drill, scratch, identity=identity)
-        own = source.manifest.scope if source.manifest.cluster == self._dr.cluster else None
+        own_scope = source.manifest.scope if source.manifest.cluster == self._dr.cluster else None
         restored = scratch.bucket(canaries.BUCKET)
-        await judge_canaries(drill, restored, own, restored_ms=stamp_ms(source.stamp), disaster_ms=disaster_ms)
+        await judge_canaries(drill, restored, own_scope, restored_ms=stamp_ms(source.stamp), disaster_ms=disaster_ms)
         name = await new_bucket(drill, scratch)
         probes, bucket = Probes(drill, 32 * KIB), scratch.bucket(name)
         await probes.write(bucket)
@@ -60,10 +60,10 @@ class Restore:
         drill.recovered("from the start until a new node was restored and verified, and accepted a write")
         await drill.note("the restored cluster served S3 reads and a write")
 
-    async def _escrow(self, drill: DrillRun) -> Identity:
+    async def _receive_escrow_identity(self, drill: DrillRun) -> Identity:
         identity = parse_identity((await borrow(drill)).decode(errors="replace"))
         recipients = (await open_named(self._dr, drill.spec.repo)).config.recipients
-        if not any(one.escrow and one.recipient == identity.recipient for one in recipients):
+        if not any(entry.escrow and entry.recipient == identity.recipient for entry in recipients):
             raise PermissionDenied(
                 "drill.not_escrow", f"{identity.recipient} is not an escrow recipient of the repository"
             )
@@ -74,7 +74,10 @@ class Restore:
 async def judge_canaries(
     drill: DrillRun, restored: RemoteBucket, scope: Scope | None, *, restored_ms: int, disaster_ms: int
 ) -> None:
-    """Holds restored canaries against the notes, and takes the RPO. `scope` is None for another cluster's backup."""
+    """Compares restored canaries with the recorded acknowledgments, and records the RPO.
+
+    `scope` is None for another cluster's backup.
+    """
     record = canaries.Canaries(drill.dr)
     drill.lost(
         disaster_ms - restored_ms,

@@ -26,12 +26,12 @@ from dwd.runtime.private_files import write_private
 POINT_IN_TIME = "point-in-time"
 VERSION_BYTES = 4 * KIB
 """This is the room allowed for the metadata of one version."""
-_WRONG_WISHES = frozenset({"repository.no_such_backup", "repository.not_covered", "restore.arguments"})
+_BAD_REQUEST_CODES = frozenset({"repository.no_such_backup", "repository.not_covered", "restore.arguments"})
 
 
 @frozen
 class Source:
-    """The state at `stamp`: a backup, and the archive behind its cut."""
+    """The state at `stamp`, which consists of a backup and the changes archived after it."""
 
     manifest: Manifest
     stamp: Stamp
@@ -42,7 +42,7 @@ async def survey(dr: DrContext, spec: DrillSpec) -> tuple[str, int]:
 
     A repository that is damaged or out of reach is no reason to refuse. The drill is to fail, and report it.
     """
-    names = [spec.repo] if spec.repo else [kept.name async for kept in repos(dr).each()]
+    names = [spec.repo] if spec.repo else [record.name async for record in repos(dr).each()]
     if len(names) != 1:
         hint = "specify one with --repo" if names else "add one with `dwctl backup repo add`"
         raise InvalidArgument(
@@ -50,8 +50,8 @@ async def survey(dr: DrContext, spec: DrillSpec) -> tuple[str, int]:
         )
     repo = await require_repo(dr, names[0])
     if spec.scenario == POINT_IN_TIME and not spec.at and not repo.value.read_only:
-        fitting = [kept.value async for kept in policies(dr).each() if spec.policy in {"", kept.name}]
-        if not any(one.continuous and one.repo == repo.name for one in fitting):
+        fitting = [record.value async for record in policies(dr).each() if spec.policy in {"", record.name}]
+        if not any(policy.continuous and policy.repo == repo.name for policy in fitting):
             hint = "enable continuous backup with `dwctl backup policy set --continuous`"
             raise InvalidArgument(
                 "drill.not_continuous", f"no matching policy archives continuously to {repo.name}", hint=hint
@@ -59,14 +59,17 @@ async def survey(dr: DrContext, spec: DrillSpec) -> tuple[str, int]:
     try:
         manifest = (await source_of(dr, repo.name, spec)).manifest
     except DwError as error:
-        if error.code in _WRONG_WISHES:
+        if error.code in _BAD_REQUEST_CODES:
             raise
         return repo.name, 0
     return repo.name, manifest.object_bytes + manifest.versions * VERSION_BYTES
 
 
 async def source_of(dr: DrContext, repo: str, spec: DrillSpec) -> Source:
-    """Prefers a backup of the whole cluster. Raises DwError also where control knows a newer one that is gone."""
+    """Selects the state to restore, preferring a backup of the whole cluster.
+
+    Raises DwError if the control group lists a newer backup than the repository has.
+    """
     reader = Reader(await open_named(dr, repo))
     if (stamp := parse_at(spec.at)) is not None:
         return Source(manifest=(await reader.view_at(stamp, policy=spec.policy)).manifest, stamp=stamp)
@@ -74,17 +77,19 @@ async def source_of(dr: DrContext, repo: str, spec: DrillSpec) -> Source:
         manifest, reach = await reader.latest(policy=spec.policy)
         whole_ms = Stamp(stamp_of(stamp_ms(reach)) - 1)  # a time names all of its millisecond
         return Source(manifest=manifest, stamp=max(manifest.cut, whole_ms))
-    taken = {kept.value.policy: kept.value.backup async for kept in runs(dr, repo).each()}
+    last_backups = {record.value.policy: record.value.backup async for record in runs(dr, repo).each()}
     manifests = await reader.manifests(spec.policy)
-    for policy, number in taken.items():
-        if spec.policy in {"", policy} and not any(one.policy == policy and one.number >= number for one in manifests):
+    for policy, number in last_backups.items():
+        if spec.policy in {"", policy} and not any(
+            backup.policy == policy and backup.number >= number for backup in manifests
+        ):
             message = f"backup b{number}, the newest of policy {policy}, is missing or damaged"
             raise DwError("drill.backup_lost", message, hint=f"run `dwctl backup verify {repo}`")
     if not manifests:
         raise NotFound(
             "repository.no_such_backup", f"no matching backup found in {repo}", hint="run `dwctl backup run` first"
         )
-    newest = max(manifests, key=lambda one: (not one.scope.bucket, one.cut))
+    newest = max(manifests, key=lambda backup: (not backup.scope.bucket, backup.cut))
     return Source(manifest=newest, stamp=newest.cut)
 
 
@@ -101,7 +106,7 @@ async def restore_into(
     which = (
         (f"--at={time_of(source.stamp)}", f"--policy={manifest.policy}") if replays else (f"--backup={manifest.id}",)
     )
-    location, variables = await _way_to(dr, repo.value.location, scratch.root.parent)
+    location, variables = await _resolve_repository_access(dr, repo.value.location, scratch.root.parent)
     with os.fdopen(portable.memory_file("identity"), "wb", buffering=0) as memory:  # the identity touches no disk
         memory.write((identity or Identity(secret=repos(dr).secret(repo))).text().encode())
         key = f"--identity=/proc/{os.getpid()}/fd/{memory.fileno()}"
@@ -127,7 +132,7 @@ async def restore_into(
     return source
 
 
-async def _way_to(dr: DrContext, location: str, folder: Path) -> tuple[str, dict[str, str]]:
+async def _resolve_repository_access(dr: DrContext, location: str, folder: Path) -> tuple[str, dict[str, str]]:
     """Returns a location and an environment by which a process without a cluster reaches the repository."""
     if location.startswith("/"):
         return location, {}

@@ -14,7 +14,7 @@ from dwd.objects.s3client.server import Server
 
 
 class ScratchCluster:
-    """Every call raises as `ScratchDirectory.dwctl` does. `document` is what `dwctl dev up` printed."""
+    """A drill's temporary cluster. `document` is the output of `dwctl dev up`. Failed commands raise DwError."""
 
     def __init__(self, scratch_dir: ScratchDirectory, server: Server) -> None:
         self._scratch_dir, self._server = scratch_dir, server
@@ -22,7 +22,7 @@ class ScratchCluster:
         self.document: dict[str, Any] = {}
 
     async def up(self, *options: str, variables: Mapping[str, str] | None = None) -> None:
-        """Returns once every daemon serves."""
+        """Starts the cluster and waits until every daemon is serving."""
         self.document = await self._scratch_dir.dwctl(
             "dev", "up", *options, "--dir", str(self.root), variables=variables
         )

@@ -53,37 +53,37 @@ class ScratchDirectory:
         with tempfile.TemporaryFile(dir=self.root) as out, tempfile.TemporaryFile(dir=self.root) as errors:
             env = {**inherited, **own, **(variables or {})}
             streams = {"stdin": subprocess.DEVNULL, "stdout": out, "stderr": errors}
-            child = _python(f"{_CLIENT}.main", *words, "--json", cwd=self.root, env=env, **streams)
+            child = _spawn_module(f"{_CLIENT}.main", *words, "--json", cwd=self.root, env=env, **streams)
             try:
                 await ended(child)
             finally:
                 child.kill()
             out.seek(0)
             errors.seek(0)
-            said, complaint = out.read(), errors.read().decode(errors="replace").strip().rpartition("\n")[2]
-        if said and not (child.returncode and complaint):
-            return json.loads(said)
+            output, error_text = out.read(), errors.read().decode(errors="replace").strip().rpartition("\n")[2]
+        if output and not (child.returncode and error_text):
+            return json.loads(output)
         with suppress(ValueError, KeyError, TypeError):
-            complaint = json.loads(complaint)["error"]["message"]
+            error_text = json.loads(error_text)["error"]["message"]
         raise DwError(
-            "drill.scratch", f"`dwctl {' '.join(words[:2])}` exited with status {child.returncode}: {complaint}"
+            "drill.scratch", f"`dwctl {' '.join(words[:2])}` exited with status {child.returncode}: {error_text}"
         )
 
 
 @asynccontextmanager
 async def scratch_dir(scratch: Path) -> AsyncIterator[ScratchDirectory]:
     """Yields a new directory below `scratch`. Nothing in it outlives the block, or this process."""
-    root = _made(scratch)
+    root = _create_directory(scratch)
     watcher = None
     try:
         with ExitStack() as descriptors:
-            lock, (heard, told) = os.open(root, os.O_RDONLY), os.pipe()
-            for one in (lock, heard, told):
-                descriptors.callback(os.close, one)
+            lock, (read_end, write_end) = os.open(root, os.O_RDONLY), os.pipe()
+            for descriptor in (lock, read_end, write_end):
+                descriptors.callback(os.close, descriptor)
             fcntl.flock(lock, fcntl.LOCK_EX)
-            os.set_blocking(told, False)
-            watcher = _python(reaper.__name__, str(root), stdin=heard, pass_fds=(lock,))
-            yield ScratchDirectory(root, told)
+            os.set_blocking(write_end, False)
+            watcher = _spawn_module(reaper.__name__, str(root), stdin=read_end, pass_fds=(lock,))
+            yield ScratchDirectory(root, write_end)
     finally:
         with suppress(TimeoutError):
             async with asyncio.timeout(CLEAR_SECONDS):
@@ -93,13 +93,13 @@ async def scratch_dir(scratch: Path) -> AsyncIterator[ScratchDirectory]:
 
 def left_over(scratch: Path) -> list[Path]:
     """Returns the directories whose owner and reaper are both gone, as after a power loss."""
-    found = []
+    abandoned = []
     for root in scratch.glob(f"{_PREFIX}*"):
         with suppress(OSError), ExitStack() as descriptors:
             descriptors.callback(os.close, lock := os.open(root, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW))
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-            found.append(root.resolve())
-    return found
+            abandoned.append(root.resolve())
+    return abandoned
 
 
 def require_space(scratch: Path, needed_bytes: int) -> None:
@@ -111,12 +111,12 @@ def require_space(scratch: Path, needed_bytes: int) -> None:
         raise SafetyRefused("drill.no_room", message, hint="free up space, or mount a larger disk there")
 
 
-def _made(scratch: Path) -> Path:
+def _create_directory(scratch: Path) -> Path:
     scratch.mkdir(parents=True, exist_ok=True)
     return Path(tempfile.mkdtemp(prefix=_PREFIX, dir=scratch)).resolve()
 
 
-def _python(module: str, *words: str, **options: Any) -> subprocess.Popen[bytes]:
+def _spawn_module(module: str, *words: str, **options: Any) -> subprocess.Popen[bytes]:
     """Starts a module of this installation. The event loop's API would fork the daemon while gRPC's threads run."""
     command = [sys.executable, "-m", module, *words]
     return subprocess.Popen(command, start_new_session=True, **options)  # noqa: S603 - no shell reads the words

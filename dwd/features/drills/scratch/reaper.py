@@ -25,11 +25,11 @@ def clear(directory: Path) -> None:
     """Kills the directory's processes, and removes it."""
     quiet = 0
     for _ in range(ROUNDS_MAX):
-        found = processes_in(directory)
-        quiet = 0 if found else quiet + 1
+        pids = processes_in(directory)
+        quiet = 0 if pids else quiet + 1
         if quiet > 1:  # one look misses a process that is just being started
             break
-        for pid in found:
+        for pid in pids:
             with suppress(ProcessLookupError):
                 os.kill(pid, signal.SIGKILL)
         time.sleep(ROUND_SECONDS)
@@ -38,13 +38,13 @@ def clear(directory: Path) -> None:
 
 def processes_in(directory: Path) -> list[int]:
     """Returns the directory's processes, even if the directory has been deleted."""
-    mark, found = os.fsencode(f"{MARK}={directory}"), []
+    mark, pids = os.fsencode(f"{MARK}={directory}"), []
     for entry in Path("/proc").glob("[0-9]*"):
         with suppress(OSError):  # it has ended, or is another user's
             inside = str((entry / "cwd").readlink()).startswith(str(directory))
             if inside and mark in (entry / "environ").read_bytes().split(b"\0"):
-                found.append(int(entry.name))
-    return found
+                pids.append(int(entry.name))
+    return pids
 
 
 def main() -> None:

@@ -3,7 +3,7 @@
 Invariants: memory is bounded whatever clients send, and failures never displace successful requests. Only a checksum of
 an unknown key is kept, because it may be a secret that was typed into the wrong field.
 
-It also recognises what ransomware does to an object: it reads it, and writes bytes that look random in its place.
+It also recognizes what ransomware does to an object: it reads it, and writes bytes that look random in its place.
 Only one object in ONE_IN is followed. A keyed hash of its name decides which, so an attacker cannot tell.
 """
 
@@ -17,8 +17,10 @@ from zlib import crc32
 from dwd.base.frozen import frozen
 
 USES_MAX = 1_000
-"""Above half of this, unsigned requests get no new rows. Above all of it, signed ones are counted without a bucket."""
-_ROOM = {False: (USES_MAX, USES_MAX * 5 // 4), True: (USES_MAX * 3 // 2, USES_MAX * 7 // 4)}
+"""A soft limit on rows. Above half of it, unsigned requests get no new rows. Above it, signed ones lose the bucket name
+in theirs.
+"""
+_ROW_LIMITS = {False: (USES_MAX, USES_MAX * 5 // 4), True: (USES_MAX * 3 // 2, USES_MAX * 7 // 4)}
 """The row counts up to which a signed request keeps its bucket, and its address. Harmful ones have a reserve."""
 ADDRESSES_MAX = 250
 KEYS_MAX = 64
@@ -28,13 +30,16 @@ SECRET_BYTES = 16
 FOLLOWED_MAX = 4_096
 SAMPLE_BYTES_MIN = 128
 RANDOM_SHARE = 0.85
-"""Of the different byte values that a random sample is expected to have. Text has less than two thirds of them."""
-_PACKED = (
+"""A sample looks random if it has this share of the distinct byte values expected of random data.
+
+Text has less than two thirds of them.
+"""
+_COMPRESSED_MAGIC = (
     *(b"\x1f\x8b", b"\x28\xb5\x2f\xfd", b"BZh", b"\xfd7zXZ", b"\x04\x22\x4d\x18", b"\xff\x06\x00\x00sNaPpY"),
     *(b"PK\x03\x04", b"7z\xbc\xaf", b"Rar!", b"PAR1", b"ORC", b"Obj\x01", b"%PDF"),
     *(b"\xff\xd8\xff", b"\x89PNG", b"GIF8", b"RIFF", b"OggS", b"ID3", b"fLaC", b"\x1a\x45\xdf\xa3"),
 )
-"""How compressed formats begin. Their bytes look random too, but encrypting them destroys this mark."""
+"""The magic numbers of compressed formats. Such data looks random too, but encryption destroys the number."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -90,9 +95,9 @@ class ActivityCounts:
     def use(self, who: str, credential: str, address: str, bucket: str, presigned: bool, harmful: bool = False) -> Use:
         """Returns the row in which to count a request. A `harmful` one has deleted, scrambled or changed access."""
         row = (who, credential, address, bucket, presigned)
-        if (found := self._uses.get(row)) is not None:
-            return found
-        rows, (with_bucket, with_address) = len(self._uses), _ROOM[harmful]
+        if (existing := self._uses.get(row)) is not None:
+            return existing
+        rows, (with_bucket, with_address) = len(self._uses), _ROW_LIMITS[harmful]
         if rows >= (2 * USES_MAX if who else USES_MAX // 2) and not (who and (address or bucket)):
             self.missed += 1
             return Use()
@@ -101,9 +106,9 @@ class ActivityCounts:
         if address and rows >= with_address:
             return self.use(who, credential, "", "", presigned, harmful)
         shown = bucket if bucket.isascii() and bucket.isprintable() else ascii(bucket)
-        made = Use(who=who, credential=credential, address=address, bucket=shown[:64], presigned=presigned)
-        self._uses[row] = made
-        return made
+        new_use = Use(who=who, credential=credential, address=address, bucket=shown[:64], presigned=presigned)
+        self._uses[row] = new_use
+        return new_use
 
     def fail(self, address: str, credential: str, *, exists: bool) -> None:
         """Counts a sign-in with a wrong secret, or with a key that does not exist."""
@@ -128,7 +133,7 @@ class ActivityCounts:
 
 
 class Overwrites:
-    """Remembers the objects that were read last at one node."""
+    """Tracks recently read objects on one node, to detect overwrites with encrypted data."""
 
     def __init__(self, secret: bytes) -> None:
         self._keyed = blake2b(key=secret, digest_size=4)
@@ -141,7 +146,7 @@ class Overwrites:
                 self._counted.popitem(last=False)
 
     def written(self, who: str, bucket: str, key: str, sample: bytes) -> int:
-        """Returns for how many scrambled objects this write stands. An object counts once, however often it changes."""
+        """Returns the estimated number of encrypted objects that this sampled write represents. Each counts once."""
         if not self.is_followed(key):
             return 0
         mark = hash((who, bucket, key))
@@ -161,6 +166,6 @@ def looks_encrypted(sample: bytes) -> bool:
 
     That stands in for their entropy at a tenth of its cost. Random bytes hold 256 (1 - (255/256)^n) values on average.
     """
-    if len(sample) < SAMPLE_BYTES_MIN or sample.startswith(_PACKED) or sample[4:8] == b"ftyp":
+    if len(sample) < SAMPLE_BYTES_MIN or sample.startswith(_COMPRESSED_MAGIC) or sample[4:8] == b"ftyp":
         return False
     return len(set(sample)) >= RANDOM_SHARE * 256 * (1 - (255 / 256) ** len(sample))

@@ -21,8 +21,8 @@ OF_A_DETECTOR = Rate(per_second=1 / 10, burst=30)
 """Limits on recorded detections. Those that lock or throttle are always recorded; the number of lockouts is bounded."""
 STEPS_IN_A_PIECE = 16
 PRIVILEGE_SECONDS = HOUR_SECONDS
-"""Deletes are watched for so long after a change of privileges."""
-_COUNTED = {
+"""Deletes are watched for this long after a change of privileges."""
+_MESSAGES = {
     Detector.RATE: "{:,} requests were received",
     Detector.MASS_DELETE: "{:,} objects were deleted",
     Detector.RANSOMWARE: "about {:,} objects were read and overwritten with random bytes",
@@ -39,7 +39,7 @@ class Analyzer:
 
     def judge(self, round_: Round, reports: Sequence[Report]) -> Work[None]:
         """Analyzes the reports, and adds the results to the round."""
-        for step, _ in enumerate(self._steps(round_, reports), 1):
+        for step, _ in enumerate(self._analyze_in_steps(round_, reports), 1):
             if not step % STEPS_IN_A_PIECE:
                 yield
 
@@ -52,9 +52,9 @@ class Analyzer:
 
     def failing(self, now_ms: int, most: int) -> list[tuple[str, int]]:
         """Returns the addresses with the most failed sign-ins in the last hour, and their counts."""
-        return heapq.nlargest(most, self._guessing.by_address.totals(now_ms), key=lambda one: one[1])
+        return heapq.nlargest(most, self._guessing.by_address.totals(now_ms), key=lambda pair: pair[1])
 
-    def _steps(self, round_: Round, reports: Sequence[Report]) -> Work[None]:
+    def _analyze_in_steps(self, round_: Round, reports: Sequence[Report]) -> Work[None]:
         """Handles uses before failures, so that a caller who mistyped and then signed in has a known network."""
         for report in reports:
             for use in report.uses:
@@ -66,11 +66,11 @@ class Analyzer:
 
 
 class Misuse:
-    """The windows of these detectors. A finding empties the window that it came from."""
+    """Detects request floods, mass deletes, ransomware and listing sweeps. A detection clears its sliding window."""
 
     def __init__(self) -> None:
         summed = (Detector.RATE, Detector.MASS_DELETE, Detector.RANSOMWARE)
-        self._counts: dict[Detector, Counts] = {one: Counts(TABLE[one].seconds) for one in summed}
+        self._counts: dict[Detector, Counts] = {kind: Counts(TABLE[kind].seconds) for kind in summed}
         self._listed = Members(TABLE[Detector.LISTING_SWEEP].seconds)
         self._regranted = Counts(PRIVILEGE_SECONDS)
 
@@ -78,8 +78,8 @@ class Misuse:
         address, network = cidrs_of(use.address)
         caller = Subject(who=use.who, credential=use.credential, place=address)
         # Whoever holds a presigned URL has proved nothing about the account's networks.
-        is_account = bool(use.who) and not use.who.startswith(OIDC_SUBJECT)  # a provider has subjects without number
-        new = is_account and bool(network) and not use.presigned and _learn(round_, caller, network)
+        is_account = bool(use.who) and not use.who.startswith(OIDC_SUBJECT)  # a provider has unlimited subjects
+        new = is_account and bool(network) and not use.presigned and _learn_network(round_, caller, network)
         if use.regranted:
             _ = self._regranted.add(use.bucket, 1, round_.now_ms)
         # What comes from a new network is counted apart, so that the owner's own work neither adds to it nor hides it.
@@ -92,19 +92,19 @@ class Misuse:
         for detector, counted, amount in amounts:
             if not amount or not round_.watches(detector, caller):
                 continue
-            cause = self._change_of_privileges(round_, use) if detector is Detector.MASS_DELETE else ""
+            cause = self._find_privilege_change(round_, use) if detector is Detector.MASS_DELETE else ""
             if cause or detector is not Detector.MASS_DELETE:
                 total = self._counts[detector].add(counted, amount, round_.now_ms)
-                if _is_reported(round_, detector, use, total, new=new, cause=cause):
+                if _report_if_at_limit(round_, detector, use, total, new=new, cause=cause):
                     self._counts[detector].forget(counted)
         foreign = use.listed and use.bucket and (not use.who or round_.directory.owner(use.bucket) != use.who)
         if foreign and round_.watches(Detector.LISTING_SWEEP, caller):
             total = self._listed.add(account, use.bucket, round_.now_ms)
-            if _is_reported(round_, Detector.LISTING_SWEEP, use, total, new=new):
+            if _report_if_at_limit(round_, Detector.LISTING_SWEEP, use, total, new=new):
                 self._listed.forget(account)
 
-    def _change_of_privileges(self, round_: Round, use: Use) -> str:
-        """Returns what has lately given the caller new powers, or nothing."""
+    def _find_privilege_change(self, round_: Round, use: Use) -> str:
+        """Describes a recent change to the caller's privileges, or returns "" if there was none."""
         if self._regranted.total(use.bucket, round_.now_ms):
             return "the bucket's permissions were changed"
         credential = round_.directory.credential(use.credential) if use.credential else None
@@ -113,13 +113,13 @@ class Misuse:
         if 0 < round_.familiar(use.who).since_ms < credential.created_ms:
             return "this key was added to the account"
         young = round_.now_ms - credential.admin_since_ms <= PRIVILEGE_SECONDS * 1000
-        if young and any(one.admin_since_ms < credential.admin_since_ms for one in round_.directory.admins()):
+        if young and any(admin.admin_since_ms < credential.admin_since_ms for admin in round_.directory.admins()):
             return "this administrator was created"
         return ""
 
 
-def _learn(round_: Round, caller: Subject, network: str) -> bool:
-    """Makes the network familiar to the caller's account. Returns whether it is new."""
+def _learn_network(round_: Round, caller: Subject, network: str) -> bool:
+    """Adds the network to the account's known networks, and returns whether it is new."""
     before = round_.familiar(caller.who)
     after = before.seen(network, round_.now_ms)
     new = after.is_new(network, round_.now_ms, learning_seconds=round_.policy.learning_seconds)
@@ -132,13 +132,13 @@ def _learn(round_: Round, caller: Subject, network: str) -> bool:
     return new
 
 
-def _is_reported(round_: Round, detector: Detector, use: Use, total: int, *, new: bool, cause: str = "") -> bool:
+def _report_if_at_limit(round_: Round, detector: Detector, use: Use, total: int, *, new: bool, cause: str = "") -> bool:
     """Reports a total that has reached its limit, and returns whether it has."""
     if total < round_.policy.limits[detector]:
         return False
     address = cidrs_of(use.address)[0]
     subject = Subject(who=use.who, credential=use.credential, place="" if use.who else address)
-    text = f"{_COUNTED[detector].format(total)} {within(detector)}"
+    text = f"{_MESSAGES[detector].format(total)} {within(detector)}"
     text += (f" after {cause}" if cause else "") + (", from a network that is new to the account" if new else "")
     round_.report(detector, subject, text, address=address, bucket=use.bucket, new_network=new)
     return True

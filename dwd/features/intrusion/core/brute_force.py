@@ -17,7 +17,7 @@ from dwd.features.intrusion.core.detectors import FAMILIAR_TIMES, TABLE, WIDER, 
 from dwd.features.intrusion.core.lockouts import UNFAMILIAR, Subject
 from dwd.features.intrusion.core.windows import Counts, Members
 
-_DIFFERENT = {
+_MESSAGES = {
     Detector.SPRAYING: "different keys were tried with wrong secrets",
     Detector.ENUMERATION: "unknown keys were tried",
     Detector.DISTRIBUTED: "addresses failed to sign in",
@@ -31,22 +31,22 @@ class SignInDetectors:
         self.by_address = Counts(HOUR_SECONDS)
         """All failures, for operators to look at."""
         self._wrong = Counts(TABLE[Detector.BRUTE_FORCE].seconds)
-        self._different = {detector: Members(TABLE[detector].seconds) for detector in _DIFFERENT}
+        self._different = {detector: Members(TABLE[detector].seconds) for detector in _MESSAGES}
 
     def judge(self, round_: Round, failures: Failures) -> Work[None]:
         address = failures.address
         _ = self.by_address.add(address, failures.count, round_.now_ms)
         for claimed, count in failures.keys.items():
             if (credential := round_.directory.credential(claimed)) is not None:
-                self._wrong_secret(round_, Subject(who=credential.who, credential=claimed, place=address), count)
+                self._count_wrong_secret(round_, Subject(who=credential.who, credential=claimed, place=address), count)
                 yield
         for unknown in failures.unknown:
             self._tried(round_, Detector.ENUMERATION, Subject(place=address), unknown)
         if failures.unknown:
-            self._stranger(round_, Subject(place=address))
+            self._count_failing_address(round_, Subject(place=address))
         yield
 
-    def _wrong_secret(self, round_: Round, caller: Subject, count: int) -> None:
+    def _count_wrong_secret(self, round_: Round, caller: Subject, count: int) -> None:
         address, network = cidrs_of(caller.place)
         familiar = round_.familiar(caller.who).knows(network, round_.now_ms)
         locked = round_.lockouts.find(caller.credential, address, round_.now_ms)
@@ -56,13 +56,15 @@ class SignInDetectors:
                 spared = "this is a known network for the account"
                 self._count(round_, caller, address, count, limit * FAMILIAR_TIMES, spared)
             else:
-                blocked = not familiar and any(round_.lockouts.find("", at, round_.now_ms) for at in (address, network))
+                blocked = not familiar and any(
+                    round_.lockouts.find("", cidr, round_.now_ms) for cidr in (address, network)
+                )
                 self._count(round_, caller, address, count, 1 if blocked else limit)
-                # One loud address must not bring a lockout on its neighbours.
+                # A single address must not get its whole network locked out.
                 self._count(round_, caller, network, min(count, limit), limit * WIDER)
         if not familiar:
             self._tried(round_, Detector.SPRAYING, caller, caller.credential)
-            self._stranger(round_, caller)
+            self._count_failing_address(round_, caller)
 
     def _count(self, round_: Round, caller: Subject, place: str, count: int, limit: int, spared: str = "") -> None:
         subject = Subject(who=caller.who, credential=caller.credential, place=place)
@@ -77,22 +79,22 @@ class SignInDetectors:
         """Counts one more key that an address has tried. Once it is blocked, it counts no more against its network."""
         address, network = cidrs_of(caller.place)
         if round_.watches(detector, caller) and not round_.lockouts.find("", address, round_.now_ms):
-            self._meet(round_, detector, Subject(place=address), key, caller.place)
-            self._meet(round_, detector, Subject(place=network), key, caller.place, WIDER)
+            self._count_distinct(round_, detector, Subject(place=address), key, caller.place)
+            self._count_distinct(round_, detector, Subject(place=network), key, caller.place, WIDER)
 
-    def _stranger(self, round_: Round, caller: Subject) -> None:
+    def _count_failing_address(self, round_: Round, caller: Subject) -> None:
         """Counts one more failing address, both for this key and overall."""
         if round_.watches(Detector.DISTRIBUTED, caller):
             if caller.credential:
                 key = Subject(who=caller.who, credential=caller.credential, place=UNFAMILIAR)
-                self._meet(round_, Detector.DISTRIBUTED, key, caller.place, caller.place)
-            self._meet(round_, Detector.DISTRIBUTED, Subject(), caller.place, caller.place, WIDER)
+                self._count_distinct(round_, Detector.DISTRIBUTED, key, caller.place, caller.place)
+            self._count_distinct(round_, Detector.DISTRIBUTED, Subject(), caller.place, caller.place, WIDER)
 
-    def _meet(
+    def _count_distinct(
         self, round_: Round, detector: Detector, subject: Subject, member: Hashable, address: str, times: int = 1
     ) -> None:
         window = self._different[detector]
         total = window.add(subject.name, member, round_.now_ms)
         if total >= round_.policy.limits[detector] * times:
             window.forget(subject.name)
-            round_.report(detector, subject, f"{total:,} {_DIFFERENT[detector]} {within(detector)}", address=address)
+            round_.report(detector, subject, f"{total:,} {_MESSAGES[detector]} {within(detector)}", address=address)

@@ -97,18 +97,21 @@ class Round:
         return self.lockouts.impose(subject, answer, detector, self.policy.lockout_seconds, self.now_ms)
 
     def _is_last_admin(self, subject: Subject) -> bool:
-        """Users and operators' tokens cannot stand in for each other, so each kind has its last administrator.
+        """Returns whether no other administrator of this kind, user or token, has an unlocked credential.
 
-        Anybody can have a key locked at an address. So that does not shield a key which is itself misused.
+        The kinds cannot replace each other. Anyone can get a key locked at one address, so such lockouts are ignored
+        when the subject's key is itself misused.
         """
         own = self.directory.credential(subject.credential) if subject.credential else None
         if own is None or not own.admin_since_ms:
             return False
         kind = own.who.partition("/")[0]
-        held = (one.subject for one in self.lockouts.in_force(self.now_ms) if one.answer is Action.LOCK)
-        locked = {one.credential for one in held if one.credential and (subject.place or not one.place)}
-        others = Counter(one.who for one in self.directory.admins() if one.who.startswith(kind) and one.who != own.who)
-        return others <= Counter(one.who for one in map(self.directory.credential, locked) if one is not None)
+        held = (lockout.subject for lockout in self.lockouts.in_force(self.now_ms) if lockout.answer is Action.LOCK)
+        locked = {target.credential for target in held if target.credential and (subject.place or not target.place)}
+        others = Counter(
+            admin.who for admin in self.directory.admins() if admin.who.startswith(kind) and admin.who != own.who
+        )
+        return others <= Counter(key.who for key in map(self.directory.credential, locked) if key is not None)
 
 
 def within(detector: Detector) -> str:

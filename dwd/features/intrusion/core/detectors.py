@@ -8,9 +8,9 @@ from dwd.base.frozen import frozen
 from dwd.base.units import HOUR_SECONDS, MINUTE_SECONDS
 
 WIDER = 3
-"""A network has this many times the limit of an address, and the whole cluster that of a key."""
+"""The factor from an address's limit to its network's, and from a key's limit to the whole cluster's."""
 FAMILIAR_TIMES = 10
-"""Failures from a familiar network are mostly a client's bugs, so it takes this many times more to report them."""
+"""The limit is this many times higher in a known network, where failures are mostly client bugs."""
 
 
 class Detector(StrEnum):
@@ -24,9 +24,7 @@ class Detector(StrEnum):
     RANSOMWARE = "ransomware"
     LISTING_SWEEP = "listing_sweep"
     SQL_INJECTION = "sql_injection"
-    """It has no row. The node that runs a query judges it, by the setting sql.watch.answer
-    (`dwd.features.sql.service`).
-    """
+    """It is not in TABLE. The node that runs a query applies sql.watch.answer (`dwd.features.sql.service`)."""
 
 
 class Action(StrEnum):
@@ -34,17 +32,20 @@ class Action(StrEnum):
 
     OFF = "off"
     NOTE = "note"
-    """It is only written to the audit trail."""
+    """It is only written to the audit log."""
     ALERT = "alert"
     SLOW = "slow"
     LOCK = "lock"
     AUTO = "auto"
-    """The detector's `strong` answer where the caller comes from a network that is new to it, otherwise an alert."""
+    """Takes the detector's `strong` action if the network is new to the account, and otherwise alerts."""
 
 
 @frozen
 class Row:
-    """`counts` follows a number: "6 failed sign-ins with one key". A detector without a limit reports each case."""
+    """Defines one detector. A detector without a limit reports every case.
+
+    `counts` is the text after a number, as in "6 failed sign-ins with one key".
+    """
 
     counts: str
     default: Action
@@ -55,7 +56,7 @@ class Row:
     seconds: int = 0
 
 
-_TELLING = (Action.OFF, Action.NOTE, Action.ALERT)
+_PASSIVE_ACTIONS = (Action.OFF, Action.NOTE, Action.ALERT)
 _MANY = 1_000_000_000
 
 TABLE = {
@@ -64,28 +65,28 @@ TABLE = {
         limit=6,
         seconds=HOUR_SECONDS,
         default=Action.LOCK,
-        answers=(*_TELLING, Action.SLOW, Action.LOCK),
+        answers=(*_PASSIVE_ACTIONS, Action.SLOW, Action.LOCK),
     ),
     Detector.SPRAYING: Row(
         counts="keys of other accounts failing to sign in from one address",
         limit=5,
         seconds=HOUR_SECONDS,
         default=Action.LOCK,
-        answers=(*_TELLING, Action.LOCK),
+        answers=(*_PASSIVE_ACTIONS, Action.LOCK),
     ),
     Detector.ENUMERATION: Row(
         counts="unknown keys tried from one address",
         limit=20,
         seconds=10 * MINUTE_SECONDS,
         default=Action.LOCK,
-        answers=(*_TELLING, Action.LOCK),
+        answers=(*_PASSIVE_ACTIONS, Action.LOCK),
     ),
     Detector.DISTRIBUTED: Row(
         counts="addresses failing to sign in with one key",
         limit=10,
         seconds=HOUR_SECONDS,
         default=Action.ALERT,
-        answers=(*_TELLING, Action.SLOW, Action.LOCK),
+        answers=(*_PASSIVE_ACTIONS, Action.SLOW, Action.LOCK),
     ),
     Detector.RATE: Row(
         counts="requests with one key or unsigned requests from one address",
@@ -95,7 +96,9 @@ TABLE = {
         default=Action.AUTO,
         strong=Action.SLOW,
     ),
-    Detector.NEW_NETWORK: Row(counts="an account's first use from a network", default=Action.NOTE, answers=_TELLING),
+    Detector.NEW_NETWORK: Row(
+        counts="an account's first use from a network", default=Action.NOTE, answers=_PASSIVE_ACTIONS
+    ),
     Detector.MASS_DELETE: Row(
         counts="deletes after a privilege change",
         limit=1_000,

@@ -36,26 +36,28 @@ class KnownNetworks:
     networks: tuple[Network, ...] = ()
 
     def knows(self, network: str, now_ms: int) -> bool:
-        return any(one.network == network for one in self.recent(now_ms))
+        return any(entry.network == network for entry in self.recent(now_ms))
 
     def is_new(self, network: str, now_ms: int, *, learning_seconds: int) -> bool:
         """Returns whether the network was first used within a day, and after the account's learning period."""
         after_ms = max(self.since_ms + learning_seconds * 1000, now_ms - NEW_MS)
-        return any(one.network == network and one.first_ms > after_ms for one in self.networks)
+        return any(entry.network == network and entry.first_ms > after_ms for entry in self.networks)
 
     def seen(self, network: str, now_ms: int) -> KnownNetworks:
         """Returns the record after a use, or the same object if nothing needs to be stored."""
         recent = self.recent(now_ms)
-        known = next((one for one in recent if one.network == network), None)
+        known = next((entry for entry in recent if entry.network == network), None)
         if known is None and len(recent) < NETWORKS_MAX:
             learnt = Network(network=network, first_ms=now_ms, last_ms=now_ms)
             return KnownNetworks(since_ms=self.since_ms or now_ms, networks=(*recent, learnt))
         if known is None or now_ms - known.last_ms < RENEW_MS:
             return self
-        return replace(self, networks=tuple(replace(one, last_ms=now_ms) if one is known else one for one in recent))
+        return replace(
+            self, networks=tuple(replace(entry, last_ms=now_ms) if entry is known else entry for entry in recent)
+        )
 
     def recent(self, now_ms: int) -> tuple[Network, ...]:
-        return tuple(one for one in self.networks if now_ms - one.last_ms < FORGET_MS)
+        return tuple(entry for entry in self.networks if now_ms - entry.last_ms < FORGET_MS)
 
 
 @frozen
@@ -69,7 +71,7 @@ class Credential:
 
 
 class Directory(Protocol):
-    """Answers at once, from this node's copy of control."""
+    """Looks up accounts and buckets in this node's copy of the control group, without waiting."""
 
     def credential(self, claimed: str) -> Credential | None: ...
 
