@@ -30,9 +30,9 @@ RISKS = (
 )
 def sql_sandbox(facts: Facts) -> Iterator[DoctorFinding]:
     for machine in facts.machines:
-        for found, protections, effect, command in RISKS:
+        for make_finding, protections, effect, command in RISKS:
             if set(protections) <= set(machine.missing_sql_protections):
-                yield found(machine.node, f"SQL workers lack {', '.join(protections)}, so {effect}", command)
+                yield make_finding(machine.node, f"SQL workers lack {', '.join(protections)}, so {effect}", command)
 
 
 CHECKS = FeatureChecks(checks=(sql_sandbox,), after="certificate")

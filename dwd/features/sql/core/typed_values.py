@@ -1,4 +1,4 @@
-"""Reads the value of a parameter from a type's name and a text. gRPC and REST both write parameters so."""
+"""Parses a query parameter from a type name and a string, which is how gRPC and REST send it."""
 
 from __future__ import annotations
 
@@ -16,44 +16,44 @@ from dwd.features.sql.core.statements import Value
 
 LIST = "list"
 NUMBER_CHARACTERS_MAX = 80
-_TRUTH = {"true": True, "false": False}
+_BOOLEANS = {"true": True, "false": False}
 
 
-def _short(text: str) -> str:
+def _check_length(text: str) -> str:
     if len(text) > NUMBER_CHARACTERS_MAX:
         raise ValueError
     return text
 
 
 def float_of(text: str) -> float:
-    """Raises ValueError also for a number that is too large, of which `float` would make an infinity."""
+    """Parses a float. Raises ValueError if it is invalid, or so large that `float` would return infinity."""
     number = float(text)
     if math.isinf(number) and "inf" not in text.lower():
         raise ValueError
     return number
 
 
-def _decimal(text: str) -> Decimal:
-    number = Decimal(_short(text))
+def _parse_decimal(text: str) -> Decimal:
+    number = Decimal(_check_length(text))
     if not number.is_finite() or abs(number.adjusted()) > NUMBER_CHARACTERS_MAX:
         raise ValueError
     return number
 
 
-def _interval(text: str) -> dt.timedelta:
-    return dt.timedelta(seconds=float(in_unit(_short(text), "seconds")))
+def _parse_interval(text: str) -> dt.timedelta:
+    return dt.timedelta(seconds=float(in_unit(_check_length(text), "seconds")))
 
 
 _TYPES: Mapping[str, tuple[Callable[[str], Value], str]] = {
     "text": (str, "anything"),
-    "int": (lambda text: int(_short(text)), "42"),
-    "float": (lambda text: float_of(_short(text)), "2.5e3"),
-    "decimal": (_decimal, "19.99"),
-    "bool": (lambda text: _TRUTH[spelled_as(text, _TRUTH)], "true or false"),
+    "int": (lambda text: int(_check_length(text)), "42"),
+    "float": (lambda text: float_of(_check_length(text)), "2.5e3"),
+    "decimal": (_parse_decimal, "19.99"),
+    "bool": (lambda text: _BOOLEANS[spelled_as(text, _BOOLEANS)], "true or false"),
     "date": (dt.date.fromisoformat, "2026-03-01"),
     "time": (dt.time.fromisoformat, "22:15:00"),
     "timestamp": (dt.datetime.fromisoformat, "2026-03-01T22:15:00Z"),
-    "interval": (_interval, "7d, or 1.5 for seconds"),
+    "interval": (_parse_interval, "7d, or 1.5 for seconds"),
     "blob": (lambda text: base64.b64decode(text, validate=True), "aGVsbG8=, which is base64"),
     "null": (lambda _: None, "nothing"),
 }
@@ -62,7 +62,10 @@ TYPES = tuple(_TYPES)
 
 
 def typed_value(name: str, kind: str, text: str) -> Value:
-    """Raises InvalidArgument sql.invalid_parameter. The error names the parameter, and never shows its value."""
+    """Parses `text` as the type `kind`.
+
+    Raises InvalidArgument sql.invalid_parameter, which names the parameter but never shows its value.
+    """
     if kind not in _TYPES:
         message = f"parameter {name[:64]!r} has an unknown type"
         raise Failure.INVALID_PARAMETER.error(message, hint=f"valid types: {', '.join(TYPES)}")

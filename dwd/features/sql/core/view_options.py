@@ -1,4 +1,4 @@
-"""The options that a view keeps. People type them as text, such as `;`, `false` or `{'day': 'DATE'}`."""
+"""Parses and formats view options, which users type as text such as `;`, `false` or `{'day': 'DATE'}`."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ _BRACKETS_MAX = 100
 
 
 def parse_options(form: Format, typed: Mapping[str, str]) -> tuple[tuple[str, Option], ...]:
-    """Returns each text as the kind of value that its option takes. Raises sql.invalid_read."""
+    """Converts each option's text to the type that the option expects. Raises sql.invalid_read."""
     if sum(len(name) + len(text) for name, text in typed.items()) > CHARACTERS_MAX:
         raise Failure.INVALID_READ.error(f"the options of a view can be at most {CHARACTERS_MAX:,} characters long")
     texts = {name.lower(): text for name, text in typed.items()}
@@ -30,7 +30,7 @@ def parse_options(form: Format, typed: Mapping[str, str]) -> tuple[tuple[str, Op
         raise Failure.INVALID_READ.error("an option is specified twice")
     if "format" in texts:
         raise Failure.INVALID_READ.error("a view's format cannot be set as an option", hint="pass --format")
-    return tuple((name, _value(form, name, texts[name])) for name in sorted(texts))
+    return tuple((name, _parse_value(form, name, texts[name])) for name in sorted(texts))
 
 
 def option_text(value: Option) -> str:
@@ -39,12 +39,14 @@ def option_text(value: Option) -> str:
         return "'" + value.replace("'", "''") + "'"
     if isinstance(value, int):
         return str(value).lower()
-    items = ", ".join(option_text(one) if isinstance(one, str) else ": ".join(map(option_text, one)) for one in value)
-    return f"[{items}]" if all(isinstance(one, str) for one in value) else f"{{{items}}}"
+    items = ", ".join(
+        option_text(item) if isinstance(item, str) else ": ".join(map(option_text, item)) for item in value
+    )
+    return f"[{items}]" if all(isinstance(item, str) for item in value) else f"{{{items}}}"
 
 
-def _value(form: Format, name: str, text: str) -> Option:
-    for value in _readings(text):
+def _parse_value(form: Format, name: str, text: str) -> Option:
+    for value in _guess_values(text):
         with suppress(InvalidArgument):
             checked_options(form, {name: value}, 0)
             return value
@@ -55,8 +57,8 @@ def _value(form: Format, name: str, text: str) -> Option:
     return text
 
 
-def _readings(text: str) -> Iterator[Option]:
-    """Yields what the text may stand for, other than itself. Lists and structs of SQL are also those of YAML."""
+def _guess_values(text: str) -> Iterator[Option]:
+    """Yields the typed values that the text could represent. SQL lists and structs are parsed as YAML."""
     if text.lower() in ("true", "false"):
         yield text.lower() == "true"
     if re.fullmatch(r"-?[0-9]{1,18}", text):
@@ -70,6 +72,6 @@ def _readings(text: str) -> Iterator[Option]:
             return
         pairs = isinstance(node, yaml.MappingNode)
         items = [part for pair in node.value for part in pair] if pairs else node.value
-        if all(isinstance(one, yaml.ScalarNode) for one in items) and len(set(items)) == len(items):  # no aliases
-            texts = tuple(str(one.value) for one in items)
+        if all(isinstance(item, yaml.ScalarNode) for item in items) and len(set(items)) == len(items):  # no aliases
+            texts = tuple(str(item.value) for item in items)
             yield tuple(zip(texts[::2], texts[1::2], strict=True)) if pairs else texts

@@ -1,1 +1,1 @@
-"""The daemon's side of running a query: worker processes, their limits, and what they may ask for."""
+"""Runs queries from the daemon's side: manages worker processes, enforces their limits and serves their reads."""

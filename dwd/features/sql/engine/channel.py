@@ -1,4 +1,4 @@
-"""The daemon's end of a line or a lane. It believes nothing that comes over it."""
+"""The daemon's end of a worker's control socket (`line`) or data socket (`lane`). All input is untrusted."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ class HungUp(Exception):
 
 
 class Channel:
-    """Reads only when it is asked to, so a worker that is ahead waits in its socket."""
+    """Exchanges frames with a worker. It reads only on demand, so the socket applies backpressure."""
 
     def __init__(self, end: socket.socket) -> None:
         self._socket = end
@@ -46,28 +46,28 @@ class Channel:
 
     @property
     def silent(self) -> bool:
-        """Nothing waits to be read, and the other end is open."""
-        return not _polled(self._socket, select.POLLIN)
+        """Returns whether the other end is open and there is nothing to read."""
+        return not _has_event(self._socket, select.POLLIN)
 
     async def readable(self) -> None:
-        """Waits until the channel is no longer silent. It takes nothing, so a cancelled wait loses nothing."""
-        loop, descriptor, stirred = asyncio.get_running_loop(), self._socket.fileno(), asyncio.Event()
-        loop.add_reader(descriptor, stirred.set)
+        """Waits for data or a hangup. It consumes nothing, so it is safe to cancel."""
+        loop, descriptor, ready = asyncio.get_running_loop(), self._socket.fileno(), asyncio.Event()
+        loop.add_reader(descriptor, ready.set)
         try:
-            await stirred.wait()
+            await ready.wait()
         finally:
             loop.remove_reader(descriptor)
 
     async def receive(self, sizes: Mapping[Kind, int]) -> Frame:
-        """Returns a frame of one of the kinds in `sizes`, and of at most its size. Raises HungUp."""
+        """Returns the next frame. `sizes` maps each allowed kind to its maximum size. Raises HungUp."""
         await asyncio.sleep(0)  # a worker that never pauses must not keep the event loop
-        kind, number, length = HEADER.unpack(await self._exactly(HEADER.size))
+        kind, number, length = HEADER.unpack(await self._read_exactly(HEADER.size))
         if length > sizes.get(kind, -1):
             raise broke_protocol()
-        return Frame(Kind(kind), number, await self._exactly(length))
+        return Frame(Kind(kind), number, await self._read_exactly(length))
 
     async def send(self, kind: Kind, payload: Buffer = b"", number: int = 0) -> None:
-        """Sends a frame. A worker that has ended is noticed by whoever receives next."""
+        """Sends a frame. If the worker has exited, the next `receive` reports that."""
         parts = [memoryview(HEADER.pack(kind, number, len(payload))), memoryview(payload)]
         with suppress(ConnectionError):
             sent = 0
@@ -81,11 +81,11 @@ class Channel:
     def close(self) -> None:
         self._socket.close()
 
-    async def _exactly(self, length: int) -> bytes:
+    async def _read_exactly(self, length: int) -> bytes:
         pieces, missing = [], length
         while missing:
             try:
-                piece = await self._piece(min(missing, PIECE_BYTES))
+                piece = await self._read_some(min(missing, PIECE_BYTES))
             except ConnectionError:
                 piece = b""
             if not piece:
@@ -98,7 +98,7 @@ class Channel:
             return await asyncio.to_thread(b"".join, pieces)  # it lets go of the GIL
         return b"".join(pieces)
 
-    async def _piece(self, length: int) -> bytes:
+    async def _read_some(self, length: int) -> bytes:
         try:
             return self._socket.recv(length)
         except BlockingIOError:
@@ -107,10 +107,10 @@ class Channel:
 
 def has_hung_up(end: socket.socket) -> bool:
     """Tells whether the other end is closed, without reading what it has sent."""
-    return _polled(end, select.POLLHUP)
+    return _has_event(end, select.POLLHUP)
 
 
-def _polled(end: socket.socket, event: int) -> bool:
+def _has_event(end: socket.socket, event: int) -> bool:
     poll = select.poll()
     poll.register(end, event)
     return bool(poll.poll(0))

@@ -1,9 +1,9 @@
-"""One query, as the daemon sees it: it gives the order, holds the worker to its limits and passes the answer on.
+"""Runs one query from the daemon's side: sends it to a worker, enforces its limits and forwards the result.
 
 Invariants:
-* the first outcome counts, and the worker is killed at that moment, whether or not the caller is listening;
-* nothing is read for a worker, and nothing of its answer is passed on, before its findings have been judged;
-* at most one batch waits for the caller, and one more is in the daemon's hands.
+* The first outcome is final. The worker is killed at that moment, even if the caller is not listening.
+* No data is read for a worker, and no result is forwarded, until its SQL injection findings are checked.
+* At most one batch is queued for the caller, and the daemon holds one more.
 """
 
 from __future__ import annotations
@@ -39,11 +39,11 @@ from dwd.runtime.processes import anonymous_bytes
 from dwd.runtime.tasks import Tasks
 
 LOOK_SECONDS = 0.025
-"""How often the clock and the worker's memory are looked at."""
+"""The interval between checks of the timeout and the worker's memory."""
 PROGRESS_SECONDS = 0.25
 _FIELDS = ("sqlstate", "position")
 _HIDE_FILES = frozenset({Protection.OWN_USER, Protection.EMPTY_ROOT, Protection.LANDLOCK})
-"""Each of these alone keeps a worker from the node's keys."""
+"""Any one of these protections hides the node's keys from a worker."""
 
 Judge: TypeAlias = Callable[[tuple[InjectionFinding, ...]], None]
 
@@ -59,7 +59,7 @@ class Execution:
         self.limits = order.limits
         self.ready: Ready | None = None
         self.engaged = False
-        """Until this is set, the worker is untouched. It is then not killed, and may serve another query."""
+        """Whether the worker has been used. An unused worker is not killed, and may serve another query."""
         self._worker = worker
         self._order = order
         self._source_server = supply
@@ -71,12 +71,12 @@ class Execution:
         self._notices: list[str] = []
         self._parts: asyncio.Queue[Part | BaseException] = asyncio.Queue()
         self._room = asyncio.Semaphore()
-        self._over = False
+        self._ended = False
         weak = weakref.proxy(self)  # a cycle would keep rows and ranges until the next full collection
         self._tasks = Tasks("sql.query", lambda _, error: weak.end(error))
 
     def start(self, judge: Judge) -> None:
-        _ = self._tasks.spawn(self._converse(judge), name="line")
+        _ = self._tasks.spawn(self._run_protocol(judge), name="line")
         _ = self._tasks.spawn(self._watch(), name="watch")
 
     async def parts(self) -> AsyncGenerator[Part, None]:
@@ -91,8 +91,8 @@ class Execution:
                 return
 
     def end(self, outcome: Summary | BaseException) -> None:
-        if not self._over:
-            self._over = True
+        if not self._ended:
+            self._ended = True
             if self.engaged:
                 self._kill()
             self._parts.put_nowait(outcome)
@@ -107,24 +107,24 @@ class Execution:
                 self._parts.get_nowait()
             await self._source_server.close()
 
-    async def _converse(self, judge: Judge) -> None:
+    async def _run_protocol(self, judge: Judge) -> None:
         await self._worker.line.readable()
-        if self._over:
+        if self._ended:
             return
         self.engaged = True
-        self.ready = message(Ready, (await self._next(Kind.READY)).payload)
+        self.ready = message(Ready, (await self._receive_frame(Kind.READY)).payload)
         if self._order.limits.sandbox_required and _HIDE_FILES.isdisjoint(self.ready.protections):
             raise Failure.NO_SANDBOX.error(
                 "this node cannot run queries because it cannot isolate them from its own files"
             )
         self._idle_bytes = anonymous_bytes(self.ready.process)
         await self._worker.line.send(Kind.ORDER, pickle.dumps(self._order))
-        judge(message(Findings, (await self._next(Kind.FINDINGS)).payload).findings)
+        judge(message(Findings, (await self._receive_frame(Kind.FINDINGS)).payload).findings)
         for lane in self._worker.lanes:
             _ = self._tasks.spawn(self._source_server.serve(lane), name="lane")
-        self._parts.put_nowait(message(Head, (await self._next(Kind.HEAD)).payload))
+        self._parts.put_nowait(message(Head, (await self._receive_frame(Kind.HEAD)).payload))
         rows, rows_max = 0, self.limits.rows
-        while (frame := await self._next(Kind.BATCH, Kind.DONE)).kind is Kind.BATCH:
+        while (frame := await self._receive_frame(Kind.BATCH, Kind.DONE)).kind is Kind.BATCH:
             rows += frame.number
             if rows > rows_max:
                 raise Failure.TOO_MANY_ROWS.error(f"the result has more than {rows_max:,} rows")
@@ -141,8 +141,8 @@ class Execution:
             )
         )
 
-    async def _next(self, *kinds: Kind) -> Frame:
-        """Returns the next frame of the answer, which has to be of one of these kinds."""
+    async def _receive_frame(self, *kinds: Kind) -> Frame:
+        """Returns the next frame, which must be one of `kinds`. Records any progress and notices that precede it."""
         sizes = {kind: LINE_BYTES_MAX[kind] for kind in (*kinds, Kind.FRACTION, Kind.NOTICE, Kind.FAILED)}
         try:
             while (frame := await self._worker.line.receive(sizes)).kind in {Kind.FRACTION, Kind.NOTICE}:
@@ -151,26 +151,26 @@ class Execution:
                 elif len(self._notices) < NOTICES_MAX:
                     self._notices.append(text(frame.payload))
         except HungUp:
-            raise (self._lost() if self.ready else not_started()) from None
+            raise (self._report_worker_lost() if self.ready else not_started()) from None
         if frame.kind is Kind.FAILED:
-            raise _error(message(Failed, frame.payload))
+            raise _decode_error(message(Failed, frame.payload))
         return frame
 
-    def _lost(self) -> DwError:
-        if not self._over:
+    def _report_worker_lost(self) -> DwError:
+        if not self._ended:
             _log.warning("query process exited before completing its result")
         return Failure.WORKER_LOST.error("the query process exited unexpectedly")
 
     async def _watch(self) -> None:
-        limits, told = self.limits, self._began
-        while not self._over:
+        limits, reported_at = self.limits, self._began
+        while not self._ended:
             now = self._clock.monotonic()
             if now - self._began >= limits.seconds:
                 raise Failure.TIMEOUT.error(f"the query timed out after {limits.seconds:g} s")
             if self.ready and anonymous_bytes(self.ready.process) - self._idle_bytes > limits.memory_bytes:
                 raise out_of_memory(limits.memory_bytes)
-            if now - told >= PROGRESS_SECONDS and self._parts.empty():
-                told = now
+            if now - reported_at >= PROGRESS_SECONDS and self._parts.empty():
+                reported_at = now
                 self._parts.put_nowait(
                     Progress(fraction=self._fraction, scanned_bytes=self._source_server.scanned_bytes)
                 )
@@ -184,7 +184,7 @@ def not_started() -> DwError:
     )
 
 
-def _error(failed: Failed) -> DwError:
+def _decode_error(failed: Failed) -> DwError:
     kind = KINDS.get(failed.kind)
     if kind is None or failed.code not in CODES:
         return broke_protocol()

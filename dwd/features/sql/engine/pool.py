@@ -1,7 +1,7 @@
-"""The `Engine` of a node. Every query gets a fresh process, and two are kept ready (ADR 0124).
+"""Implements a node's `Engine`. Every query gets a fresh process, and two spares are kept ready (ADR 0124).
 
-Invariants: a node that runs no queries has no process for them, and no timer. A worker is used up only once it is
-ready, so queries that are given up at once cannot order workers faster than the template makes them.
+Invariants: a node that runs no queries has no query process and no timer. A worker is consumed only once it is ready.
+Queries that are canceled immediately therefore cannot request workers faster than the template forks them.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ IDLE_SECONDS = 300.0
 SPARES = 2
 """With two, the next worker starts after a query and does not compete with it."""
 START_SECONDS = 30.0
-"""A template that has not made a worker in this time hangs, and is replaced."""
+"""A template process that takes this long to fork a worker is considered hung, and is replaced."""
 KEPT_FREE_BYTES = 2 * GIB
 """Spills leave this much of their disk free, because it also holds the node's metadata."""
 
@@ -41,16 +41,16 @@ _log = structlog.get_logger("dwd.sql")
 
 
 class WorkerPool:
-    """Runs as many queries at once as it is given. Its caller limits their number.
+    """Runs queries in worker processes. The caller must limit concurrency.
 
-    `directory` is its own, for what queries spill. With `low_priority`, workers give way to every other process.
+    The pool owns `directory` and uses it for spill files. With `low_priority`, workers yield to all other processes.
     """
 
     def __init__(
         self, directory: Path, clock: Clock, *, low_priority: bool = True, idle_seconds: float = IDLE_SECONDS
     ) -> None:
         self.protections: frozenset[Protection] = frozenset()
-        """The protections that took hold in the last worker."""
+        """The sandbox protections that were active in the last worker."""
         self._directory = directory
         self._clock = clock
         self._low_priority = low_priority
@@ -74,18 +74,18 @@ class WorkerPool:
             limits=replace(
                 limits,
                 seconds=limits.seconds_for(statement),
-                temporary_bytes=min(limits.temporary_bytes, self._room_to_spill()),
+                temporary_bytes=min(limits.temporary_bytes, self._measure_spill_space()),
             ),
         )
         with ExitStack() as stack:
-            stack.callback(self._rest)
+            stack.callback(self._retire_when_idle)
             template, worker = self._take()
             run = Execution(
                 worker, order, SourceServer(sources, limits.scanned_bytes), self._clock, partial(template.end, worker)
             )
             self._runs.add(run)
             stack.callback(self._forget, run)
-            stack.callback(self._give_back, template, worker, run)
+            stack.callback(self._release_worker, template, worker, run)
             try:
                 run.start(judge)
                 async with aclosing(run.parts()) as parts:
@@ -103,8 +103,8 @@ class WorkerPool:
             await asyncio.wait(self._retiring)
         await self._tasks.close()
 
-    def _room_to_spill(self) -> int:
-        """Returns what the disk can spare if every query that runs still spills all that it may."""
+    def _measure_spill_space(self) -> int:
+        """Returns the bytes available for spill files, assuming that every running query uses its full allowance."""
         promised = sum(run.limits.temporary_bytes for run in self._runs)
         for directory in (self._directory, self._directory.parent):  # the first template makes the directory
             with suppress(OSError):
@@ -130,18 +130,18 @@ class WorkerPool:
         except OSError as error:
             _log.error("cannot start a query process", reason=error.strerror)
             raise not_started() from None
-        self._order_spare(template, below=1)
+        self._fork_spare(template, below=1)
         return template, worker
 
-    def _order_spare(self, template: Template, *, below: int) -> None:
+    def _fork_spare(self, template: Template, *, below: int) -> None:
         if len(self._spares) < below and template is self._template:
             with suppress(OSError):  # the next query forks for itself, and reports it
                 self._spares.append(template.fork(self._clock.monotonic()))
 
-    def _give_back(self, template: Template, worker: Worker, run: Execution) -> None:
+    def _release_worker(self, template: Template, worker: Worker, run: Execution) -> None:
         if run.engaged or template is not self._template:
             template.discard(worker)
-            self._order_spare(template, below=SPARES)
+            self._fork_spare(template, below=SPARES)
         else:
             self._spares.appendleft(worker)
 
@@ -154,7 +154,7 @@ class WorkerPool:
                 "queries run in a sandbox", has=" ".join(sorted(self.protections)), lacks=" ".join(sorted(missing))
             )
 
-    def _rest(self) -> None:
+    def _retire_when_idle(self) -> None:
         if self._template is not None and not self._template.alive:
             self._retire()
         elif not self._runs and self._template is not None:

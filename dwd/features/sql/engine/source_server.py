@@ -25,11 +25,11 @@ class SourceServer:
         self._sources = sources
         self._scanned_bytes_max = scanned_bytes_max
         self._scans: dict[int, AsyncIterator[bytes]] = {}
-        self._turning: set[int] = set()
+        self._busy_scans: set[int] = set()
         self._numbers = itertools.count(1)
 
     async def serve(self, lane: Channel) -> None:
-        """Returns when the worker has ended. Raises whatever the sources raise, which the worker never learns."""
+        """Serves requests until the worker exits. Errors from the sources are raised, and never sent to the worker."""
         while True:
             try:
                 question = await lane.receive(LANE_BYTES_MAX)
@@ -48,11 +48,11 @@ class SourceServer:
         if question.kind is Kind.READ:
             await lane.send(Kind.REPLY, await self._read(question.payload))
         elif question.kind is Kind.FIND:
-            found = Found(files=await self._sources.files.find(text(question.payload)))
-            await lane.send(Kind.REPLY, await asyncio.to_thread(to_json, found))
+            reply = Found(files=await self._sources.files.find(text(question.payload)))
+            await lane.send(Kind.REPLY, await asyncio.to_thread(to_json, reply))
         elif question.kind is Kind.SCAN:
             await lane.send(Kind.REPLY, number=self._open(question.payload))
-        elif (page := await self._turn(question.number)) is None:
+        elif (page := await self._read_next_page(question.number)) is None:
             await lane.send(Kind.EXHAUSTED)
         else:
             await lane.send(Kind.REPLY, page)
@@ -63,7 +63,7 @@ class SourceServer:
         offset, length = RANGE.unpack_from(payload)
         if not 0 < length <= RANGE_BYTES_MAX:
             raise broke_protocol()
-        return self._counted(await self._sources.files.read(text(payload[RANGE.size :]), offset, length))
+        return self._charge_bytes(await self._sources.files.read(text(payload[RANGE.size :]), offset, length))
 
     def _open(self, request: bytes) -> int:
         if len(self._scans) >= OPEN_SCANS_MAX:
@@ -75,18 +75,18 @@ class SourceServer:
         self._scans[number] = self._sources.tables.scan(request)
         return number
 
-    async def _turn(self, number: int) -> Buffer | None:
-        if number not in self._scans or number in self._turning:
+    async def _read_next_page(self, number: int) -> Buffer | None:
+        if number not in self._scans or number in self._busy_scans:
             raise broke_protocol()
-        self._turning.add(number)
+        self._busy_scans.add(number)
         page = await anext(self._scans[number], None)
-        self._turning.remove(number)
+        self._busy_scans.remove(number)
         if page is None:
             del self._scans[number]
             return None
-        return self._counted(page)
+        return self._charge_bytes(page)
 
-    def _counted(self, data: Buffer) -> Buffer:
+    def _charge_bytes(self, data: Buffer) -> Buffer:
         self.scanned_bytes += len(data)
         self._sources.charge(len(data))
         if self.scanned_bytes > self._scanned_bytes_max:

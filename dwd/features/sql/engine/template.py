@@ -1,6 +1,6 @@
-"""The daemon's handle on the template, the process that has imported everything and forks a worker for each query.
+"""Controls the template: a fork server that has imported everything and forks a worker for each query.
 
-Invariant: the template reaps a worker only when it is told to end it. Until then the worker's pid means that worker.
+Invariant: the template reaps a worker only when told to end it, so the pid cannot be reused before then.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from dwd.runtime.processes import ended, is_zombie
 
 EXIT_SECONDS = 5.0
 _INHERITED = ("LD_LIBRARY_PATH", "PYTHONDONTWRITEBYTECODE")
-"""What an interpreter may need in order to start. The template forgets even these."""
+"""Environment variables that the interpreter may need to start. The template then clears these too."""
 
 
 @frozen
@@ -37,7 +37,7 @@ class Worker:
 
 
 class Template:
-    """Commands the template.
+    """Starts the template process and sends it commands.
 
     No command has a reply, so none can be cancelled half-way, and none waits for the template to be ready.
     """
@@ -47,34 +47,37 @@ class Template:
         self._numbers = itertools.count(1)
         self._directory = directory
         with ExitStack() as failing:
-            self._control, other = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
+            self._control, child_end = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
             failing.callback(self._control.close)
-            with other:
-                self._process = _spawn(other, directory, low_priority=low_priority)
+            with child_end:
+                self._process = _spawn(child_end, directory, low_priority=low_priority)
             failing.pop_all()
         self._control.setblocking(False)
 
     @property
     def alive(self) -> bool:
-        """Its socket can outlive it for a moment: in a thread that has yet to exit, or in a worker just forked."""
+        """Returns whether the template is running.
+
+        The socket alone cannot tell: an exiting thread or a newly forked worker may briefly keep it open.
+        """
         return not (has_hung_up(self._control) or is_zombie(self._process.pid))
 
     def fork(self, now: float) -> Worker:
-        """Orders a worker. Its line says READY once it is there. Raises OSError."""
+        """Requests a new worker, which sends READY on its control socket once it has started. Raises OSError."""
         number = next(self._numbers)
         with ExitStack() as theirs, ExitStack() as failing:
             channels, descriptors = [], []
             for _ in range(1 + LANES):
-                own, other = socket.socketpair()
-                failing.enter_context(own)
-                descriptors.append(theirs.enter_context(other).fileno())
-                channels.append(Channel(own))
+                daemon_end, worker_end = socket.socketpair()
+                failing.enter_context(daemon_end)
+                descriptors.append(theirs.enter_context(worker_end).fileno())
+                channels.append(Channel(daemon_end))
             socket.send_fds(self._control, [COMMAND.pack(True, number)], descriptors)
             failing.pop_all()
         return Worker(number=number, line=channels[0], lanes=tuple(channels[1:]), ordered_at=now)
 
     def end(self, worker: Worker) -> None:
-        """Has the worker killed and its temporary files removed. It may be called again."""
+        """Tells the template to kill the worker and remove its temporary files. It is safe to call twice."""
         try:
             self._control.send(COMMAND.pack(False, worker.number))
         except BlockingIOError:

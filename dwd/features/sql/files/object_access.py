@@ -1,4 +1,4 @@
-"""Lists and opens objects for a query, under all the rules that hold for the same caller at the S3 door."""
+"""Lists and opens objects for a query, under the rules that the S3 API applies to the same caller."""
 
 from __future__ import annotations
 
@@ -29,40 +29,44 @@ _CLUSTER = Caller(user="", access_key="", admin=True)
 
 @frozen
 class ObjectAccess:
-    """Serves all queries of a node. Its methods raise what the seam, `Requester.require` and the object API raise."""
+    """Serves all queries of a node. Raises whatever the middleware, `Requester.require` and the object API raise."""
 
     objects: Objects
     middleware: Middleware
     clock: Clock
     keep_rate: Callable[[str], Awaitable[None]]
-    """Counts a request against a user's rate at the S3 door. Raises Busy with the field `retry_after_seconds`."""
+    """Counts a request against a user's S3 rate limit. Raises Busy with the field `retry_after_seconds`."""
 
     @asynccontextmanager
     async def listing(self, requester: Requester, glob: Glob) -> AsyncIterator[AsyncGenerator[ListPage, None]]:
         """Yields the pages of keys that may match. They are one request, whose record is made when the context ends."""
-        async with self.middleware.passing(_request(requester, LIST_FILES, Effect.LIST, glob.bucket, glob.prefix)):
+        async with self.middleware.passing(
+            _build_request(requester, LIST_FILES, Effect.LIST, glob.bucket, glob.prefix)
+        ):
             requester.require(Need.LOOK, glob.bucket, glob.prefix)
-            yield self._pages(requester, glob)
+            yield self._list_pages(requester, glob)
         requester.remember((LIST_FILES, glob.bucket, glob.prefix), partial(self._list_again, requester, glob))
 
     async def _list_again(self, requester: Requester, glob: Glob) -> None:
-        await self.middleware.admit(_request(requester, LIST_FILES, Effect.LIST, glob.bucket, glob.prefix))
+        await self.middleware.admit(_build_request(requester, LIST_FILES, Effect.LIST, glob.bucket, glob.prefix))
         caller = caller_of(requester, self.clock, listing_parameters(glob))
-        await self.objects.bucket(caller, glob.bucket, action=Action.LIST_BUCKET, deadline=self._deadline())
+        await self.objects.bucket(caller, glob.bucket, action=Action.LIST_BUCKET, deadline=self._new_deadline())
 
     async def first_keys(self, bucket: str, prefixes: Sequence[str]) -> list[str]:
         """Returns the first key below each prefix that has one.
 
         Hazard: it lists with the cluster's rights, and leaves no record. The keys must not reach a caller.
         """
-        possible = (one for one in prefixes if len(one.encode()) <= KEY_BYTES_MAX)
-        wanted = (ListRequest(bucket=bucket, prefix=one, limit=1) for one in possible)
-        pages = await map_concurrent(wanted, lambda one: self.objects.list(_CLUSTER, one, deadline=self._deadline()))
+        possible = (prefix for prefix in prefixes if len(prefix.encode()) <= KEY_BYTES_MAX)
+        requests = (ListRequest(bucket=bucket, prefix=prefix, limit=1) for prefix in possible)
+        pages = await map_concurrent(
+            requests, lambda request: self.objects.list(_CLUSTER, request, deadline=self._new_deadline())
+        )
         return [info.key for page in pages for info in page.objects]
 
     async def open(self, requester: Requester, bucket: str, key: str) -> ObjectReader:
-        """Returns the reader once the record of the access is as durable as the bucket demands."""
-        request = _request(requester, READ_FILE, Effect.READ, bucket, key)
+        """Opens an object, and returns once the audit record is as durable as the bucket requires."""
+        request = _build_request(requester, READ_FILE, Effect.READ, bucket, key)
         async with self.middleware.passing(request):
             await self._wait_for_rate(requester)
             reader = await self._open(requester, bucket, key)
@@ -71,8 +75,8 @@ class ObjectAccess:
         return reader
 
     async def open_again(self, requester: Requester, bucket: str, key: str) -> ObjectReader:
-        """Judges the access anew. It has its record already, so only a failure is recorded."""
-        request = _request(requester, READ_FILE, Effect.READ, bucket, key)
+        """Reauthorizes and reopens an object. The access was already audited, so only a failure is recorded."""
+        request = _build_request(requester, READ_FILE, Effect.READ, bucket, key)
         try:
             await self.middleware.admit(request)
             return await self._open(requester, bucket, key)
@@ -84,7 +88,7 @@ class ObjectAccess:
     async def _open(self, requester: Requester, bucket: str, key: str) -> ObjectReader:
         requester.require(Need.READ, bucket, key)
         try:
-            return await self.objects.open(caller_of(requester, self.clock), bucket, key, deadline=self._deadline())
+            return await self.objects.open(caller_of(requester, self.clock), bucket, key, deadline=self._new_deadline())
         except PermissionDenied as error:  # a query has many files, so the error must say which
             raise PermissionDenied(error.code, f"{bucket}/{key}: {error.message}", hint=error.hint) from None
         except InvalidArgument as error:
@@ -95,19 +99,19 @@ class ObjectAccess:
                 message, hint="use the key to copy it to an object without SSE-C, or exclude it"
             ) from None
 
-    async def _pages(self, requester: Requester, glob: Glob) -> AsyncGenerator[ListPage, None]:
-        wanted = ListRequest(bucket=glob.bucket, prefix=glob.prefix, delimiter="" if glob.deep else "/")
+    async def _list_pages(self, requester: Requester, glob: Glob) -> AsyncGenerator[ListPage, None]:
+        request = ListRequest(bucket=glob.bucket, prefix=glob.prefix, delimiter="" if glob.deep else "/")
         while True:
             await self._wait_for_rate(requester)
             caller = caller_of(requester, self.clock, listing_parameters(glob))
-            page = await self.objects.list(caller, wanted, deadline=self._deadline())
+            page = await self.objects.list(caller, request, deadline=self._new_deadline())
             yield page
             if not page.truncated:
                 return
-            wanted = replace(wanted, after=page.next_after)
+            request = replace(request, after=page.next_after)
 
     async def _wait_for_rate(self, requester: Requester) -> None:
-        """Waits as an S3 client would that is told to slow down. The query's time-out ends the wait."""
+        """Waits until the user's rate limit allows a request, or the query times out."""
         while requester.caller.user:
             try:
                 await self.keep_rate(requester.caller.user)
@@ -116,14 +120,14 @@ class ObjectAccess:
             else:
                 return
 
-    def _deadline(self) -> float:
+    def _new_deadline(self) -> float:
         return self.clock.monotonic() + STEP_SECONDS
 
 
 def caller_of(requester: Requester, clock: Clock, parameters: Mapping[str, str] | None = None) -> Caller:
-    """Returns the caller as policies must see them now.
+    """Returns the caller with the current time and `parameters`, for policy evaluation.
 
-    Conditions such as s3:prefix are judged by the parameters of this access, never by those of the query's own URL.
+    Conditions such as s3:prefix use the parameters of this access, never those of the query's own URL.
     """
     return replace(
         requester.caller, facts=replace(requester.caller.facts, query=parameters or {}, unix_ms=clock.unix_ms())
@@ -135,7 +139,7 @@ def listing_parameters(glob: Glob) -> Mapping[str, str]:
     return {"prefix": glob.prefix} if glob.deep else {"prefix": glob.prefix, "delimiter": "/"}
 
 
-def _request(requester: Requester, action: str, effect: Effect, bucket: str, key: str) -> Request:
+def _build_request(requester: Requester, action: str, effect: Effect, bucket: str, key: str) -> Request:
     request = requester.request.part(effect, bucket, key)
     request.action = action
     return request

@@ -2,8 +2,8 @@
 
 Invariants:
 * All bytes of a file come from the version that `find` saw. Any other version is an error.
-* No range is begun on a judgement of the caller's rights that is older than JUDGED_SECONDS.
-* A file has one record in the trail, made before its first byte. A file that is found but never read has none.
+* A range read starts only if the caller was authorized within the last JUDGED_SECONDS.
+* A file has one audit record, written before its first byte. A file that is found but never read has none.
 """
 
 from __future__ import annotations
@@ -32,13 +32,13 @@ from dwd.runtime.turns import in_turns
 
 FILES_MAX = 10_000
 LISTED_MAX = 250_000
-"""Keys and folders that the patterns of one query may go through, whether they match or not."""
+"""The most keys and folders that one query may list, whether or not they match."""
 OPEN_MAX = 32
 """Files that a query keeps open. Each holds the rows of up to a thousand blocks."""
 JUDGED_SECONDS = 1.0
 MATCH_STEPS_A_PIECE = 2_000
 _KEY_STEPS = 10
-"""What a key costs beside the work of its pattern, in the steps of `Pattern`."""
+"""The fixed cost of a key, in addition to matching it, measured in `Pattern` steps."""
 _FOLDER_HINT = "to read the files in a folder, use read('bucket/folder/**')"
 _HIDDEN_HINT = "wildcards skip markers such as _SUCCESS; write their first character, as in 'bucket/folder/_*'"
 
@@ -53,7 +53,7 @@ class _Pinned:
     judging: asyncio.Lock = field(default_factory=asyncio.Lock)
 
     def is_same(self, info: ObjectInfo) -> bool:
-        return (self.file, self.etag) == (_file_of(info), info.etag)
+        return (self.file, self.etag) == (_to_file(info), info.etag)
 
 
 @dataclass(slots=True)
@@ -64,7 +64,7 @@ class _Matches:
     empty: list[ObjectInfo] = field(default_factory=list)
     """The first object of zero bytes."""
     hidden: bool = False
-    """Some were skipped because their names are hidden."""
+    """Whether any objects were skipped because their names are hidden."""
 
     def adding(self, glob: Glob, listed: Iterable[ObjectInfo], logs: TableLogs) -> Work[None]:
         steps = 0
@@ -85,7 +85,7 @@ class _Matches:
         elif len(self.files) < FILES_MAX:
             self.files.append(info)
         else:
-            raise _too_many()
+            raise _too_many_files_error()
 
 
 class QueryFiles:
@@ -96,63 +96,65 @@ class QueryFiles:
         self._recent = recent
         self._pinned: dict[str, _Pinned] = {}
         self._open: dict[_Pinned, tuple[ObjectReader, float]] = {}
-        """Each reader with the time at which it was judged, the oldest first."""
+        """Each reader with the time of its authorization, oldest first."""
         self._listed = 0
         self._logs: dict[str, TableLogs] = {}
 
     async def find(self, pattern: str) -> tuple[File, ...]:
-        """Raises sql.invalid_read, sql.no_files, sql.too_many_files."""
+        """Returns the matching files and pins their versions. Raises sql.invalid_read, sql.no_files,
+        sql.too_many_files.
+        """
         glob = parse_glob(pattern)
         await self._refuse_ambiguous_brackets(pattern)
         if glob.rest is None:
             return (await self._find_one(glob.bucket, glob.prefix),)
         matches = await self._list(glob)
         # Spark and Hive leave objects of zero bytes for empty partitions.
-        found = matches.files or matches.empty
-        if not found:
+        objects = matches.files or matches.empty
+        if not objects:
             hint = _HIDDEN_HINT if matches.hidden else ""
             raise Failure.NO_FILES.error(f"no object matches {pattern[:100]!r}", hint=hint)
         logs = self._logs[glob.bucket]
-        if any(format_of(info.key) in (Format.PARQUET, None) for info in found):
+        if any(format_of(info.key) in (Format.PARQUET, None) for info in objects):
             prefixes = logs.to_search(glob.prefix)
             self._count_listed(len(prefixes))
             for key in await self._access.first_keys(glob.bucket, prefixes):
                 logs.see(key)
-        return tuple(await in_turns(self._pinning(found, logs)))
+        return tuple(await in_turns(self._pin_all(objects, logs)))
 
     async def read(self, path: str, offset: int, length: int) -> Buffer:
-        """The range ends where the file does. Raises sql.file_changed."""
+        """Reads a byte range, truncated at the end of the file. Raises sql.file_changed."""
         pinned = self._pinned.get(path)
         if pinned is None or offset < 0:
             raise PermissionDenied("sql.file_not_found", "the query requested data that none of its patterns matched")
         end = min(offset + length, pinned.file.size)
         if offset >= end:
             return b""
-        name = pinned.file, pinned.etag, offset, end
-        reader = await self._reader(pinned)
-        known, pieces = self._recent.get(name), list[Buffer]()
+        cache_key = pinned.file, pinned.etag, offset, end
+        reader = await self._get_reader(pinned)
+        cached, pieces = self._recent.get(cache_key), list[Buffer]()
         while offset < end:
             async with self._throttle.turn(end - offset, query=self) as allowed:
-                if known is None:  # else only the pace is kept, for passing the bytes on is work too
+                if cached is None:  # cache hits are throttled too, because forwarding bytes is also work
                     pieces += await self._fetch(pinned, reader.within(ByteRange(start=offset, end=offset + allowed)))
             offset += allowed
-        data = known or compact(pieces)
-        self._recent.use(name, data)
+        data = cached or compact(pieces)
+        self._recent.use(cache_key, data)
         return data
 
     async def _fetch(self, pinned: _Pinned, reader: ObjectReader) -> list[Buffer]:
         try:
             async with aclosing(reader.spans()) as spans:
                 return [piece async for span in spans for piece in span]
-        except (Corrupt, NotFound, Unavailable):  # blocks go with their object, and that is no damage
+        except (Corrupt, NotFound, Unavailable):  # the object may have been deleted or overwritten
             self._open.pop(pinned, None)
-            await self._reader(pinned)
+            await self._get_reader(pinned)
             raise
 
     async def _find_one(self, bucket: str, key: str) -> File:
-        """A key that is named in full needs no right to list."""
+        """Opens and pins an exact key, which requires no list permission."""
         if (pinned := self._pinned.get(f"{bucket}/{key}")) is None:
-            judged_at = self._clock.monotonic()
+            authorized_at = self._clock.monotonic()
             try:
                 reader = await self._access.open(self._requester, bucket, key)
             except NotFound as error:
@@ -160,7 +162,7 @@ class QueryFiles:
             if key.endswith("/") and not reader.info.size:
                 raise Failure.INVALID_READ.error(f"{bucket}/{key} is a folder", hint=_FOLDER_HINT)
             pinned = self._pin(reader.info)
-            self._keep(pinned, reader, judged_at)
+            self._cache_reader(pinned, reader, authorized_at)
         return pinned.file
 
     async def _refuse_ambiguous_brackets(self, pattern: str) -> None:
@@ -195,52 +197,52 @@ class QueryFiles:
         if self._listed > LISTED_MAX:
             raise Failure.TOO_MANY_FILES.error(f"the patterns require listing more than {LISTED_MAX:,} keys")
 
-    def _pinning(self, found: Iterable[ObjectInfo], logs: TableLogs) -> Work[list[File]]:
+    def _pin_all(self, objects: Iterable[ObjectInfo], logs: TableLogs) -> Work[list[File]]:
         files = []
-        for info in found:
+        for info in objects:
             files.append(replace(self._pin(info).file, table=logs.table_of(info.key)))
             if len(files) % (MATCH_STEPS_A_PIECE // _KEY_STEPS) == 0:
                 yield
         return files
 
     def _pin(self, info: ObjectInfo) -> _Pinned:
-        """A file that two patterns find stays what it was for the first."""
-        file = _file_of(info)
+        """Pins the object's version. If two patterns match a file, the first version seen stays pinned."""
+        file = _to_file(info)
         if file.path not in self._pinned and len(self._pinned) >= FILES_MAX:
-            raise _too_many()
+            raise _too_many_files_error()
         return self._pinned.setdefault(file.path, _Pinned(file=file, etag=info.etag))
 
-    async def _reader(self, pinned: _Pinned) -> ObjectReader:
+    async def _get_reader(self, pinned: _Pinned) -> ObjectReader:
         async with pinned.judging:
             now = self._clock.monotonic()
-            if (kept := self._open.get(pinned)) is not None and now - kept[1] < JUDGED_SECONDS:
-                return kept[0]
+            if (cached := self._open.get(pinned)) is not None and now - cached[1] < JUDGED_SECONDS:
+                return cached[0]
             bucket, _, key = pinned.file.path.partition("/")
             opening = self._access.open_again if pinned.recorded else self._access.open
             try:
                 reader = await opening(self._requester, bucket, key)
             except NotFound:
-                raise _changed(pinned.file, "deleted") from None
-            self._keep(pinned, reader, now)
+                raise _file_changed_error(pinned.file, "deleted") from None
+            self._cache_reader(pinned, reader, now)
             return reader
 
-    def _keep(self, pinned: _Pinned, reader: ObjectReader, judged_at: float) -> None:
+    def _cache_reader(self, pinned: _Pinned, reader: ObjectReader, authorized_at: float) -> None:
         pinned.recorded = True
         self._open.pop(pinned, None)
         if not pinned.is_same(reader.info):
-            raise _changed(pinned.file, "overwritten")
-        self._open[pinned] = reader, judged_at
+            raise _file_changed_error(pinned.file, "overwritten")
+        self._open[pinned] = reader, authorized_at
         if len(self._open) > OPEN_MAX:
             del self._open[next(iter(self._open))]
 
 
-def _file_of(info: ObjectInfo) -> File:
+def _to_file(info: ObjectInfo) -> File:
     return File(path=f"{info.bucket}/{info.key}", size=info.size, modified_unix_ms=info.modified_unix_ms)
 
 
-def _changed(file: File, how: str) -> DwError:
+def _file_changed_error(file: File, how: str) -> DwError:
     return Failure.FILE_CHANGED.error(f"{file.path} was {how} while the query was reading it")
 
 
-def _too_many() -> DwError:
+def _too_many_files_error() -> DwError:
     return Failure.TOO_MANY_FILES.error(f"a query can read at most {FILES_MAX:,} files")

@@ -40,8 +40,8 @@ class RangeCache:
         self._timer: asyncio.TimerHandle | None = None
 
     def get(self, name: Hashable) -> Buffer | None:
-        kept = self._kept.get(name)
-        return None if kept is None else kept[0]
+        entry = self._kept.get(name)
+        return None if entry is None else entry[0]
 
     def use(self, name: Hashable, data: Buffer) -> None:
         """Adds a range, or refreshes it."""

@@ -48,23 +48,25 @@ class ReadThrottle:
 
     @asynccontextmanager
     async def turn(self, wanted: int, *, query: Hashable) -> AsyncIterator[int]:
-        """Yields how many of the wanted bytes may be read inside. Queries take turns. Raises Busy."""
+        """Waits for the query's turn, and yields how many bytes it may read within the context. Raises Busy."""
         self._read_at = now = self._clock.monotonic()
         if self._observe not in self._middleware.observers:
             self._middleware.observers = [*self._middleware.observers, self._observe]
-        yields = now < self._yields_until
-        share = ROOM_BYTES if yields else wanted
+        throttled = now < self._yields_until
+        share = ROOM_BYTES if throttled else wanted
         async with self._room.holding(share, deadline=now + STEP_SECONDS, line=query, lend_after=LEND_SECONDS):
             began = self._clock.monotonic()
-            yield min(wanted, SMALL_PIECE_BYTES) if yields else wanted
-            if yields:
+            yield min(wanted, SMALL_PIECE_BYTES) if throttled else wanted
+            if throttled:
                 work = min(self._clock.monotonic() - began + PASSING_ON_SECONDS, WORK_SECONDS_MAX)
                 await asyncio.sleep(self._pacer.pause_after(work))
 
     def _observe(self, request: Request) -> None:
         now = self._clock.monotonic()
         if now - self._read_at > AHEAD_SECONDS_MAX:  # a new list: the middleware is iterating the old one
-            self._middleware.observers = [one for one in self._middleware.observers if one != self._observe]
+            self._middleware.observers = [
+                observer for observer in self._middleware.observers if observer != self._observe
+            ]
         elif request.effect in OF_OBJECTS and not request.action.startswith(QUERY_ACTIONS):
             seconds = SECONDS_A_REQUEST * request.count
             self._yields_until = min(max(self._yields_until, now) + seconds, now + AHEAD_SECONDS_MAX)

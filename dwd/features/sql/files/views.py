@@ -1,4 +1,4 @@
-"""Keeps views in the records of control, and says who sees which.
+"""Stores views in the control group, and decides which of them a caller may see.
 
 Invariant: a view tells nobody more than its files would. Its name and pattern are shown only to those who may list
 these keys, and its columns only to those who may also read them.
@@ -45,9 +45,9 @@ OPTIONS_VERSION = 19
 _WITH_OPTIONS = " with options"
 VIEWS_MAX = 200
 VIEWS_BYTES_MAX = 384 * KIB
-"""All views together fit the one page of records that a query reads from this node's copy of control."""
+"""Keeps all views within the single page of records that a query reads from the local control state."""
 COLUMNS_BYTES_MAX = 32 * KIB
-"""A view that has more is kept without its columns."""
+"""A view that is larger than this is stored without its columns."""
 
 VIEW_NAME = declare(
     TextField(
@@ -74,7 +74,7 @@ class KeptView:
     created_by: str
     created_unix_ms: int
     owner: str = ""
-    """Who owned its bucket then. Releases up to 1.1 did not keep it."""
+    """The bucket's owner when the view was created. Releases up to 1.1 did not store it."""
 
 
 def new_view(
@@ -86,52 +86,61 @@ def new_view(
     taken: Collection[str],
     options: Mapping[str, str] | None = None,
 ) -> View:
-    """Returns the view without columns. `taken` are the names of system tables. Raises InvalidArgument."""
+    """Validates and builds a view without columns. `taken` lists system table names. Raises InvalidArgument."""
     VIEW_NAME.check(name)
     VIEW_COMMENT.check(comment)
     if name in taken or name.startswith("pg_"):
         raise Failure.INVALID_NAME.error(f"{name} is reserved for a system table", hint="choose another name")
     parse_glob(pattern)
-    found = format_named(said_format) if said_format else format_of(pattern)
-    if found is None:
+    file_format = format_named(said_format) if said_format else format_of(pattern)
+    if file_format is None:
         message = f"unknown format {said_format[:20]!r}" if said_format else "cannot infer the format from the pattern"
         raise Failure.INVALID_READ.error(message, hint="pass --format parquet, csv or json")
     return View(
-        name=name, pattern=pattern, format=found.value, options=parse_options(found, options or {}), comment=comment
+        name=name,
+        pattern=pattern,
+        format=file_format.value,
+        options=parse_options(file_format, options or {}),
+        comment=comment,
     )
 
 
-def _stored(kept: KeptView) -> KeptView:
-    """After a rollback, 1.1 would ignore the options and misread the files. It refuses an unknown format."""
+def _to_stored(entry: KeptView) -> KeptView:
+    """Adds a suffix to the format of a view with options, so that release 1.1 rejects it.
+
+    After a rollback, 1.1 would otherwise ignore the options and misread the files.
+    """
     return (
-        replace(kept, view=replace(kept.view, format=kept.view.format + _WITH_OPTIONS)) if kept.view.options else kept
+        replace(entry, view=replace(entry.view, format=entry.view.format + _WITH_OPTIONS))
+        if entry.view.options
+        else entry
     )
 
 
-def _loaded(kept: KeptView) -> KeptView:
-    view = kept.view
-    return replace(kept, view=replace(view, format=view.format.removesuffix(_WITH_OPTIONS))) if view.options else kept
+def _from_stored(entry: KeptView) -> KeptView:
+    view = entry.view
+    return replace(entry, view=replace(view, format=view.format.removesuffix(_WITH_OPTIONS))) if view.options else entry
 
 
 class Views:
-    """One for each node. Its methods raise what `Records` raises."""
+    """A node's access to the stored views. Its methods raise whatever `Records` raises."""
 
     def __init__(self, meta: MetaClient, objects: Context, clock: Clock) -> None:
         self._meta, self._objects, self._clock = meta, objects, clock
         self._records = Records(KIND, KeptView, meta=meta, clock=clock)
 
     async def all(self) -> list[KeptView]:
-        return [_loaded(kept.value) async for kept in self._records.each()]
+        return [_from_stored(entry.value) async for entry in self._records.each()]
 
     async def find(self, name: str) -> KeptView:
-        """Raises NotFound."""
-        if (kept := await self._records.find(name)) is None:
+        """Returns the named view. Raises NotFound."""
+        if (entry := await self._records.find(name)) is None:
             hint = "run `dwctl sql table list`"
             raise NotFound("sql.no_such_view", f"view {name[:64]!r} not found", hint=hint)
-        return _loaded(kept.value)
+        return _from_stored(entry.value)
 
     async def create(self, view: View, *, replacing: bool, by: str) -> KeptView:
-        """Raises AlreadyExists, and InvalidArgument where there is no room."""
+        """Stores a view. Raises AlreadyExists, or InvalidArgument if the views would exceed their limits."""
         if view.options and self._meta.version(CONTROL_GROUP) < OPTIONS_VERSION:
             hint = "finalize the upgrade to 1.2, or pass the options to read()"
             raise Conflict(
@@ -140,90 +149,97 @@ class Views:
         if len(to_json(view)) > COLUMNS_BYTES_MAX:
             view = replace(view, columns=())
         row = self._meta.view.bucket(_glob(view.pattern).bucket)
-        made = KeptView(view=view, created_by=by, created_unix_ms=self._clock.unix_ms(), owner=row.owner if row else "")
-        kept = [made, *(one for one in await self.all() if one.view.name != view.name)]
-        if len(kept) > VIEWS_MAX or sum(len(to_json(one)) for one in kept) > VIEWS_BYTES_MAX:
+        created = KeptView(
+            view=view, created_by=by, created_unix_ms=self._clock.unix_ms(), owner=row.owner if row else ""
+        )
+        entries = [created, *(entry for entry in await self.all() if entry.view.name != view.name)]
+        if len(entries) > VIEWS_MAX or sum(len(to_json(entry)) for entry in entries) > VIEWS_BYTES_MAX:
             message = f"a cluster can have at most {VIEWS_MAX} views, totaling {VIEWS_BYTES_MAX // KIB} KiB"
             raise InvalidArgument("sql.too_many_views", message, hint="remove a view with `dwctl sql table drop`")
         try:
-            await self._records.put(view.name, _stored(made), expected=None if replacing else ABSENT)
+            await self._records.put(view.name, _to_stored(created), expected=None if replacing else ABSENT)
         except Conflict as error:
             if error.code != "meta.record_changed":
                 raise
             hint = "pass --replace to replace it"
             raise AlreadyExists("sql.view_exists", f"view {view.name} already exists", hint=hint) from None
-        await self._tell("created", view, by)
-        return made
+        await self._record_event("created", view, by)
+        return created
 
     async def drop(self, name: str, *, by: str) -> None:
-        """Queries that have begun keep the view. Raises NotFound."""
-        kept = await self.find(name)
+        """Deletes a view without affecting running queries. Raises NotFound."""
+        entry = await self.find(name)
         if await self._records.remove(name):
-            await self._tell("dropped", kept.view, by)
+            await self._record_event("dropped", entry.view, by)
 
     async def visible(self, requester: Requester, in_scope: Callable[[str], bool]) -> tuple[View, ...]:
-        """Returns the views of an asker's catalogue, by this node's copy of control. `in_scope` judges buckets."""
+        """Returns the views that the requester may see, using the local control state. `in_scope` filters buckets."""
         found = []
-        for kept in self._records.known(self._meta.view):
-            view, glob = _loaded(kept.value).view, _glob(kept.value.view.pattern)
-            is_theirs = requester.role is not None or not self._has_changed_hands(kept.value)
+        for entry in self._records.known(self._meta.view):
+            view, glob = _from_stored(entry.value).view, _glob(entry.value.view.pattern)
+            is_theirs = requester.role is not None or not self._has_new_owner(entry.value)
             if is_theirs and in_scope(glob.bucket) and await self._may_find(requester, glob):
                 found.append(await self.as_seen(requester, view))
-            await asyncio.sleep(0)  # policies take time to judge, and nothing above need have waited
+            await asyncio.sleep(0)  # policy evaluation is slow, and the calls above may never yield
         return tuple(found)
 
     async def as_seen(self, requester: Requester, view: View) -> View:
-        """Takes the columns away where they are not the caller's to see."""
-        told = self.tells_columns(view) and await self._may(requester, Need.READ, _glob(view.pattern), every=True)
-        return view if told else replace(view, columns=())
+        """Returns the view, without its columns if the requester may not see them."""
+        show_columns = self.tells_columns(view) and await self._is_allowed(
+            requester, Need.READ, _glob(view.pattern), every=True
+        )
+        return view if show_columns else replace(view, columns=())
 
     async def unreadable(self, requester: Requester, views: Collection[View]) -> list[str]:
-        """Names those of the caller's visible views of which they may read neither the prefix nor the pattern."""
-        found = []
+        """Returns the names of the views for which the requester may read neither the prefix nor the pattern."""
+        names = []
         for view in views:
             glob = _glob(view.pattern)
             whole = replace(glob, prefix=view.pattern.partition(f"{glob.bucket}/")[2])  # a policy may grant *.csv
             if not (
                 view.columns
-                or await self._may(requester, Need.READ, glob)
-                or await self._may(requester, Need.READ, whole)
+                or await self._is_allowed(requester, Need.READ, glob)
+                or await self._is_allowed(requester, Need.READ, whole)
             ):
-                found.append(view.name)
+                names.append(view.name)
             await asyncio.sleep(0)
-        return found
+        return names
 
     def tells_columns(self, view: View) -> bool:
-        """Names of columns are contents. Those of a regulated bucket are told only by a query, which is recorded."""
+        """Returns whether the view's column names may be shown without a query.
+
+        Column names are object content, so a regulated bucket reveals them only through an audited query.
+        """
         bucket, control = _glob(view.pattern).bucket, self._meta.view
         return not (is_regulated(control, bucket) or is_under_a_framework(control, bucket))
 
-    def _has_changed_hands(self, kept: KeptView) -> bool:
-        """Returns whether somebody else has made a bucket of that name since. The view tells of the earlier one."""
-        row = self._meta.view.bucket(_glob(kept.view.pattern).bucket)
-        if row is None or kept.owner:
-            return row is not None and row.owner != kept.owner
-        return stamp_ms(row.created) > kept.created_unix_ms
+    def _has_new_owner(self, entry: KeptView) -> bool:
+        """Returns whether another owner has recreated the bucket since the view was created."""
+        row = self._meta.view.bucket(_glob(entry.view.pattern).bucket)
+        if row is None or entry.owner:
+            return row is not None and row.owner != entry.owner
+        return stamp_ms(row.created) > entry.created_unix_ms
 
     async def _may_find(self, requester: Requester, glob: Glob) -> bool:
-        return await self._may(requester, Need.LOOK, glob) or (
-            not glob.rest and await self._may(requester, Need.READ, glob)
+        return await self._is_allowed(requester, Need.LOOK, glob) or (
+            not glob.rest and await self._is_allowed(requester, Need.READ, glob)
         )
 
-    async def _may(self, requester: Requester, need: Need, glob: Glob, *, every: bool = False) -> bool:
-        """Judges the prefix of the pattern as if it were a key, or `every` key below it. It looks at no object."""
+    async def _is_allowed(self, requester: Requester, need: Need, glob: Glob, *, every: bool = False) -> bool:
+        """Checks access to the pattern's prefix as a key or, with `every`, to all keys below it. Reads no object."""
         if self._meta.view.bucket(glob.bucket) is None:  # asking would go to control's leader, for every query
             return requester.role is not None and need is Need.LOOK
         listing = need is Need.LOOK
         try:
             requester.require(need, glob.bucket, glob.prefix)
             caller = caller_of(requester, self._clock, listing_parameters(glob) if listing else None)
-            at = await visit(self._objects, caller, glob.bucket, deadline=self._clock.monotonic() + CALL_SECONDS)
-            at.require(Action.LIST_BUCKET if listing else Action.GET_OBJECT, None if listing else glob.prefix)
+            access = await visit(self._objects, caller, glob.bucket, deadline=self._clock.monotonic() + CALL_SECONDS)
+            access.require(Action.LIST_BUCKET if listing else Action.GET_OBJECT, None if listing else glob.prefix)
         except (PermissionDenied, NotFound):
             return False
-        return not every or at.allows_all(Action.GET_OBJECT, glob.prefix, exact=glob.rest is None)
+        return not every or access.allows_all(Action.GET_OBJECT, glob.prefix, exact=glob.rest is None)
 
-    async def _tell(self, what: str, view: View, by: str) -> None:
+    async def _record_event(self, what: str, view: View, by: str) -> None:
         about = (subjects.view(view.name), subjects.bucket(_glob(view.pattern).bucket))
         event = RecordEvent(kind=f"sql.view.{what}", text=f"View {view.name} was {what}", about=about, by=by)
         await record(self._meta, event, deadline=self._clock.monotonic() + CALL_SECONDS)

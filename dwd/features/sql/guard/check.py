@@ -1,6 +1,6 @@
 """Decides whether a statement may run, and says what it reads.
 
-sqlglot refuses by kind. DuckDB's parser then says which tables, functions and parameters the text names. What runs is
+sqlglot checks the type. DuckDB's parser then says which tables, functions and parameters the text names. What runs is
 the caller's own text with a few edits; the guard prints no text from a tree.
 
 Hazard: DuckDB turns Unicode's spaces into plain ones before it parses, except in strings. But that first pass knows
@@ -30,17 +30,20 @@ _SPACE = re.compile(f"[{UNICODE_SPACES}]")
 
 
 def check(statement: Statement, catalogue: Catalogue, vocabulary: Vocabulary = _PLAIN) -> Checked:
-    """Returns the statement as it may run. Raises a DwError with a SQLSTATE, a hint and, where known, a position."""
+    """Validates a statement and returns its executable form.
+
+    Raises a DwError with a SQLSTATE, a hint and, if known, a position.
+    """
     query = one_query(statement.text)
     edits = sorted([*query.edits, *numbering(query.tokens), *plain_gaps(statement.text, query.tokens)])
     text = edited(statement.text, edits)
 
-    def at(offset: int) -> int:
+    def to_position(offset: int) -> int:
         return origin(text, edits, offset) + 1
 
-    tree = parse(text, at)
-    names = Names(tree, catalogue, vocabulary, at)
-    parameters = () if query.lists_tables else _spell_alike(names.parameters)
+    tree = parse(text, to_position)
+    names = Names(tree, catalogue, vocabulary, to_position)
+    parameters = () if query.lists_tables else _normalize_parameters(names.parameters)
     values = values_of(parameters, statement)
     if query.lists_tables:
         values[TABLE_NAMES] = tuple(sorted(source.name for source in catalogue.sources))
@@ -49,16 +52,16 @@ def check(statement: Statement, catalogue: Catalogue, vocabulary: Vocabulary = _
     if len(distinct) + len(names.urls) > READS_MAX:
         hint = "pass a list of patterns to one call"
         raise Failure.TOO_COMPLEX.error(f"the query calls read() more than {READS_MAX} times", hint=hint)
-    calls = {at(offset): call for offset, call in distinct.items()}
+    calls = {to_position(offset): call for offset, call in distinct.items()}
     reads = {
         position: read_of(calls[position], f"read#{number}", values, position)
         for number, position in enumerate(sorted(calls), 1)
     }
     cuts = [replacement(calls[position], read, query.tokens) for position, read in reads.items()]
-    for read, cut in url_reads(names.urls, query.tokens, at):
+    for read, cut in url_reads(names.urls, query.tokens, to_position):
         reads[read.position] = read
         cuts.append(cut)
-    cuts += _requalifying(query.tokens, names.qualified)
+    cuts += _replace_schemas(query.tokens, names.qualified)
     checked = Checked(
         text=text,
         values=values,
@@ -73,9 +76,9 @@ def check(statement: Statement, catalogue: Catalogue, vocabulary: Vocabulary = _
     )
     if not cuts and not names.urls:
         return checked
-    kept = [edit for edit in edits if not any(cut.start <= edit.start < cut.end for cut in cuts)]
-    final = tuple(sorted([*kept, *cuts]))
-    return _confirmed(replace(checked, text=edited(statement.text, final), edits=final), vocabulary)
+    remaining = [edit for edit in edits if not any(cut.start <= edit.start < cut.end for cut in cuts)]
+    final = tuple(sorted([*remaining, *cuts]))
+    return _recheck(replace(checked, text=edited(statement.text, final), edits=final), vocabulary)
 
 
 def plain_gaps(text: str, found: Sequence[Token]) -> Iterator[Edit]:
@@ -87,7 +90,7 @@ def plain_gaps(text: str, found: Sequence[Token]) -> Iterator[Edit]:
         if misled and _SPACE.search(token.text):
             message = "this string or name contains a Unicode space that the engine would alter"
             raise Failure.NOT_SUPPORTED.error(message, hint="send the string as a parameter", position=token.start + 1)
-        misled = misled or _misleads(token)
+        misled = misled or _confuses_preparser(token)
     for before, after in pairwise(found):
         gap = text[before.end : after.start]
         if gap.strip(" \t\r\n"):
@@ -95,7 +98,7 @@ def plain_gaps(text: str, found: Sequence[Token]) -> Iterator[Edit]:
 
 
 def numbering(found: Sequence[Token]) -> Iterator[Edit]:
-    """Yields edits that give each question mark its number, so that it keeps it when others are taken out."""
+    """Yields edits that number each `?` parameter, so that removing one does not renumber the others."""
     first, count = "", 0
     for token in found:
         if token.kind is not Kind.PARAMETER:
@@ -111,7 +114,7 @@ def numbering(found: Sequence[Token]) -> Iterator[Edit]:
 
 
 def ordered(written: Iterable[str]) -> tuple[str, ...]:
-    """Returns each name once: numbers in their order, other names in the spelling and order that they first have."""
+    """Returns distinct parameter names. Numbers are sorted; other names keep their first spelling and order."""
     names: dict[str, str] = {}
     for name in written:
         names.setdefault(fold(name), name)
@@ -122,7 +125,7 @@ def ordered(written: Iterable[str]) -> tuple[str, ...]:
 
 
 def values_of(names: Sequence[str], statement: Statement) -> dict[str, Value]:
-    """Returns the value of each name. Raises a DwError if one is missing or left over. Case does not count."""
+    """Returns each parameter's value, ignoring case. Raises a DwError if a value is missing or unused."""
     spelling = {fold(name): name for name in names}
     values: dict[str, Value] = {}
     for given, value in statement.parameters.items():
@@ -136,8 +139,8 @@ def values_of(names: Sequence[str], statement: Statement) -> dict[str, Value]:
     return {name: values.get(name) for name in names}
 
 
-def _spell_alike(uses: Sequence[Node]) -> tuple[str, ...]:
-    """Returns the names of the parameters, and writes each into the tree in that one spelling."""
+def _normalize_parameters(uses: Sequence[Node]) -> tuple[str, ...]:
+    """Gives each parameter a single spelling throughout the tree, and returns the names."""
     names = ordered(use["identifier"] for use in sorted(uses, key=lambda use: use.get("query_location", 0)))
     spelling = {fold(name): name for name in names}
     for use in uses:
@@ -145,18 +148,18 @@ def _spell_alike(uses: Sequence[Node]) -> tuple[str, ...]:
     return names
 
 
-def _requalifying(found: Sequence[Token], paths: Collection[Path]) -> Iterator[Edit]:
-    """Puts DuckDB's schema in the place of a dialect's. Without any, a WITH query of the same name would be meant."""
+def _replace_schemas(query_tokens: Sequence[Token], paths: Collection[Path]) -> Iterator[Edit]:
+    """Yields edits that replace a dialect's schema with DuckDB's. An unqualified name could match a WITH query."""
     lengths = {2 * len(path) - 1 for path in paths}
-    for index, token in enumerate(found):
-        for length in lengths if token.name and found[index - 1].word != "." else ():
-            run = found[index : index + length]
+    for index, token in enumerate(query_tokens):
+        for length in lengths if token.name and query_tokens[index - 1].word != "." else ():
+            run = query_tokens[index : index + length]
             if tuple(part.name for part in run[::2]) in paths and all(dot.word == "." for dot in run[1::2]):
                 yield Edit(token.start, run[-3].end, f" {SCHEMA}")
                 break
 
 
-def _confirmed(checked: Checked, vocabulary: Vocabulary) -> Checked:
+def _recheck(checked: Checked, vocabulary: Vocabulary) -> Checked:
     """Checks the edited text again, so that no mistake in an edit goes unseen. Drops values that it no longer needs."""
     stand_ins = tuple(View(name=read.name, pattern="", format="") for read in checked.reads)
     catalogue = Catalogue(tables=checked.tables, views=(*checked.views, *stand_ins))
@@ -168,7 +171,7 @@ def _confirmed(checked: Checked, vocabulary: Vocabulary) -> Checked:
     return replace(checked, values={name: value for name, value in checked.values.items() if fold(name) in needed})
 
 
-def _misleads(token: Token) -> bool:
+def _confuses_preparser(token: Token) -> bool:
     if token.kind is Kind.STRING:
         return token.text[0] in "eE" and "\\'" in token.text
     return token.text[0] == "`" or (token.kind is Kind.WORD and "$" in token.text)

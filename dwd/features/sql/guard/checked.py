@@ -1,4 +1,4 @@
-"""What the guard takes and gives: the names a dialect adds, and a statement that may run."""
+"""Defines the guard's input and output: a dialect's extra names, and a validated statement."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ class Vocabulary:
     """The names that a dialect adds to those of the catalogue. All are in lower case."""
 
     qualifiers: frozenset[tuple[str, ...]] = frozenset()
-    """What may stand before a table or view of the catalogue, such as ("public",). The guard makes it "main"."""
+    """The allowed qualifiers of a table or view, such as ("public",). The guard rewrites them to "main"."""
     relations: frozenset[tuple[str, ...]] = frozenset()
     """Further tables, in each way that they may be written, such as ("pg_catalog", "pg_class") and ("pg_class",)."""
     functions: frozenset[str] = frozenset()
@@ -33,17 +33,17 @@ class Read:
     """One call of `read(...)`, with its parameters resolved."""
 
     name: str
-    """The checked text reads a view of this name in its place."""
+    """The name of the view that replaces this call in the checked text."""
     patterns: tuple[str, ...]
     options: Mapping[str, Value]
-    """The names are in lower case. Whoever binds the files judges names and values."""
+    """The options by lowercase name. They are validated when the files are bound."""
     position: int
     """Where the call stands in the caller's text, for errors."""
 
 
 @frozen
 class Checked:
-    """One query that only reads, and all that it names."""
+    """A validated read-only query and everything that it references."""
 
     text: str
     """What DuckDB runs: the caller's own text with `edits`. It is never shown to the caller."""
