@@ -18,7 +18,7 @@ from dwd.objects.values import Caller
 from dwd.runtime.files import Buffer
 
 Answer = AbstractAsyncContextManager[AsyncIterator[Part]]
-"""The parts of one answer. They are made no faster than they are taken. Leaving the context ends the query."""
+"""A query result, streamed in parts with backpressure. Leaving the context ends the query."""
 
 
 @frozen
@@ -26,17 +26,17 @@ class Requester:
     """The sender of a query, as authenticated by the API."""
 
     request: Request
-    """How they came. Each query, and each object or table that it reads, passes the seam as a request made from it."""
+    """The original request. Each query, object read and table read passes the middleware as a derived request."""
     caller: Caller
-    """Who they are to the object API."""
+    """The sender's identity for the object API."""
     role: Role | None
     """The role of an operator or of an operator's token. It is None for a user."""
     confirm: Callable[[], Awaitable[None]]
     """Raises Unauthenticated once their key, token or certificate is no longer in force."""
     scopes: tuple[TokenScope, ...] = ()
-    """Where a user's token reaches. Without any it reaches everywhere."""
+    """The scopes that restrict a user's token. Empty means unrestricted."""
     accesses: dict[tuple[str, ...], Callable[[], Awaitable[object]]] | None = None
-    """A door that keeps the result collects here how to judge each access of the query again."""
+    """Callbacks that reauthorize each access of the query. An API that retains results collects them here."""
 
     def remember(self, name: tuple[str, ...], judge: Callable[[], Awaitable[object]]) -> None:
         if self.accesses is not None:
@@ -48,7 +48,7 @@ class Requester:
 
 
 class Queries(Protocol):
-    """What doors call."""
+    """The query service, as the APIs see it."""
 
     def run(self, requester: Requester, statement: Statement) -> Answer:
         """Runs a statement within the limits, and records it. Raises a DwError with a SQLSTATE, also after rows."""
@@ -83,7 +83,7 @@ class Sources:
     files: Files
     tables: Tables
     charge: Callable[[int], None] = lambda _: None
-    """The engine tells it the size of each range and page at once, so a query that fails pays too. It may raise."""
+    """Called with the size of each range and page as it is read, so failed queries are charged too. It may raise."""
 
 
 class Engine(Protocol):
@@ -97,8 +97,8 @@ class Engine(Protocol):
         *,
         judge: Callable[[tuple[InjectionFinding, ...]], None],
     ) -> Answer:
-        """Runs a statement. No process ever runs a second one.
+        """Runs a statement in a process that is never reused.
 
-        `judge` is told what the watch found, before anything is read. It raises to refuse the statement.
+        `judge` receives the SQL injection findings before anything is read, and raises to reject the statement.
         """
         ...

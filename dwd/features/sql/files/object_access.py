@@ -39,7 +39,7 @@ class ObjectAccess:
 
     @asynccontextmanager
     async def listing(self, requester: Requester, glob: Glob) -> AsyncIterator[AsyncGenerator[ListPage, None]]:
-        """Yields the pages of keys that may match. They are one request, whose record is made when the context ends."""
+        """Yields the pages of keys that may match. They are audited as one request when the context exits."""
         async with self.middleware.passing(
             _build_request(requester, LIST_FILES, Effect.LIST, glob.bucket, glob.prefix)
         ):

@@ -166,7 +166,7 @@ class QueryFiles:
         return pinned.file
 
     async def _refuse_ambiguous_brackets(self, pattern: str) -> None:
-        """`report[1].csv` stands for `report1.csv`. That is hardly meant if an object has the first name."""
+        """Rejects a wildcard such as `report[1].csv` if an object has that literal name."""
         if (literal := with_literal_brackets(pattern)) == pattern:
             return
         listed = self._listed

@@ -174,14 +174,14 @@ class Views:
 
     async def visible(self, requester: Requester, in_scope: Callable[[str], bool]) -> tuple[View, ...]:
         """Returns the views that the requester may see, using the local control state. `in_scope` filters buckets."""
-        found = []
+        views = []
         for entry in self._records.known(self._meta.view):
             view, glob = _from_stored(entry.value).view, _glob(entry.value.view.pattern)
             is_theirs = requester.role is not None or not self._has_new_owner(entry.value)
             if is_theirs and in_scope(glob.bucket) and await self._may_find(requester, glob):
-                found.append(await self.as_seen(requester, view))
+                views.append(await self.as_seen(requester, view))
             await asyncio.sleep(0)  # policy evaluation is slow, and the calls above may never yield
-        return tuple(found)
+        return tuple(views)
 
     async def as_seen(self, requester: Requester, view: View) -> View:
         """Returns the view, without its columns if the requester may not see them."""

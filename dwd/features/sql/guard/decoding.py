@@ -1,4 +1,4 @@
-"""Undoes the encodings in which payloads pass filters: URL, HTML, escapes, look-alike letters, hex and base64."""
+"""Decodes what injection payloads use to evade filters: URL, HTML, escapes, homoglyphs, hex and base64."""
 
 from __future__ import annotations
 
@@ -21,17 +21,17 @@ _LOOK_ALIKE = str.maketrans("\u02b9\u02bc\u2018\u2019\u2032\u201c\u201d", "'''''
 
 
 def decodings(text: str) -> Iterator[str]:
-    """Yields the text with one layer of encoding after another taken off, for as long as that changes it."""
+    """Removes one layer of encoding at a time and yields each result, until the text stops changing."""
     for _ in range(LAYERS_MAX):
-        plain = _whole(text) or _in_place(text)
+        plain = _decode_whole(text) or _decode_escapes(text)
         if plain == text:
             return
         yield plain
         text = plain
 
 
-def _whole(text: str) -> str:
-    """Returns what a text stands for if all of it is hex or base64 of a text, or nothing."""
+def _decode_whole(text: str) -> str:
+    """Decodes text that is entirely hex or base64. Returns an empty string for any other text."""
     try:
         if digits := _HEX.fullmatch(text):
             return bytes.fromhex(digits[1]).decode()
@@ -42,7 +42,7 @@ def _whole(text: str) -> str:
     return ""
 
 
-def _in_place(text: str) -> str:
+def _decode_escapes(text: str) -> str:
     text = _ESCAPE.sub(lambda match: chr(int(match[1] or match[2], 16)), text)
     text = _ENTITY.sub(lambda match: html.unescape(match[0]), text)
     if " " not in text:
@@ -54,5 +54,5 @@ def _in_place(text: str) -> str:
     if text.isascii():
         return text
     # One character at a time, because normalizing a run of combining marks takes quadratic time.
-    narrow = {ord(one): unicodedata.normalize("NFKC", one)[:1] for one in set(text)}
+    narrow = {ord(character): unicodedata.normalize("NFKC", character)[:1] for character in set(text)}
     return text.translate(narrow).translate(_LOOK_ALIKE)

@@ -1,4 +1,4 @@
-"""Changes of the caller's text by position, and the way back from the changed text to theirs.
+"""Applies positional edits to a query, and maps positions in the result back to the original.
 
 Invariants: the text of an edit is made of constants and of names that the guard has quoted. It never holds a value.
 """
@@ -11,7 +11,7 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True, order=True)
 class Edit:
-    """Puts `text` in the place of the characters from `start` up to `end` of the caller's text."""
+    """Replaces the characters from `start` up to `end` with `text`."""
 
     start: int
     end: int
@@ -20,11 +20,11 @@ class Edit:
 
 def edited(text: str, edits: Sequence[Edit]) -> str:
     """Applies edits, which are in order and do not overlap."""
-    pieces, at = [], 0
+    pieces, offset = [], 0
     for edit in edits:
-        pieces += [text[at : edit.start], edit.text]
-        at = edit.end
-    return "".join([*pieces, text[at:]])
+        pieces += [text[offset : edit.start], edit.text]
+        offset = edit.end
+    return "".join([*pieces, text[offset:]])
 
 
 def origin(text: str, edits: Sequence[Edit], offset: int) -> int:

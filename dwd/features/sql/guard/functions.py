@@ -1,8 +1,7 @@
-"""Which of DuckDB's functions a query may call.
+"""Decides which DuckDB functions a query may call.
 
-Table functions can reach files, so only those on a list are allowed. Scalar functions compute, and the few that do
-more are refused by name. tests/unit/features/sql/guard/test_functions.py fails when DuckDB brings one that nobody has
-judged.
+Table functions can access files, so they have an allowlist. Most scalar functions only compute, so they have a
+denylist. tests/unit/features/sql/guard/test_functions.py fails when DuckDB adds an unclassified function.
 """
 
 from __future__ import annotations

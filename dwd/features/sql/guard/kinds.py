@@ -1,4 +1,4 @@
-"""Finds the one statement of a text, and refuses it by its kind before DuckDB sees any of it."""
+"""Checks that a text contains a single read-only statement, before DuckDB sees it."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from dwd.features.sql.guard.tokens import Kind, Token, tokens
 NESTING_MAX = 100
 SQLGLOT_TOKENS_MAX = 10_000
 SQLGLOT_NODES_MAX = 10_000
-"""Nodes that sqlglot makes and drops again count too, so this ends its backtracking."""
+"""Discarded nodes count too, so this also limits sqlglot's backtracking."""
 
 _QUERIES = frozenset({"select", "with", "from", "values", "table", "describe", "desc", "summarize", "pivot", "unpivot"})
 _WRITES = frozenset(
@@ -46,7 +46,7 @@ _TABLE_INFO = (
     '"notnull", "default" AS dflt_value, false AS pk FROM (DESCRIBE '
 )
 TABLE_NAMES = "tables"
-"""The parameter in which SHOW TABLES gets its answer."""
+"""The parameter that supplies the result of SHOW TABLES."""
 
 # sqlglot logs pieces of the text that it does not understand.
 logging.getLogger("sqlglot").disabled = True
@@ -57,36 +57,38 @@ class BareQuery:
     """A statement of a kind that may run."""
 
     tokens: Sequence[Token]
-    """The caller's tokens that stay. Comments do not."""
+    """The query's remaining tokens, without comments."""
     edits: tuple[Edit, ...]
-    """They leave one SELECT, with nothing before or after it."""
+    """The edits that reduce the text to a single SELECT."""
     explain: Mode | None = None
     lists_tables: bool = False
 
 
 def one_query(text: str) -> BareQuery:
-    """Returns the query of a text. Raises a DwError for all that is not exactly one statement that only reads."""
+    """Extracts the query. Raises a DwError unless the text is exactly one read-only statement."""
     _check_characters(text)
-    found = _one_statement(text)
-    words = [token.word for token in found]
+    lexemes = _tokenize_statement(text)
+    words = [token.word for token in lexemes]
     if words in (["show", "tables"], ["pragma", "show_tables"]):
         listing = Edit(0, len(text), "SELECT unnest($tables::VARCHAR[]) AS name")
         return BareQuery(tokens=(), edits=(listing,), lists_tables=True)
     if words == ["pragma", "version"]:
         return BareQuery(tokens=(), edits=(Edit(0, len(text), "SELECT * FROM pragma_version()"),))
     if words[:3] == ["pragma", "table_info", "("] and words[4:] == [")"]:
-        return BareQuery(tokens=(), edits=(Edit(0, found[3].start, _TABLE_INFO), Edit(found[3].end, len(text), ")")))
-    explain, skipped = _explain(words)
-    first = next((token for token in found[skipped:] if token.word != "("), found[-1])
+        return BareQuery(
+            tokens=(), edits=(Edit(0, lexemes[3].start, _TABLE_INFO), Edit(lexemes[3].end, len(text), ")"))
+        )
+    explain, skipped = _parse_explain(words)
+    first = next((token for token in lexemes[skipped:] if token.word != "("), lexemes[-1])
     if first.word not in _QUERIES:
-        raise _refusal(first)
-    found = found[skipped:]
-    _refuse_writing_parts(text, found)
-    edits = [Edit(0, found[0].start), Edit(found[-1].end, len(text))]
+        raise _build_rejection(first)
+    lexemes = lexemes[skipped:]
+    _refuse_writing_parts(text, lexemes)
+    edits = [Edit(0, lexemes[0].start), Edit(lexemes[-1].end, len(text))]
     if first.word in ("describe", "desc", "summarize") and words[skipped + 1 : skipped + 3] == ["read", "("]:
         # DuckDB describes a table or a query, and a call is neither.
         edits.append(Edit(first.end, first.end, " FROM"))
-    return BareQuery(tokens=found, edits=tuple(edits), explain=explain)
+    return BareQuery(tokens=lexemes, edits=tuple(edits), explain=explain)
 
 
 def _check_characters(text: str) -> None:
@@ -100,30 +102,32 @@ def _check_characters(text: str) -> None:
         raise Failure.INVALID_TEXT.error("the query contains a NUL byte", position=text.index("\0") + 1)
 
 
-def _one_statement(text: str) -> list[Token]:
-    found: list[Token] = []
+def _tokenize_statement(text: str) -> list[Token]:
+    lexemes: list[Token] = []
     depth, ended = 0, False
     for token in tokens(text):
-        word, at = token.word, token.start + 1
+        word, position = token.word, token.start + 1
         if not token.closed:
             what = {Kind.STRING: "string", Kind.QUOTED: "quoted name", Kind.COMMENT: "comment"}[token.kind]
-            raise Failure.SYNTAX.error(f"unterminated {what}", hint="add the closing delimiter", position=at)
+            raise Failure.SYNTAX.error(f"unterminated {what}", hint="add the closing delimiter", position=position)
         if word == ";":
-            ended = bool(found)
+            ended = bool(lexemes)
         elif token.kind is not Kind.COMMENT:
             if ended:
-                raise Failure.SEVERAL_STATEMENTS.error("multiple statements are not allowed", position=at)
+                raise Failure.SEVERAL_STATEMENTS.error("multiple statements are not allowed", position=position)
             depth += (word in ("(", "[", "{")) - (word in (")", "]", "}"))
             if depth > NESTING_MAX:
-                raise Failure.TOO_COMPLEX.error(f"brackets are nested more than {NESTING_MAX} levels deep", position=at)
-            found.append(token)
-    if not found:
+                raise Failure.TOO_COMPLEX.error(
+                    f"brackets are nested more than {NESTING_MAX} levels deep", position=position
+                )
+            lexemes.append(token)
+    if not lexemes:
         raise Failure.EMPTY.error("the query is empty")
-    return found
+    return lexemes
 
 
-def _explain(words: list[str]) -> tuple[Mode | None, int]:
-    """Returns what EXPLAIN asks for, and how many tokens say so."""
+def _parse_explain(words: list[str]) -> tuple[Mode | None, int]:
+    """Returns the EXPLAIN mode, if any, and the number of tokens in the EXPLAIN prefix."""
     if words[0] != "explain":
         return None, 0
     for prefix in (["analyze"], ["analyse"], ["(", "analyze", ")"]):
@@ -132,35 +136,37 @@ def _explain(words: list[str]) -> tuple[Mode | None, int]:
     return Mode.EXPLAIN, 1
 
 
-def _refusal(first: Token) -> DwError:
-    word, at = first.word, first.start + 1
+def _build_rejection(first: Token) -> DwError:
+    word, position = first.word, first.start + 1
     if word in _WRITES:
         hint = _VIEWS if word in {"create", "drop"} else ""
         return Failure.READ_ONLY.error(
-            f"{word.upper()} is not allowed because SQL is read-only", hint=hint, position=at
+            f"{word.upper()} is not allowed because SQL is read-only", hint=hint, position=position
         )
     if word in _UNSUPPORTED:
-        return Failure.NOT_SUPPORTED.error(f"{word.upper()} is not supported", hint=_UNSUPPORTED[word], position=at)
+        return Failure.NOT_SUPPORTED.error(
+            f"{word.upper()} is not supported", hint=_UNSUPPORTED[word], position=position
+        )
     if word == "pragma":
         hint = "PRAGMA show_tables, PRAGMA table_info(NAME) and PRAGMA version are"
-        return Failure.NOT_SUPPORTED.error("this PRAGMA is not supported", hint=hint, position=at)
+        return Failure.NOT_SUPPORTED.error("this PRAGMA is not supported", hint=hint, position=position)
     if word == "show":
         return Failure.NOT_SUPPORTED.error(
-            "this form of SHOW is not supported", hint="use SHOW TABLES or DESCRIBE", position=at
+            "this form of SHOW is not supported", hint="use SHOW TABLES or DESCRIBE", position=position
         )
     hint = "start the query with SELECT, WITH, FROM, VALUES, DESCRIBE or SUMMARIZE"
-    return Failure.SYNTAX.error("expected the start of a query", hint=hint, position=at)
+    return Failure.SYNTAX.error("expected the start of a query", hint=hint, position=position)
 
 
-def _refuse_writing_parts(text: str, found: Sequence[Token]) -> None:
-    """Refuses what begins as a query and writes all the same, such as WITH ... DELETE and SELECT ... INTO.
+def _refuse_writing_parts(text: str, lexemes: Sequence[Token]) -> None:
+    """Rejects statements that start as queries but write, such as WITH ... DELETE and SELECT ... INTO.
 
-    sqlglot does not know all of DuckDB's grammar. What it cannot parse is left to DuckDB's parser, which is asked in
-    any case, and which says better what is wrong.
+    sqlglot does not know all of DuckDB's grammar. Text that it cannot parse is left to DuckDB's parser, which always
+    runs and gives better errors.
     """
-    if len(found) > SQLGLOT_TOKENS_MAX:
+    if len(lexemes) > SQLGLOT_TOKENS_MAX:
         return
-    dialect, source = DuckDB(), text[found[0].start : found[-1].end]
+    dialect, source = DuckDB(), text[lexemes[0].start : lexemes[-1].end]
     try:
         trees = dialect.parser(max_nodes=SQLGLOT_NODES_MAX).parse(dialect.tokenize(source), source)
     except Exception:  # noqa: BLE001 - on odd text, its builders of functions raise errors of any class
@@ -168,6 +174,6 @@ def _refuse_writing_parts(text: str, found: Sequence[Token]) -> None:
     for tree in trees:
         if tree is not None and (part := tree.find(*_WRITING_NODES)):
             word = "for" if isinstance(part, exp.Lock) else part.key
-            at = next((token for token in found if token.word == word), found[0]).start + 1
+            position = next((token for token in lexemes if token.word == word), lexemes[0]).start + 1
             what = "FOR UPDATE" if isinstance(part, exp.Lock) else word.upper()
-            raise Failure.READ_ONLY.error(f"{what} is not allowed because SQL is read-only", position=at)
+            raise Failure.READ_ONLY.error(f"{what} is not allowed because SQL is read-only", position=position)

@@ -29,12 +29,12 @@ Path = tuple[str, ...]
 
 
 class Names:
-    """What one query names. Making it raises a DwError for the first name or node that is not allowed."""
+    """Collects the names in a query. The constructor raises a DwError at the first forbidden name or node."""
 
     def __init__(self, tree: Node, catalogue: Catalogue, vocabulary: Vocabulary, at: Callable[[int], int]) -> None:
         self._known = {fold(source.name): source for source in catalogue.sources}
         self._vocabulary = vocabulary
-        self._at = at
+        self._to_position = at
         self._with_queries = 0
         self.sources: dict[str, Table | View] = {}
         self.relations: set[Path] = set()
@@ -48,9 +48,9 @@ class Names:
         while waiting:
             field, node, visible = waiting.pop()
             self._visit(field, node, visible)
-            waiting += reversed(list(self._below(node, visible)))
+            waiting += reversed(list(self._scope_children(node, visible)))
 
-    def _below(self, node: Node, visible: frozenset[Path]) -> Iterator[tuple[str, Node, frozenset[Path]]]:
+    def _scope_children(self, node: Node, visible: frozenset[Path]) -> Iterator[tuple[str, Node, frozenset[Path]]]:
         for entry in node.get("cte_map", {}).get("map", ()):
             self._with_queries += 1
             if self._with_queries > WITH_QUERIES_MAX:
@@ -81,11 +81,11 @@ class Names:
         if kind == "BASE_TABLE":
             self._table(node, visible)
         elif kind == "TABLE_FUNCTION":
-            self._table_function(node)
+            self._check_table_function(node)
         elif node.get("class") == "PARAMETER":
             self.parameters.append(node)
         elif "function_name" in node and field != "function":
-            self._function(node)
+            self._check_function(node)
 
     def _table(self, node: Node, visible: frozenset[Path]) -> None:
         path = _path(node)
@@ -117,7 +117,7 @@ class Names:
             f"table {written!r} does not exist", hint=hint, position=self._position(node)
         )
 
-    def _table_function(self, node: Node) -> None:
+    def _check_table_function(self, node: Node) -> None:
         path = _path(node.get("function", {}))
         if path == ("read",):
             self.reads.append(node)
@@ -125,14 +125,14 @@ class Names:
             message, hint = f"table function {path[-1]:.80} is not allowed", instead_of_table_function(path[-1])
             raise Failure.FORBIDDEN_FUNCTION.error(message, hint=hint, position=self._position(node))
 
-    def _function(self, node: Node) -> None:
+    def _check_function(self, node: Node) -> None:
         name = fold(node["function_name"])
         if (reason := refusal_of_scalar(name)) and not (name in self._vocabulary.functions and _path(node) == (name,)):
             message = f"function {name:.80} is not allowed because {reason}"
             raise Failure.FORBIDDEN_FUNCTION.error(message, position=self._position(node))
 
     def _position(self, node: Node) -> int:
-        return self._at(node["query_location"]) if "query_location" in node else 0
+        return self._to_position(node["query_location"]) if "query_location" in node else 0
 
 
 def _path(node: Node) -> Path:

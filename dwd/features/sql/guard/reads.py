@@ -18,7 +18,7 @@ from dwd.features.sql.guard.tokens import Token, fold
 READS_MAX = 64
 PATTERNS_MAX = 1000
 URL_READ = "url#"
-"""How the name of a read begins that is written as a URL."""
+"""The name prefix of reads that are written as URLs."""
 _BEFORE_A_BARE_TABLE = frozenset({"desc", "describe", "show", "summarize", "table"})
 """DuckDB's tree has no position for a table that follows one of these words, and it can have no alias."""
 _STEM = re.compile(r"/([\w -]{1,200})\.[^/]*\Z")
@@ -30,15 +30,15 @@ _TYPE_NAMES: Mapping[type, tuple[str, ...]] = {
 
 
 def read_of(call: Node, name: str, values: Mapping[str, Value], position: int) -> Read:
-    """Returns what a TABLE_FUNCTION node asks for. Raises a DwError unless all its arguments are constant."""
+    """Parses a TABLE_FUNCTION node into a `Read`. Raises a DwError unless all arguments are constant."""
     if call.get("with_ordinality") == "WITH_ORDINALITY":
         hint = "number the rows with row_number() OVER ()"
         raise Failure.NOT_SUPPORTED.error("read() does not support WITH ORDINALITY", hint=hint, position=position)
     plain: list[Value] = []
     options: dict[str, Value] = {}
     for argument in call["function"].get("arguments", ()):
-        option, expression = _named(argument)
-        value = _constant(expression, values, position)
+        option, expression = _split_argument(argument)
+        value = _evaluate(expression, values, position)
         if option in options:
             raise Failure.INVALID_READ.error(f"read() option {option:.80} is specified twice", position=position)
         if option:
@@ -80,12 +80,14 @@ def url_reads(tables: Sequence[Node], found: Sequence[Token], at: Callable[[int]
             raise Failure.NOT_SUPPORTED.error("files cannot be read AT a version or a time")
         if "query_location" in table:
             start = at(table["query_location"]) - 1
-            written = [one for one in found if one.start >= start and one.text in spellings][:1]
+            written = [lexeme for lexeme in found if lexeme.start >= start and lexeme.text in spellings][:1]
             stem = _STEM.search(url)  # DuckDB names such a table after its file
             alias = "" if table.get("alias") else f"AS {identifier(stem[1] if stem else 'read')} "
         else:
             pairs, alias = pairwise(found), ""
-            written = [one for before, one in pairs if one.text in spellings and before.word in _BEFORE_A_BARE_TABLE]
+            written = [
+                lexeme for before, lexeme in pairs if lexeme.text in spellings and before.word in _BEFORE_A_BARE_TABLE
+            ]
         places |= dict.fromkeys(written, (url, alias))
     reads = []
     for number, (token, (url, alias)) in enumerate(places.items(), 1):
@@ -94,8 +96,10 @@ def url_reads(tables: Sequence[Node], found: Sequence[Token], at: Callable[[int]
     return reads
 
 
-def _named(argument: Node) -> tuple[str, Node]:
-    """DuckDB's parser reads `name => value` as a named argument, and `name = value` as a comparison."""
+def _split_argument(argument: Node) -> tuple[str, Node]:
+    """Returns an argument's name and expression. It also accepts `name = value`, which DuckDB parses as a comparison
+    rather than as a named argument.
+    """
     expression = argument["expression"]
     if "name" not in argument and expression["type"] == "COMPARE_EQUAL":
         column = expression["left"].get("column_names", ())
@@ -108,27 +112,27 @@ def _has_type(value: Value, kind: Node) -> bool:
     """Tells whether a cast would change nothing. SQLAlchemy adds such casts to parameters."""
     name, details = fold(kind.get("type_name", "")), kind.get("children", ())
     if isinstance(value, tuple):
-        return name == "list" and len(details) == 1 and all(_has_type(one, details[0]) for one in value)
+        return name == "list" and len(details) == 1 and all(_has_type(item, details[0]) for item in value)
     return not details and name in _TYPE_NAMES.get(type(value), ())
 
 
-def _constant(node: Node, values: Mapping[str, Value], position: int) -> Value:
+def _evaluate(node: Node, values: Mapping[str, Value], position: int) -> Value:
     """Returns the value of a literal, a parameter, or a list or struct of those. A struct becomes pairs."""
     if node["class"] == "PARAMETER":
         return values[node["identifier"]]
-    if node["class"] == "CAST" and _has_type(value := _constant(node["child"], values, position), node["type_expr"]):
+    if node["class"] == "CAST" and _has_type(value := _evaluate(node["child"], values, position), node["type_expr"]):
         return value
     if node["type"] == "ARRAY_CONSTRUCTOR":
-        return tuple(_constant(one, values, position) for one in node.get("children", ()))
+        return tuple(_evaluate(item, values, position) for item in node.get("children", ()))
     arguments = node.get("arguments", ())
     if node.get("function_name") == "list_value":
-        return tuple(_constant(one["expression"], values, position) for one in arguments)
+        return tuple(_evaluate(item["expression"], values, position) for item in arguments)
     if node.get("function_name") == "struct_pack":
-        return tuple((one.get("name", ""), _constant(one["expression"], values, position)) for one in arguments)
-    return _literal(node, position)
+        return tuple((item.get("name", ""), _evaluate(item["expression"], values, position)) for item in arguments)
+    return _parse_literal(node, position)
 
 
-def _literal(node: Node, position: int) -> Value:
+def _parse_literal(node: Node, position: int) -> Value:
     text: str = node.get("literal", {}).get("text", "")
     match node.get("literal", {}).get("kind"):
         case "STRING":

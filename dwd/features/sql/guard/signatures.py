@@ -1,4 +1,4 @@
-"""The skeletons of attacks. `dwd.features.sql.guard.skeletons` explains the capitals.
+"""Defines SQL injection signatures. `dwd.features.sql.guard.skeletons` explains the uppercase symbols.
 
 RE2 matches them, so time is linear in the length of any input. The functions of other databases are here too: they do
 nothing in DuckDB, and so only a scanner calls them.
@@ -15,11 +15,15 @@ from dwd.features.sql.core.findings import Technique
 
 
 class Signatures:
-    """Patterns of skeletons, by technique."""
+    """Matches normalized SQL against the patterns of each injection technique."""
 
     def __init__(self, *tables: Mapping[Technique, tuple[str, ...]]) -> None:
-        patterns = {technique: [one for table in tables for one in table.get(technique, ())] for technique in Technique}
-        self._each = {technique: re2.compile("|".join(some).encode()) for technique, some in patterns.items() if some}
+        patterns = {
+            technique: [regex for table in tables for regex in table.get(technique, ())] for technique in Technique
+        }
+        self._each = {
+            technique: re2.compile("|".join(group).encode()) for technique, group in patterns.items() if group
+        }
 
     def found_in(self, skeleton: str) -> set[Technique]:
         encoded = skeleton.encode()
@@ -147,7 +151,7 @@ SESSION_COMMANDS = re2.compile(
     r" ; (?:copy (?:[^; ]+ )+to stdout|set (?:\w+_timeout|client_\w+|\w*transaction_\w+|\w+style|application_name"
     r"|bytea_output|extra_float_digits|jit|search_path|standard_conforming_strings|timezone)) "
 )
-"""A PostgreSQL client may send these behind a query."""
+"""Commands that a PostgreSQL client may legitimately send after a query."""
 UNMISTAKABLE = Signatures(_UNMISTAKABLE)
 IN_TEXT = Signatures(_ANYWHERE, _IN_TEXT)
 BESIDE_DATA = Signatures(_BESIDE_DATA)
@@ -160,16 +164,16 @@ IDIOMS = re2.compile(
     r"| or N in \( N \) \)"  # a dashboard's (id IN ($ids) OR 0 IN ($ids))
     rf"| from (?:{_ALIASED}, )+{_ALIASED}where \w+ (?:\. \w+ )?= [a-z]\w*"  # a join in the old style
 )
-"""Parts of honest queries that would look like attacks."""
+"""Parts of legitimate queries that would look like attacks."""
 READS_CATALOGUE = re2.compile(rf" (?:{_CATALOGUE}|pg_\w+ )")
 FIRST_CLAUSE = re2.compile(r" (?:where|having|order by|group by|limit|offset) ")
-"""Applications put values into these clauses. What stands before the first is their own."""
+"""Matches the clauses in which applications insert values. Text before the first is the application's own."""
 
 BREAKS_OUT = re2.compile(
     rf"^ (?:\w+ )?{_CLOSE}(?:as \w+ |in boolean mode \) )?"
     r"(?:and|or|xor|union|where|having|order by|group by|limit|like|rlike|waitfor|procedure|into|[;(]|CUT) "
     rf"|^ (?:S |N )?{_CLOSE}[-,+*/=|&^]"
 )
-"""The first value ends, and what follows goes on with the statement."""
+"""Matches a value that closes its literal and continues the statement."""
 ONLY_CUTS = re2.compile(rf"^ S {_CLOSE}(?:; )?CUT $")
 WIDENS = re2.compile(r" (?:or|union|;) ")

@@ -72,23 +72,23 @@ _BLANK_COMMENT = re.compile(r"\s*+--[-\s]*+")
 
 @frozen
 class Skeleton:
-    """The skeleton of a text, and what its comments and strings were."""
+    """A normalized form of SQL text, with facts about its comments and strings."""
 
     text: str
     disguised: bool
-    """Comments stand in the place of spaces, or hold code for MySQL."""
+    """Whether comments replace spaces or contain MySQL code."""
     swallows: bool
     """A comment hides the closing quote of a string."""
     operands: tuple[str, ...]
-    """What it compares with, as it is written."""
+    """The right-hand operands of comparisons, as written."""
     patterns: tuple[str, ...]
-    """What it searches for with LIKE, without the wildcards at the ends."""
+    """The LIKE patterns, without leading and trailing wildcards."""
 
 
 def skeleton_of(text: str, tokens_max: int | None = None) -> Skeleton:
     """Returns the skeleton of a text, or of its first tokens."""
     text, versioned = _MYSQL_COMMENT.subn(r" \1 ", text)
-    text = _SPLIT_WORDS.sub(_rejoined, text)
+    text = _SPLIT_WORDS.sub(_rejoin_keywords, text)
     code: list[Token] = []
     tight, last, cut, swallows, quoted = 0, 0, False, False, False
     for token in islice(tokens(text), tokens_max):
@@ -107,68 +107,73 @@ def skeleton_of(text: str, tokens_max: int | None = None) -> Skeleton:
             break
         last = token.end
         tight += touches and comment.endswith("*/") and " " not in comment and text[last : last + 1] not in " ,)\r\n"
-    symbols = list(_symbols(code))
+    symbols = list(_to_symbols(code))
     if cut and tokens_max is None and _cuts_nothing(text, code, symbols):
         cut = False
     return Skeleton(
         text=" ".join(["", *symbols, *(["CUT"] if cut or swallows else []), ""]),
         disguised=versioned > 0 or tight > 1,
         swallows=swallows,
-        operands=tuple(islice(_operands(text, code), OPERANDS_MAX)),
-        patterns=tuple(islice(_patterns(code), OPERANDS_MAX)),
+        operands=tuple(islice(_find_operands(text, code), OPERANDS_MAX)),
+        patterns=tuple(islice(_find_patterns(code), OPERANDS_MAX)),
     )
 
 
 def _cuts_nothing(text: str, code: Sequence[Token], symbols: Sequence[str]) -> bool:
-    """Says whether a query of several lines ends in 1=1 and an empty comment, as an edit by hand leaves it."""
-    if "\n" not in text or next((one for one in reversed(symbols) if one not in ");"), "") not in ("TRUE", "FALSE"):
+    """Returns whether a multiline query ends in 1=1 and an empty comment, which is typical of manual edits."""
+    if "\n" not in text or next((symbol for symbol in reversed(symbols) if symbol not in ");"), "") not in (
+        "TRUE",
+        "FALSE",
+    ):
         return False
     # Scanners write line breaks in the place of all spaces.
     line = text[: code[-1].end].rpartition("\n")[2]
     return " " in line and bool(_BLANK_COMMENT.fullmatch(text, code[-1].end))
 
 
-def _rejoined(match: re.Match[str]) -> str:
-    """Mends keywords that comments have split, as in UN/**/ION."""
-    pieces, words, at = match[0].split("/**/"), [], 0
-    while at < len(pieces):
-        count = next((n for n in range(_PIECES_MAX, 1, -1) if "".join(pieces[at : at + n]).lower() in KEYWORDS), 1)
-        words.append("".join(pieces[at : at + count]))
-        at += count
+def _rejoin_keywords(match: re.Match[str]) -> str:
+    """Rejoins keywords that comments have split, as in UN/**/ION."""
+    pieces, words, start = match[0].split("/**/"), [], 0
+    while start < len(pieces):
+        count = next(
+            (n for n in range(_PIECES_MAX, 1, -1) if "".join(pieces[start : start + n]).lower() in KEYWORDS), 1
+        )
+        words.append("".join(pieces[start : start + count]))
+        start += count
     return "/**/".join(words)
 
 
-def _operands(text: str, code: Sequence[Token]) -> Iterator[str]:
+def _find_operands(text: str, code: Sequence[Token]) -> Iterator[str]:
     for index in range(2, len(code)):
         token, before = code[index], code[index - 1].word
         if before not in ("=", "<", ">") and (code[index - 2].word, before) != ("in", "("):
             continue
         if token.kind in (Kind.STRING, Kind.QUOTED):
-            yield _content(token)
+            yield _unquote(token)
         elif bare := _BARE_OPERAND.match(text, token.start):
             yield bare[0].rstrip(");")
 
 
-def _patterns(code: Sequence[Token]) -> Iterator[str]:
+def _find_patterns(code: Sequence[Token]) -> Iterator[str]:
     for before, token in pairwise(code):
         if token.kind is Kind.STRING and before.word in ("like", "ilike"):
-            yield _content(token).removeprefix("%").removesuffix("%")
+            yield _unquote(token).removeprefix("%").removesuffix("%")
 
 
-def _symbols(code: Sequence[Token]) -> Iterator[str]:
+def _to_symbols(code: Sequence[Token]) -> Iterator[str]:
     index = 0
     while index < len(code):
-        symbols, length = _comparison(code, index) or _spelled(code, index) or (_symbol(code[index]), 1)
+        symbols, length = _fold_comparison(code, index) or _fold_encoded(code, index) or (_to_symbol(code[index]), 1)
         yield symbols
         index += length
 
 
-def _symbol(token: Token) -> str:
+def _to_symbol(token: Token) -> str:
     word = token.word
     return _SYMBOLS.get(token.kind) or _SYNONYMS.get(word) or (word if word.isascii() else "w")
 
 
-def _comparison(code: Sequence[Token], index: int) -> tuple[str, int] | None:
+def _fold_comparison(code: Sequence[Token], index: int) -> tuple[str, int] | None:
     """Folds a whole condition that compares two literals, or a name with itself."""
     if index + 2 >= len(code) or (compare := _COMPARE.get(code[index + 1].word)) is None:
         return None
@@ -176,47 +181,50 @@ def _comparison(code: Sequence[Token], index: int) -> tuple[str, int] | None:
     if (index and code[index - 1].word not in _BEFORE_CONDITION) or _word(code, index + 3) in _GOES_ON:
         return None
     if left.name and left.name == right.name:
-        if left.kind is Kind.QUOTED and _verdict(left, sign, right) == "PROBE":  # a string, to other databases
+        if left.kind is Kind.QUOTED and _classify(left, sign, right) == "PROBE":  # a string, to other databases
             return "PROBE", 3
         return "SAME" if compare(0, 0) else "OTHER", 3
     if not (_is_literal(left) and _is_literal(right)):
         return None
-    verdict = _verdict(left, sign, right)
+    verdict = _classify(left, sign, right)
     filler = verdict in ("TRUE", "FALSE") and (left.text, right.text) != ("0", "0")
     return "S = S" if not filler and _is_template(code, index) else verdict, 3
 
 
-def _verdict(left: Token, sign: Token, right: Token) -> str:
-    one, other, compare = _content(left), _content(right), _COMPARE[sign.word]
-    numbers = one.isdecimal() and other.isdecimal()
-    holds = compare((len(one), one), (len(other), other)) if numbers else compare(one, other)
-    holds = holds or (sign.word.endswith("like") and other == "%")
-    if left.kind is right.kind is Kind.NUMBER and {one, other} <= _IDIOMS:
+def _classify(left: Token, sign: Token, right: Token) -> str:
+    first, second, compare = _unquote(left), _unquote(right), _COMPARE[sign.word]
+    numbers = first.isdecimal() and second.isdecimal()
+    holds = compare((len(first), first), (len(second), second)) if numbers else compare(first, second)
+    holds = holds or (sign.word.endswith("like") and second == "%")
+    if left.kind is right.kind is Kind.NUMBER and {first, second} <= _IDIOMS:
         return "TRUE" if holds else "FALSE"
     if left.kind is Kind.NUMBER:
-        scanner = min(len(one), len(other)) >= _PROBE_DIGITS
+        scanner = min(len(first), len(second)) >= _PROBE_DIGITS
     else:
-        scanner = len(one.rstrip("%")) == len(other.rstrip("%"))
-    meaningful = _MEANINGFUL.fullmatch(one) and _MEANINGFUL.fullmatch(other)
+        scanner = len(first.rstrip("%")) == len(second.rstrip("%"))
+    meaningful = _MEANINGFUL.fullmatch(first) and _MEANINGFUL.fullmatch(second)
     if scanner and not meaningful and (left.end == sign.start or sign.kind is Kind.WORD):
         return "PROBE"
     return "SAME" if holds else "OTHER"
 
 
 def _is_template(code: Sequence[Token], index: int) -> bool:
-    """Dashboards paste variables: (region = '$region' OR '$region' = 'All'), or CASE WHEN '$unit' = 'day'."""
+    """Returns whether a comparison looks like a dashboard's variable substitution.
+
+    Examples are (region = '$region' OR '$region' = 'All') and CASE WHEN '$unit' = 'day'.
+    """
     if code[index].kind is Kind.STRING and code[index - 1].word == "when":
         return True
-    left, right = _content(code[index]), _content(code[index + 2])
+    left, right = _unquote(code[index]), _unquote(code[index + 2])
     if left.lower() in _EVERYTHING or right.lower() in _EVERYTHING or {left.lower(), right.lower()} <= _SWITCHES:
         return True
     before = code[max(0, index - _NEAR_TOKENS) : index]
-    repeated = any(_is_literal(token) and _content(token).strip("%") == left for token in before)
+    repeated = any(_is_literal(token) and _unquote(token).strip("%") == left for token in before)
     bracketed = _word(code, index + 3) == ")" and any(token.word == "(" for token in before)
     return repeated and bracketed and code[index - 1].word == "or"
 
 
-def _spelled(code: Sequence[Token], index: int) -> tuple[str, int] | None:
+def _fold_encoded(code: Sequence[Token], index: int) -> tuple[str, int] | None:
     """Folds 0x616263, and char(97) or char(97, 98, 99)."""
     token = code[index]
     if token.text == "0" and index + 1 < len(code) and code[index + 1].start == token.end:
@@ -224,10 +232,10 @@ def _spelled(code: Sequence[Token], index: int) -> tuple[str, int] | None:
         return ("HEX" if _HEX_TEXT.fullmatch(digits) else "N", 2) if _HEX.fullmatch(digits) else None
     if token.word not in ("char", "chr", "nchar") or _word(code, index + 1) != "(":
         return None
-    for count, at in enumerate(range(index + 2, len(code) - 1, 2), 1):
-        if code[at].text not in _LETTER_CODES:
+    for count, position in enumerate(range(index + 2, len(code) - 1, 2), 1):
+        if code[position].text not in _LETTER_CODES:
             break
-        if code[at + 1].word == ")":
+        if code[position + 1].word == ")":
             return " , ".join(["CHAR"] * count), 2 * count + 2
     return None
 
@@ -236,7 +244,7 @@ def _is_literal(token: Token) -> bool:
     return token.kind is Kind.STRING or token.kind is Kind.NUMBER
 
 
-def _content(token: Token) -> str:
+def _unquote(token: Token) -> str:
     if token.kind is Kind.NUMBER:
         return token.text
     return token.text[1 : -1 if token.closed else None]

@@ -1,6 +1,6 @@
-"""Cuts text into tokens by DuckDB's rules, in linear time. It never fails, so it also serves for hostile fragments.
+"""Tokenizes SQL by DuckDB's rules in linear time. It never fails, so it also handles malicious fragments.
 
-Hazard: the guard does not rest on this agreeing with DuckDB. DuckDB's own parser has the last word on what runs.
+Hazard: the guard must not rely on this agreeing with DuckDB, whose own parser decides what runs.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 
 class Kind(Enum):
-    """The kinds of tokens. White space is none."""
+    """The token types. Whitespace produces no token."""
 
     WORD = auto()
     QUOTED = auto()
@@ -32,7 +32,7 @@ class Token(NamedTuple):
     start: int
     end: int
     closed: bool = True
-    """False for a string, a quoted name or a block comment that the text ends in."""
+    """False for an unterminated string, quoted name or block comment."""
 
     @property
     def word(self) -> str:
@@ -85,29 +85,29 @@ _LOWER = str.maketrans(string.ascii_uppercase, string.ascii_lowercase)
 
 def tokens(text: str) -> Iterator[Token]:
     """Yields the tokens of a text, comments too."""
-    at = 0
-    while match := _TOKEN.match(text, at):
+    offset = 0
+    while match := _TOKEN.match(text, offset):
         group = match.lastgroup or "sign"
-        start, at = match.span(group)
+        start, offset = match.span(group)
         closed = True
         if group == "block":
-            at, closed = _end_of_comment(text, at)
+            offset, closed = _end_of_comment(text, offset)
         elif group == "dollars":
-            found = text.find(match[group], at)
-            at, closed = (found + at - start, True) if found >= 0 else (len(text), False)
+            closing = text.find(match[group], offset)
+            offset, closed = (closing + offset - start, True) if closing >= 0 else (len(text), False)
         elif group in ("escaped", "string", "quoted", "ticked"):
             closed = match[f"{group}_end"] is not None
-        yield Token(_KINDS[group], text[start:at], start, at, closed)
+        yield Token(_KINDS[group], text[start:offset], start, offset, closed)
 
 
 def fold(name: str) -> str:
-    """Returns a name as DuckDB compares it: only the letters of ASCII have a case."""
+    """Lowercases only ASCII letters, as DuckDB does when it compares names."""
     return name.lower() if name.isascii() else name.translate(_LOWER)
 
 
-def _end_of_comment(text: str, at: int) -> tuple[int, bool]:
+def _end_of_comment(text: str, offset: int) -> tuple[int, bool]:
     depth = 1
-    for edge in _COMMENT_EDGE.finditer(text, at):
+    for edge in _COMMENT_EDGE.finditer(text, offset):
         depth += 1 if edge[0] == "/*" else -1
         if not depth:
             return edge.end(), True

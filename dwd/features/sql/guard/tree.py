@@ -22,7 +22,7 @@ PLAIN_SELECT = {
     "from_table": {"type": "EMPTY"},
     "aggregate_handling": "STANDARD_HANDLING",
 }
-"""A SELECT that has nothing but its list of expressions, without that list."""
+"""The node of a SELECT without clauses. The select list is omitted."""
 _SERIALIZE = "SELECT json_serialize_sql(?::VARCHAR, skip_null := true, skip_empty := true, skip_default := true)"
 
 
@@ -32,12 +32,12 @@ def parse(text: str, position: Callable[[int], int]) -> Node:
     `position` turns a byte offset into the position that errors name.
     """
     try:
-        ((written,),) = _connection().execute(_SERIALIZE, [text]).fetchall()
+        ((written,),) = _get_connection().execute(_SERIALIZE, [text]).fetchall()
         answer = json.loads(written)
     except (RecursionError, duckdb.OutOfMemoryException):
         raise Failure.TOO_COMPLEX.error("the query is nested too deeply") from None
     if answer.get("error"):
-        raise _refusal(answer, position)
+        raise _build_parse_error(answer, position)
     if len(answer.get("statements", ())) != 1:
         raise Failure.SEVERAL_STATEMENTS.error("the query must contain exactly one statement")
     tree: Node = answer["statements"][0]["node"]
@@ -59,7 +59,7 @@ def children(node: Node) -> Iterator[tuple[str, Node]]:
         if isinstance(value, dict):
             yield field, value
         elif isinstance(value, list):
-            yield from ((field, child) for child in _flat(value))
+            yield from ((field, child) for child in _flatten(value))
 
 
 def function_name(node: Node) -> str:
@@ -73,15 +73,15 @@ def arguments(call: Node) -> list[Node]:
     return [argument["expression"] for argument in call.get("arguments", ())]
 
 
-def _flat(values: list[object]) -> Iterator[Node]:
+def _flatten(values: list[object]) -> Iterator[Node]:
     for value in values:
         if isinstance(value, dict):
             yield value
         elif isinstance(value, list):
-            yield from _flat(value)
+            yield from _flatten(value)
 
 
-def _refusal(answer: Node, position: Callable[[int], int]) -> DwError:
+def _build_parse_error(answer: Node, position: Callable[[int], int]) -> DwError:
     message = str(answer.get("error_message", "")).partition("\n")[0][:MESSAGE_CHARACTERS_MAX]
     if message.startswith("Only SELECT"):
         # DuckDB runs a PIVOT without values as two statements, and the first makes a type.
@@ -95,8 +95,8 @@ def _refusal(answer: Node, position: Callable[[int], int]) -> DwError:
 
 
 @cache
-def _connection() -> duckdb.DuckDBPyConnection:
-    """Hazard: it must have no threads, because the process that opens it forks the workers."""
+def _get_connection() -> duckdb.DuckDBPyConnection:
+    """Returns the parser's connection. Hazard: it must start no threads, because this process forks the workers."""
     return duckdb.connect(
         config={
             "threads": 1,

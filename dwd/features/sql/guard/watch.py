@@ -1,8 +1,8 @@
-"""Looks for SQL injection in the text of a statement and in its parameters.
+"""Detects SQL injection in a statement's text and parameters.
 
-The watch is an alarm and no defence: parameters never enter text, and the grammar only reads. So it prefers missing an
-attack to accusing an analyst. A text is judged as a query that an application has pasted a payload into.
-A value is judged by what it would do if an application pasted it into a query.
+This is an alarm, not a defense: parameters are never interpolated, and the grammar is read-only. It therefore prefers
+false negatives to false positives. Text is checked as a query into which an application may have pasted a payload. A
+value is checked for what it would do if it were pasted into a query.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ VALUE_CHARACTERS_MAX = 16 << 10
 VALUE_TOKENS_MAX = 200
 VALUES_MAX = 2000
 VALUES_CHARACTERS_MAX = 128 << 10
-"""This bounds all values of one statement together. The watch does not look beyond these bounds."""
+"""The limit for all values of a statement together. Input beyond these limits is not inspected."""
 
 _QUERIES = (" select ", " explain ", " with ", " from ", " ( ")
 _SENTENCE_TOKENS = 8
@@ -30,32 +30,32 @@ _PROSE_WORDS = 3
 _OTHER_CLOSINGS = re.compile(r"^\w*+(?:`|\]|\$\$|\*/)")
 _PATTERN_END = re.compile(r"""\w*+%['"]""")
 _REQUEST = re.compile(r"(?:https?:)?/[^\s?]*+\?")
-"""A query that compares with a whole URL looks an attack up in a log."""
+"""Matches a whole URL. A query that compares with one is searching a log for attacks."""
 _PLAIN = re.compile(r"[\w./:@-]*+")
 
 
 def inspect(statement: Statement) -> tuple[InjectionFinding, ...]:
     """Returns what looks like an injection. It takes linear time, and raises nothing."""
-    techniques = _in_text(statement.text[:TEXT_BYTES_MAX]) | _in_script(statement)
-    found = [InjectionFinding(technique=technique) for technique in sorted(techniques)]
-    named = ((name, text) for name, value in statement.parameters.items() for text in _texts(value))
-    for name, text in _within_bounds(named):
-        found += [InjectionFinding(technique=technique, parameter=name) for technique in sorted(_in_value(text))]
-    return tuple(dict.fromkeys(found))[:FINDINGS_MAX]
+    techniques = _scan_text(statement.text[:TEXT_BYTES_MAX]) | _scan_script(statement)
+    findings = [InjectionFinding(technique=technique) for technique in sorted(techniques)]
+    named = ((name, text) for name, value in statement.parameters.items() for text in _extract_strings(value))
+    for name, text in _truncate_values(named):
+        findings += [InjectionFinding(technique=technique, parameter=name) for technique in sorted(_in_value(text))]
+    return tuple(dict.fromkeys(findings))[:FINDINGS_MAX]
 
 
-def _in_text(text: str) -> set[Technique]:
+def _scan_text(text: str) -> set[Technique]:
     skeleton = skeleton_of(text)
-    return _in_query(skeleton) or _in_operands(skeleton)
+    return _scan_query(skeleton) or _scan_operands(skeleton)
 
 
-def _in_operands(skeleton: Skeleton) -> set[Technique]:
+def _scan_operands(skeleton: Skeleton) -> set[Technique]:
     suspects = chain(filterfalse(_REQUEST.match, skeleton.operands), filter(_closes_pattern, skeleton.patterns))
-    operands = _within_bounds(("", operand) for operand in suspects)
-    return next(filter(None, (_in_encoded_value(operand) for _, operand in operands)), set())
+    operands = _truncate_values(("", operand) for operand in suspects)
+    return next(filter(None, (_scan_encoded_value(operand) for _, operand in operands)), set())
 
 
-def _in_script(statement: Statement) -> set[Technique]:
+def _scan_script(statement: Statement) -> set[Technique]:
     """Looks for statements that were pasted behind a value. Each later query is also inspected when its turn comes."""
     if not statement.following:
         return set()
@@ -64,55 +64,58 @@ def _in_script(statement: Statement) -> set[Technique]:
     if clause is None:
         return set()
     rest = signatures.SESSION_COMMANDS.sub(" ; w ", skeleton.text[clause.start() :])
-    found = signatures.IN_TEXT.found_in(signatures.IDIOMS.sub(" w", rest))
-    return found | {Technique.COMMENT} if skeleton.swallows else found or _in_operands(skeleton)
+    techniques = signatures.IN_TEXT.found_in(signatures.IDIOMS.sub(" w", rest))
+    return techniques | {Technique.COMMENT} if skeleton.swallows else techniques or _scan_operands(skeleton)
 
 
 def _closes_pattern(pattern: str) -> bool:
-    """Analysts search logs for encoded attacks. A payload that is made for a pattern first ends it, with %'."""
+    """Returns whether a decoded LIKE pattern closes its string with %'.
+
+    This distinguishes a payload from an analyst's search for encoded attacks in logs.
+    """
     return any(_PATTERN_END.match(plain) for plain in decodings(pattern[:VALUE_CHARACTERS_MAX]))
 
 
-def _in_query(skeleton: Skeleton) -> set[Technique]:
+def _scan_query(skeleton: Skeleton) -> set[Technique]:
     clause = signatures.FIRST_CLAUSE.search(skeleton.text)
     if clause is None or not skeleton.text.startswith(_QUERIES):
         return set()
     own, rest = skeleton.text[: clause.start()], signatures.IDIOMS.sub(" w", skeleton.text[clause.start() :])
-    found = signatures.IN_TEXT.found_in(rest)
+    techniques = signatures.IN_TEXT.found_in(rest)
     if not signatures.READS_CATALOGUE.search(own):
-        found |= signatures.BESIDE_DATA.found_in(rest)
-    if skeleton.swallows or (skeleton.disguised and (found or signatures.WIDENS.search(rest))):
-        found.add(Technique.COMMENT)
-    return found
+        techniques |= signatures.BESIDE_DATA.found_in(rest)
+    if skeleton.swallows or (skeleton.disguised and (techniques or signatures.WIDENS.search(rest))):
+        techniques.add(Technique.COMMENT)
+    return techniques
 
 
 def _in_value(text: str) -> set[Technique]:
-    return _in_plain_value(text) or _in_encoded_value(text)
+    return _scan_plain_value(text) or _scan_encoded_value(text)
 
 
-def _in_encoded_value(text: str) -> set[Technique]:
+def _scan_encoded_value(text: str) -> set[Technique]:
     for plain in decodings(text):
-        if found := _in_plain_value(plain):
-            return found | {Technique.ENCODING}
+        if techniques := _scan_plain_value(plain):
+            return techniques | {Technique.ENCODING}
     return set()
 
 
-def _in_plain_value(text: str) -> set[Technique]:
+def _scan_plain_value(text: str) -> set[Technique]:
     if _PLAIN.fullmatch(text):
         return set()
-    for fragment in _pasted(text):
+    for fragment in _simulate_pasting(text):
         skeleton = skeleton_of(fragment, VALUE_TOKENS_MAX)
         breaks_out = signatures.BREAKS_OUT.search(skeleton.text) and not _is_prose(skeleton.text)
-        found = signatures.UNMISTAKABLE.found_in(skeleton.text)
-        found |= signatures.IN_VALUE.found_in(skeleton.text) if breaks_out else set()
-        if signatures.ONLY_CUTS.search(skeleton.text) or (found and skeleton.disguised):
-            found.add(Technique.COMMENT)
-        if found:
-            return found
+        techniques = signatures.UNMISTAKABLE.found_in(skeleton.text)
+        techniques |= signatures.IN_VALUE.found_in(skeleton.text) if breaks_out else set()
+        if signatures.ONLY_CUTS.search(skeleton.text) or (techniques and skeleton.disguised):
+            techniques.add(Technique.COMMENT)
+        if techniques:
+            return techniques
     return set()
 
 
-def _pasted(text: str) -> Iterator[str]:
+def _simulate_pasting(text: str) -> Iterator[str]:
     """Yields what a parser would see of the value in the place of a number, and inside each kind of quotes."""
     yield text.removeprefix("-")
     if "'" in text:
@@ -125,7 +128,7 @@ def _pasted(text: str) -> Iterator[str]:
 
 
 def _is_prose(skeleton: str) -> bool:
-    """Says whether three words that are no keywords follow each other early on. SQL hardly ever has that."""
+    """Returns whether three consecutive non-keywords occur near the start, which is rare in SQL."""
     run = 0
     for symbol in skeleton.split(maxsplit=_SENTENCE_TOKENS)[:_SENTENCE_TOKENS]:
         run = run + 1 if symbol.isalpha() and symbol.islower() and symbol not in KEYWORDS else 0
@@ -134,19 +137,19 @@ def _is_prose(skeleton: str) -> bool:
     return False
 
 
-def _texts(value: Value) -> Iterator[str]:
+def _extract_strings(value: Value) -> Iterator[str]:
     waiting = [value]
     while waiting:
-        one = waiting.pop()
-        if isinstance(one, tuple):
-            waiting += reversed(one)
-        elif isinstance(one, bytes):
-            yield one[:VALUE_CHARACTERS_MAX].decode(errors="replace")
-        elif isinstance(one, str):
-            yield one
+        item = waiting.pop()
+        if isinstance(item, tuple):
+            waiting += reversed(item)
+        elif isinstance(item, bytes):
+            yield item[:VALUE_CHARACTERS_MAX].decode(errors="replace")
+        elif isinstance(item, str):
+            yield item
 
 
-def _within_bounds(named: Iterator[tuple[str, str]]) -> Iterator[tuple[str, str]]:
+def _truncate_values(named: Iterator[tuple[str, str]]) -> Iterator[tuple[str, str]]:
     left = VALUES_CHARACTERS_MAX
     for name, text in islice(named, VALUES_MAX):
         yield name, text[:VALUE_CHARACTERS_MAX]

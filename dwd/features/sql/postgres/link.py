@@ -1,4 +1,4 @@
-"""One client's connection: its bytes in both directions, with bounds, and the step up to TLS."""
+"""Manages one client connection: bounded buffering in both directions, and the upgrade to TLS."""
 
 from __future__ import annotations
 
@@ -15,15 +15,15 @@ from dwd.net.http.limiter import Permit
 from dwd.net.http.listener import HANDSHAKE_SECONDS, SHUTDOWN_SECONDS
 
 PIECE_BYTES = 256 * KIB
-"""So much is encrypted and written in one turn of the event loop."""
+"""The amount encrypted and written per event loop iteration."""
 STALL_SECONDS = 60.0
-"""A client that takes no piece for so long loses its connection."""
+"""A client that reads nothing for this long is disconnected."""
 
 T = TypeVar("T")
 
 
 class Link(asyncio.Protocol):
-    """`serve` starts the task that talks to the client. The task is cancelled when the client goes away."""
+    """A client connection. `serve` starts its handler task, which is canceled when the client disconnects."""
 
     def __init__(self, place: Permit, serve: Callable[[Link], asyncio.Task[None]]) -> None:
         self.inbox = Inbox()
@@ -34,7 +34,7 @@ class Link(asyncio.Protocol):
         self._closing: asyncio.TimerHandle | None = None
         self._held_bytes_max = OPENING_BYTES_MAX
         self._unsent = bytearray()
-        self._stirred, self._writable = asyncio.Event(), asyncio.Event()
+        self._wakeup, self._writable = asyncio.Event(), asyncio.Event()
         self._writable.set()
 
     @property
@@ -55,7 +55,7 @@ class Link(asyncio.Protocol):
         self.inbox.add(data)
         if len(self.inbox) > self._held_bytes_max:
             self._transport.pause_reading()
-        self._stirred.set()
+        self._wakeup.set()
 
     def connection_lost(self, exc: Exception | None) -> None:
         del exc
@@ -68,7 +68,7 @@ class Link(asyncio.Protocol):
         self._writable.set()
 
     def admit(self) -> None:
-        """The client has signed in. It may send large messages now, and no newcomer takes its place."""
+        """Marks the client as authenticated. It may now send large messages, and new clients cannot evict it."""
         self._held_bytes_max = MESSAGE_BYTES_MAX
         self._place.began()
 
@@ -94,25 +94,25 @@ class Link(asyncio.Protocol):
         self._transport = secured
 
     async def take(self, find: Callable[[], T | None]) -> T:
-        """Waits until `find` has found something in the inbox. The gate sets the deadline."""
-        while (found := find()) is None:
+        """Waits until `find` returns a message from the inbox. The connection gate enforces the deadline."""
+        while (message := find()) is None:
             await self.wait(None)
-        return found
+        return message
 
     async def wait(self, seconds: float | None) -> None:
-        """Sends what is due. Then it waits for more bytes, for `wake`, or until the time is over."""
-        self._stirred.clear()
+        """Flushes the output, then waits for more input, a call to `wake`, or the timeout."""
+        self._wakeup.clear()
         await self.flush()
         self._transport.resume_reading()
         with suppress(TimeoutError):
             async with asyncio.timeout(seconds):
-                await self._stirred.wait()
+                await self._wakeup.wait()
 
     def wake(self) -> None:
-        self._stirred.set()
+        self._wakeup.set()
 
     async def send(self, data: bytes) -> None:
-        """Small messages are gathered until `flush`. Raises TimeoutError if the client takes nothing."""
+        """Sends data, buffering small messages until `flush`. Raises TimeoutError if the client stops reading."""
         whole = memoryview(data)
         for start in range(0, len(whole), PIECE_BYTES):
             self._unsent += whole[start : start + PIECE_BYTES]
@@ -121,14 +121,14 @@ class Link(asyncio.Protocol):
                 await asyncio.sleep(0)
 
     async def flush(self) -> None:
-        """Raises TimeoutError if the client takes nothing."""
+        """Writes the buffered output. Raises TimeoutError if the client stops reading."""
         self._write()
         if not self._writable.is_set():
             async with asyncio.timeout(STALL_SECONDS):
                 await self._writable.wait()
 
     def close(self, farewell: bytes = b"") -> None:
-        """The task calls it last. A client that takes no bytes gets no farewell, and is not waited for."""
+        """Sends `farewell` and closes, or aborts if the client has stopped reading. The handler calls this last."""
         self._task = None
         if self._writable.is_set() and not self._transport.is_closing():
             self._unsent += farewell

@@ -16,82 +16,84 @@ from dwd.features.sql.postgres.core.types import modifier_of, type_of
 _HEAD, _FIELD = struct.Struct("!cI"), struct.Struct("!IhIhih")
 
 
-def _message(kind: bytes, *parts: bytes) -> bytes:
+def _encode(kind: bytes, *parts: bytes) -> bytes:
     body = b"".join(parts)
     return _HEAD.pack(kind, len(body) + 4) + body
 
 
-def _text(text: str) -> bytes:
-    """A zero byte would end the field, and make the rest look like another."""
+def _encode_text(text: str) -> bytes:
+    """Encodes a NUL-terminated string. Embedded NULs are removed, because they would start another field."""
     return text.replace("\0", "").encode(errors="replace") + b"\0"
 
 
 ACCEPT_TLS, DECLINE = b"S", b"N"
-AUTHENTICATED = _message(b"R", (0).to_bytes(4))
-ASK_PASSWORD = _message(b"R", (3).to_bytes(4))
-PARSED, BOUND, CLOSED = _message(b"1"), _message(b"2"), _message(b"3")
-NO_DATA, SUSPENDED, EMPTY_QUERY = _message(b"n"), _message(b"s"), _message(b"I")
-COPY_DONE = _message(b"c")
+AUTHENTICATED = _encode(b"R", (0).to_bytes(4))
+ASK_PASSWORD = _encode(b"R", (3).to_bytes(4))
+PARSED, BOUND, CLOSED = _encode(b"1"), _encode(b"2"), _encode(b"3")
+NO_DATA, SUSPENDED, EMPTY_QUERY = _encode(b"n"), _encode(b"s"), _encode(b"I")
+COPY_DONE = _encode(b"c")
 
 
 def ask_sasl(mechanisms: Sequence[str]) -> bytes:
-    return _message(b"R", (10).to_bytes(4), *map(_text, mechanisms), b"\0")
+    return _encode(b"R", (10).to_bytes(4), *map(_encode_text, mechanisms), b"\0")
 
 
 def sasl_continue(challenge: str) -> bytes:
-    return _message(b"R", (11).to_bytes(4), challenge.encode())
+    return _encode(b"R", (11).to_bytes(4), challenge.encode())
 
 
 def sasl_final(signature: str) -> bytes:
-    return _message(b"R", (12).to_bytes(4), signature.encode())
+    return _encode(b"R", (12).to_bytes(4), signature.encode())
 
 
 def negotiate(unknown_options: Sequence[str]) -> bytes:
     """Says that the server speaks version 3.0, and which options of the protocol it does not know."""
-    return _message(b"v", (3 << 16).to_bytes(4), len(unknown_options).to_bytes(4), *map(_text, unknown_options))
+    return _encode(b"v", (3 << 16).to_bytes(4), len(unknown_options).to_bytes(4), *map(_encode_text, unknown_options))
 
 
 def key_data(key: bytes) -> bytes:
-    return _message(b"K", key)
+    return _encode(b"K", key)
 
 
 def parameter_status(name: str, value: str) -> bytes:
-    return _message(b"S", _text(name), _text(value))
+    return _encode(b"S", _encode_text(name), _encode_text(value))
 
 
 def ready(status: bytes) -> bytes:
-    return _message(b"Z", status)
+    return _encode(b"Z", status)
 
 
 def complete(*words: object) -> bytes:
-    """The words make the tag, such as the verb and the count of rows."""
-    return _message(b"C", _text(" ".join(map(str, words))))
+    """Encodes CommandComplete. `words` form its tag, such as the verb and the row count."""
+    return _encode(b"C", _encode_text(" ".join(map(str, words))))
 
 
 def parameter_description(oids: Sequence[int]) -> bytes:
-    return _message(b"t", len(oids).to_bytes(2), *(oid.to_bytes(4) for oid in oids))
+    return _encode(b"t", len(oids).to_bytes(2), *(oid.to_bytes(4) for oid in oids))
 
 
 def row_description(columns: Sequence[Column], binary: Sequence[bool]) -> bytes:
     fields = []
     for column, is_binary in zip(columns, binary, strict=True):
         kind = type_of(column.type)
-        fields.append(_text(column.name) + _FIELD.pack(0, 0, kind.oid, kind.size, modifier_of(column.type), is_binary))
-    return _message(b"T", len(columns).to_bytes(2), *fields)
+        fields.append(
+            _encode_text(column.name) + _FIELD.pack(0, 0, kind.oid, kind.size, modifier_of(column.type), is_binary)
+        )
+    return _encode(b"T", len(columns).to_bytes(2), *fields)
 
 
 def copy_out(columns: int, *, binary: bool) -> bytes:
-    return _message(b"H", binary.to_bytes(1), columns.to_bytes(2), binary.to_bytes(2) * columns)
+    return _encode(b"H", binary.to_bytes(1), columns.to_bytes(2), binary.to_bytes(2) * columns)
 
 
 def text_row(values: Sequence[str]) -> bytes:
-    """Both formats write a value of the type text alike."""
+    """Encodes a DataRow of text values, which are identical in the text and binary formats."""
     encoded = [value.encode() for value in values]
-    return _message(b"D", len(values).to_bytes(2), *(len(value).to_bytes(4) + value for value in encoded))
+    return _encode(b"D", len(values).to_bytes(2), *(len(value).to_bytes(4) + value for value in encoded))
 
 
 def end_of_rows(rows: bytes, start: int, count: int) -> int:
-    """Returns where the `count` DataRow messages end that begin at `start`. Raises Unavailable."""
+    """Returns the offset after `count` DataRow messages, counting from `start`. Raises Unavailable."""
     for _ in range(count):
         start += 1 + int.from_bytes(rows[start + 1 : start + _HEAD.size])
         if start > len(rows):
@@ -100,19 +102,19 @@ def end_of_rows(rows: bytes, start: int, count: int) -> int:
 
 
 def error(failure: DwError, *, fatal: bool = False) -> bytes:
-    """`fatal` tells the client that the connection ends."""
-    return _message(b"E", *_fields(failure, "FATAL" if fatal else "ERROR"))
+    """Encodes ErrorResponse. `fatal` tells the client that the connection will close."""
+    return _encode(b"E", *_encode_fields(failure, "FATAL" if fatal else "ERROR"))
 
 
 def warning(failure: DwError) -> bytes:
-    return _message(b"N", *_fields(failure, "WARNING"))
+    return _encode(b"N", *_encode_fields(failure, "WARNING"))
 
 
 def notice(text: str) -> bytes:
-    return _message(b"N", b"SNOTICE\0VNOTICE\0C00000\0M", _text(text), b"\0")
+    return _encode(b"N", b"SNOTICE\0VNOTICE\0C00000\0M", _encode_text(text), b"\0")
 
 
-def _fields(failure: DwError, severity: str) -> list[bytes]:
+def _encode_fields(failure: DwError, severity: str) -> list[bytes]:
     fields = {
         b"S": severity,
         b"V": severity,
@@ -122,4 +124,4 @@ def _fields(failure: DwError, severity: str) -> list[bytes]:
         b"P": str(position(failure) or ""),
         b"R": failure.code,
     }
-    return [*(kind + _text(value) for kind, value in fields.items() if value), b"\0"]
+    return [*(kind + _encode_text(value) for kind, value in fields.items() if value), b"\0"]

@@ -1,6 +1,6 @@
-"""Finds the statements that the session answers itself, because they touch no data: BEGIN, SET, SHOW and their kin.
+"""Parses session commands that read no data, such as BEGIN, SET and SHOW.
 
-Only the start of a text is read. What is not understood here is a query, and the guard judges it.
+Only the start of a text is read. Anything unrecognized is treated as a query, which the guard checks.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from dwd.features.sql.postgres.core.settings import SETTINGS
 
 TOKENS_MAX = 64
 CHARACTERS_MAX = 4_096
-"""A command with the comments around it. A longer text is a query."""
+"""The maximum length of a command, including comments. Longer text is treated as a query."""
 
 _BLANK = r"(?>\s++|--[^\r\n]*+|/\*(?>(?!/\*|\*/).)*+\*/)*+"
 _NOTHING = re.compile(rf"(?>{_BLANK};)*+{_BLANK}", re.DOTALL)
@@ -35,7 +35,7 @@ _ALIASES = {"time zone": "timezone", "names": "client_encoding", "schema": "sear
 
 
 class Verb(StrEnum):
-    """Each value is the tag of the answer."""
+    """The session commands. Each value is the command's CommandComplete tag."""
 
     EMPTY = ""
     BEGIN = "BEGIN"
@@ -104,12 +104,12 @@ _FIRST_WORDS = frozenset(
 
 def command_at(text: str, start: int) -> tuple[Command, int] | None:
     """Returns the command that begins at `start`, and where the next statement begins. None stands for a query."""
-    at = next_statement(text, start)
-    if at == len(text):
-        return Command(verb=Verb.EMPTY), at
+    offset = next_statement(text, start)
+    if offset == len(text):
+        return Command(verb=Verb.EMPTY), offset
     end, words, quoted = start + CHARACTERS_MAX, list[str](), dict[str, str]()
-    while (token := _TOKEN.match(text, at, end)) and token[1] not in {";", ""} and len(words) < TOKENS_MAX:
-        word, at = token[1], token.end()
+    while (token := _TOKEN.match(text, offset, end)) and token[1] not in {";", ""} and len(words) < TOKENS_MAX:
+        word, offset = token[1], token.end()
         if word[0] in "'\"":
             # The forms see a stand-in, so that nothing between quotes can look like a keyword.
             quoted[f"${len(words)}"] = word[1:-1].replace(word[0] * 2, word[0])
@@ -119,21 +119,21 @@ def command_at(text: str, start: int) -> tuple[Command, int] | None:
             return None
     if token is None or not (token[1] == ";" or (not token[1] and token.end() == len(text))):
         return None
-    command = _command(" ".join(words), lambda word: quoted.get(word, word))
+    command = _match_command(" ".join(words), lambda word: quoted.get(word, word))
     return None if command is None else (command, next_statement(text, token.end()))
 
 
 def next_statement(text: str, start: int) -> int:
     """Skips semicolons, spaces and comments."""
-    found = _NOTHING.match(text, start, start + CHARACTERS_MAX)
+    match = _NOTHING.match(text, start, start + CHARACTERS_MAX)
     # A comment that the limit has cut short must not be taken to end there.
-    return start if found is None or found.end() == start + CHARACTERS_MAX else found.end()
+    return start if match is None or match.end() == start + CHARACTERS_MAX else match.end()
 
 
-def _command(shape: str, unquoted: Callable[[str], str]) -> Command | None:
+def _match_command(shape: str, unquoted: Callable[[str], str]) -> Command | None:
     for verb, form in _FORMS:
-        if found := form.fullmatch(shape):
-            parts = found.groupdict()
+        if match := form.fullmatch(shape):
+            parts = match.groupdict()
             name, value = unquoted(parts.get("name") or ""), parts.get("value")
             if verb in {Verb.SET, Verb.RESET, Verb.SHOW}:
                 name = (

@@ -31,7 +31,7 @@ def copy_options(text: str) -> CopyOptions:
     if len(text) > CHARACTERS_MAX:
         raise _invalid(f"COPY options can be at most {CHARACTERS_MAX:,} characters long")
     try:
-        given = _given(deque(token for token in tokens(text) if token.kind is not Kind.COMMENT))
+        given = _parse_options(deque(token for token in tokens(text) if token.kind is not Kind.COMMENT))
         values = {name: each[0] for name, each in given.items()}
         form, header = CopyFormat(values.get("format", "text").lower()), BOOLEANS[values.get("header", "f").lower()]
     except (LookupError, ValueError):
@@ -58,61 +58,61 @@ def identifier_of(token: Token) -> str:
     return token.text[1:-1].replace('""', '"') if token.kind is Kind.QUOTED else token.word
 
 
-def _given(left: deque[Token]) -> dict[str, tuple[str, ...]]:
-    """Raises LookupError and ValueError."""
-    _skip(left, "with")
-    if (bracketed := _skip(left, "(")) and left.pop().word != ")":
+def _parse_options(pending: deque[Token]) -> dict[str, tuple[str, ...]]:
+    """Consumes the tokens and returns each option's values. Raises LookupError or ValueError."""
+    _skip(pending, "with")
+    if (bracketed := _skip(pending, "(")) and pending.pop().word != ")":
         raise ValueError
     given: dict[str, tuple[str, ...]] = {}
-    while left:
-        name = left.popleft().name
+    while pending:
+        name = pending.popleft().name
         if name in {"csv", "binary"} and not bracketed:
             name, values = "format", [name]
-        elif name == "force_quote" or (name == "force" and _skip(left, "quote")):
-            name, values = "force_quote", _columns(left)
-        elif name == "header" and not (bracketed and left and left[0].word != ","):
+        elif name == "force_quote" or (name == "force" and _skip(pending, "quote")):
+            name, values = "force_quote", _parse_columns(pending)
+        elif name == "header" and not (bracketed and pending and pending[0].word != ","):
             values = ["true"]
         else:
-            _skip(left, "as")
-            values = [_value(left.popleft())]
-        if name in given or (bracketed and left and not _skip(left, ",")):
+            _skip(pending, "as")
+            values = [_parse_value(pending.popleft())]
+        if name in given or (bracketed and pending and not _skip(pending, ",")):
             raise ValueError
         given[name] = tuple(values)
     return given
 
 
-def _columns(left: deque[Token]) -> list[str]:
-    bracketed, names = _skip(left, "("), [identifier_of(left.popleft())]
-    while names != ["*"] and _skip(left, ","):
-        names.append(identifier_of(left.popleft()))
-    if bracketed and not _skip(left, ")"):
+def _parse_columns(pending: deque[Token]) -> list[str]:
+    bracketed, names = _skip(pending, "("), [identifier_of(pending.popleft())]
+    while names != ["*"] and _skip(pending, ","):
+        names.append(identifier_of(pending.popleft()))
+    if bracketed and not _skip(pending, ")"):
         raise ValueError
     return names
 
 
-def _skip(left: deque[Token], word: str) -> bool:
-    if found := bool(left) and left[0].word == word:
-        left.popleft()
-    return found
+def _skip(pending: deque[Token], word: str) -> bool:
+    if matched := bool(pending) and pending[0].word == word:
+        pending.popleft()
+    return matched
 
 
-def _value(token: Token) -> str:
+def _parse_value(token: Token) -> str:
     if not token.closed or token.kind is Kind.SIGN:
         raise ValueError
     if token.kind is not Kind.STRING:
         return identifier_of(token) or token.text
     if token.text[0] in "eE":
-        return _ESCAPE.sub(_unescaped, token.text[2:-1])
+        return _ESCAPE.sub(_unescape, token.text[2:-1])
     if token.text[0] != "'":
         raise ValueError
     return token.text[1:-1].replace("''", "'")
 
 
-def _unescaped(found: re.Match[str]) -> str:
-    octal, short, long, other = found.groups("")
+def _unescape(match: re.Match[str]) -> str:
+    octal, short, long, character = match.groups("")
     if octal or short or long:
         return chr(int(octal, 8) if octal else int(short or long, 16))
-    return _CONTROLS.get(other, other) or "'"
+    return _CONTROLS.get(character, character) or "'"
 
 
 def _require_unambiguous(options: CopyOptions) -> None:

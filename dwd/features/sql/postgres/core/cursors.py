@@ -15,9 +15,12 @@ from dwd.features.sql.postgres.core.portals import Portal, Steps
 
 
 def fetch(command: Command, portal: Portal, cursor: Portal, settings: Mapping[str, str], rows_max: int) -> Steps[None]:
-    """`portal` is that of the command itself. It is suspended after `rows_max` rows, unless that is 0."""
+    """Runs FETCH or MOVE on `cursor`. The command's own `portal` is suspended after `rows_max` rows.
+
+    A `rows_max` of 0 means no limit.
+    """
     sends = command.verb is Verb.FETCH
-    skipped, count = _distance(command, cursor.position - portal.position)
+    skipped, count = _parse_direction(command, cursor.position - portal.position)
     if sends:
         yield from cursor.use_formats(portal.binary, settings)
         portal.prepared.require_promised((yield from cursor.start(settings)))
@@ -34,7 +37,7 @@ def fetch(command: Command, portal: Portal, cursor: Portal, settings: Mapping[st
     yield backend.SUSPENDED if suspends and taken == rows_max else backend.complete(command.verb, taken)
 
 
-def _distance(command: Command, position: int) -> tuple[int, int]:
+def _parse_direction(command: Command, position: int) -> tuple[int, int]:
     """Returns how many rows to skip, and how many to take after them."""
     skipped = 0
     match (command.value or "next").replace("first", "absolute 1").split():

@@ -1,4 +1,4 @@
-"""The messages that a client sends, and the buffer that cuts them out of its bytes.
+"""Defines the messages that a client sends, and parses them from its byte stream.
 
     the first ones   [4 length][4 code or version][body]
     all others       [1 type][4 length][body]
@@ -34,7 +34,7 @@ _LENGTH, _SHORT, _SIGNED = struct.Struct("!I"), struct.Struct("!H"), struct.Stru
 @frozen
 class EncryptionRequest:
     tls: bool
-    """Otherwise it asks for GSSAPI."""
+    """True requests TLS, and False requests GSSAPI."""
 
 
 @frozen
@@ -51,7 +51,7 @@ class Startup:
 
 @frozen
 class Frame:
-    """A message whose body has not been looked at."""
+    """A message whose body is not yet decoded."""
 
     kind: bytes
     body: bytes = field(repr=False)
@@ -67,12 +67,12 @@ class Parse:
     name: str
     text: str
     oids: tuple[int, ...]
-    """The types of the first parameters. 0 leaves one open."""
+    """The types of the first parameters. 0 means unspecified."""
 
 
 @frozen
 class Bind:
-    """In both lists of formats, no entry means text, and one entry counts for all."""
+    """A Bind message. An empty format list means text, and a single format applies to all values."""
 
     portal: str
     statement: str
@@ -107,7 +107,7 @@ QUERY, SYNC, FLUSH, TERMINATE, PASSWORD, FUNCTION_CALL = b"Q", b"S", b"H", b"X",
 
 
 class Inbox:
-    """What a client has sent, and what was not taken yet. After an error no further message can be found in it."""
+    """Buffers a client's bytes and splits them into messages. It is unusable after an error."""
 
     def __init__(self) -> None:
         self._bytes = bytearray()
@@ -119,12 +119,15 @@ class Inbox:
         self._bytes += data
 
     def opening(self) -> Opening | None:
-        """Takes one of the first messages, if it has come whole. Raises InvalidArgument."""
+        """Consumes a startup-phase message, or returns None if it is incomplete. Raises InvalidArgument."""
         content = self._take(0, OPENING_BYTES_MAX)
-        return None if content is None else _opening(Cursor(content))
+        return None if content is None else _read_opening(Cursor(content))
 
     def frame(self, bytes_max: int) -> Frame | None:
-        """Takes the next message, if it has come whole. Raises InvalidArgument as soon as its length is known."""
+        """Consumes the next message, or returns None if it is incomplete.
+
+        Raises InvalidArgument for an invalid length, without waiting for the body.
+        """
         kind = bytes(self._bytes[:1])
         body = self._take(1, bytes_max)
         return None if body is None else Frame(kind=kind, body=body)
@@ -146,24 +149,24 @@ class Cursor:
     """Reads the fields of one body. Every method raises InvalidArgument."""
 
     def __init__(self, body: bytes) -> None:
-        self._body, self._at = body, 0
+        self._body, self._offset = body, 0
 
     def take(self, size: int) -> bytes:
-        if not 0 <= size <= len(self._body) - self._at:
+        if not 0 <= size <= len(self._body) - self._offset:
             raise violation("a message is truncated")
-        self._at += size
-        return self._body[self._at - size : self._at]
+        self._offset += size
+        return self._body[self._offset - size : self._offset]
 
     def number(self, layout: struct.Struct = _SIGNED) -> int:
         return int(layout.unpack(self.take(layout.size))[0])
 
     def text(self) -> str:
-        raw = self.take(self._body.find(b"\0", self._at) - self._at)
-        self._at += 1
+        raw = self.take(self._body.find(b"\0", self._offset) - self._offset)
+        self._offset += 1
         return utf8(raw)
 
     def value(self) -> bytes | None:
-        """Returns bytes that follow their length. The length -1 stands for NULL."""
+        """Reads a length-prefixed value. A length of -1 means NULL."""
         size = self.number()
         return None if size == -1 else self.take(size)
 
@@ -174,7 +177,7 @@ class Cursor:
         return range(count)
 
     def end(self) -> None:
-        if self._at != len(self._body):
+        if self._offset != len(self._body):
             raise violation("a message has extra data after its last field")
 
 
@@ -228,7 +231,7 @@ def violation(message: str) -> DwError:
     return Failure.PROTOCOL.error(message)
 
 
-def _opening(cursor: Cursor) -> Opening:
+def _read_opening(cursor: Cursor) -> Opening:
     code = cursor.number(_LENGTH)
     opening: Opening
     if code in {_SSL, _GSS}:
@@ -245,22 +248,22 @@ def _opening(cursor: Cursor) -> Opening:
     return opening
 
 
-def _parse(cursor: Cursor) -> Parse:
+def _read_parse(cursor: Cursor) -> Parse:
     name, text = cursor.text(), cursor.text()
     return Parse(name=name, text=text, oids=tuple(cursor.number(_LENGTH) for _ in cursor.count(PARAMETERS_MAX)))
 
 
-def _bind(cursor: Cursor) -> Bind:
+def _read_bind(cursor: Cursor) -> Bind:
     return Bind(
         portal=cursor.text(),
         statement=cursor.text(),
-        binary_values=_formats(cursor, PARAMETERS_MAX),
+        binary_values=_read_formats(cursor, PARAMETERS_MAX),
         values=tuple(cursor.value() for _ in cursor.count(PARAMETERS_MAX)),
-        binary_columns=_formats(cursor, COLUMNS_MAX),
+        binary_columns=_read_formats(cursor, COLUMNS_MAX),
     )
 
 
-def _formats(cursor: Cursor, most: int) -> tuple[bool, ...]:
+def _read_formats(cursor: Cursor, most: int) -> tuple[bool, ...]:
     codes = [cursor.number(_SHORT) for _ in cursor.count(most)]
     if any(code > 1 for code in codes):
         raise violation("a format code must be 0 (text) or 1 (binary)")
@@ -276,8 +279,8 @@ def _is_portal(cursor: Cursor) -> bool:
 
 _READERS: Mapping[bytes, Callable[[Cursor], Message]] = {
     QUERY: lambda cursor: Query(text=cursor.text()),
-    b"P": _parse,
-    b"B": _bind,
+    b"P": _read_parse,
+    b"B": _read_bind,
     b"D": lambda cursor: Describe(is_portal=_is_portal(cursor), name=cursor.text()),
     b"E": lambda cursor: Execute(portal=cursor.text(), rows_max=max(cursor.number(), 0)),
     b"C": lambda cursor: Close(is_portal=_is_portal(cursor), name=cursor.text()),

@@ -39,7 +39,7 @@ _ELEMENT = re.compile(r'\s*+(?:"((?>[^"\\]++|\\.)*+)"\s*+|([^,"{}\\]++))(,|\Z)',
 
 
 def values_of(bind: Bind, oids: Sequence[int]) -> dict[str, Value]:
-    """Returns the values by their numbers. Raises InvalidArgument, which never repeats a value."""
+    """Decodes the parameters, keyed by number. Raises InvalidArgument, which never includes a value."""
     if len(bind.values) < len(oids):
         raise violation(
             f"Bind supplies {counted(len(bind.values), 'parameter')}, but the statement requires {len(oids)}"
@@ -53,9 +53,15 @@ def values_of(bind: Bind, oids: Sequence[int]) -> dict[str, Value]:
         kind = BY_OID.get(oid, TEXT)
         array_bytes += len(raw) if raw and kind.element else 0
         if array_bytes > ARRAY_BYTES_MAX:
-            raise _too_many()
+            raise _array_limit_error()
         try:
-            value = None if raw is None else _binary(raw, kind, room) if binary else _text(utf8(raw), kind, room)
+            value = (
+                None
+                if raw is None
+                else _decode_binary(raw, kind, room)
+                if binary
+                else _decode_text(utf8(raw), kind, room)
+            )
         except (ValueError, KeyError, ArithmeticError, struct.error):
             hint = "check the value; arrays must be one-dimensional"
             raise Failure.CONVERSION.error(f"${index + 1} is not a valid {kind.spelled}", hint=hint) from None
@@ -69,33 +75,33 @@ def elements_of(text: str, room: int = ELEMENTS_MAX) -> list[str | None]:
     text = text.strip()
     if not (text.startswith("{") and text.endswith("}")):
         raise ValueError("an array must be enclosed in braces")
-    inside, at = text[1:-1].strip(), 0
+    inside, offset = text[1:-1].strip(), 0
     elements: list[str | None] = []
     while inside:
-        if (found := _ELEMENT.match(inside, at)) is None:
+        if (match := _ELEMENT.match(inside, offset)) is None:
             raise ValueError("invalid array element")
         if len(elements) == room:
-            raise _too_many()
-        quoted, bare, comma = found.groups()
+            raise _array_limit_error()
+        quoted, bare, comma = match.groups()
         if quoted is not None:
             elements.append("\\".join(piece.replace("\\", "") for piece in quoted.split("\\\\")))
         else:
             elements.append(None if bare.strip().upper() == "NULL" else bare.strip())
         if not comma:
             break
-        at = found.end()
+        offset = match.end()
     return elements
 
 
-def _text(text: str, kind: PgType, room: int) -> Value:
+def _decode_text(text: str, kind: PgType, room: int) -> Value:
     if kind.element is not None:
-        return tuple(None if one is None else _text(one, kind.element, 0) for one in elements_of(text, room))
+        return tuple(None if item is None else _decode_text(item, kind.element, 0) for item in elements_of(text, room))
     if kind.category == "N" and len(text) > NUMBER_CHARACTERS_MAX:
         raise ValueError("the number is too long")
     return _FROM_TEXT.get(kind.name, str)(text)
 
 
-def _binary(raw: bytes, kind: PgType, room: int) -> Value:
+def _decode_binary(raw: bytes, kind: PgType, room: int) -> Value:
     if kind.element is None:
         if kind.name not in _FROM_BINARY:
             return utf8(raw)
@@ -108,19 +114,19 @@ def _binary(raw: bytes, kind: PgType, room: int) -> Value:
         raise ValueError("the array has several dimensions")
     count, _ = (cursor.number(), cursor.number()) if dimensions else (0, 0)
     if count > room:
-        raise _too_many()
+        raise _array_limit_error()
     elements = [cursor.value() for _ in range(count)]
     cursor.end()
-    return tuple(None if one is None else _binary(one, kind.element, 0) for one in elements)
+    return tuple(None if item is None else _decode_binary(item, kind.element, 0) for item in elements)
 
 
-def _too_many() -> DwError:
+def _array_limit_error() -> DwError:
     hint = "store a long list as an object and join with it using read()"
     most = f"{ELEMENTS_MAX} elements and {format_bytes(ARRAY_BYTES_MAX)}"
     return Failure.TOO_LONG.error(f"the arrays of one query can contain at most {most}", hint=hint)
 
 
-def _bytea(text: str) -> bytes:
+def _decode_bytea(text: str) -> bytes:
     if text.startswith("\\x"):
         return bytes.fromhex(text[2:])
     if "\\" in text:
@@ -128,7 +134,7 @@ def _bytea(text: str) -> bytes:
     return text.encode()
 
 
-def _numeric(raw: bytes) -> Decimal:
+def _decode_numeric(raw: bytes) -> Decimal:
     count, weight, sign, scale = _NUMERIC_HEAD.unpack_from(raw)
     if sign in _NOT_NUMBERS:
         return Decimal(_NOT_NUMBERS[sign])
@@ -142,31 +148,31 @@ def _numeric(raw: bytes) -> Decimal:
     return Decimal(f"{'-' if sign else ''}{scaled}E-{scale}")
 
 
-def _integer(raw: bytes) -> int:
+def _decode_integer(raw: bytes) -> int:
     return int.from_bytes(raw, signed=True)
 
 
-def _moment(raw: bytes, unit: dt.timedelta, convert: Callable[[dt.datetime], Value]) -> Value:
-    """The largest and the smallest number stand for the infinities."""
-    count, largest = _integer(raw), (1 << 8 * len(raw) - 1) - 1
+def _decode_date(raw: bytes, unit: dt.timedelta, convert: Callable[[dt.datetime], Value]) -> Value:
+    """Decodes a date or timestamp. The largest and smallest integers represent the infinities."""
+    count, largest = _decode_integer(raw), (1 << 8 * len(raw) - 1) - 1
     if count in {largest, -largest - 1}:
         return "infinity" if count > 0 else "-infinity"
     return convert(_EPOCH + count * unit)
 
 
-def _time(raw: bytes) -> str:
+def _decode_time(raw: bytes) -> str:
     seconds, microseconds = divmod(int.from_bytes(raw), 1_000_000)
     return f"{seconds // 3_600:02}:{seconds // 60 % 60:02}:{seconds % 60:02}.{microseconds:06}"
 
 
-def _interval(raw: bytes) -> str:
+def _decode_interval(raw: bytes) -> str:
     microseconds, days, months = struct.unpack("!qii", raw)
     return f"{months} months {days} days {microseconds} microseconds"
 
 
 _FROM_TEXT: Mapping[str, Callable[[str], Value]] = {
     "bool": lambda text: BOOLEANS[text.strip().lower()],
-    "bytea": _bytea,
+    "bytea": _decode_bytea,
     **dict.fromkeys(("int2", "int4", "int8", "oid"), int),
     **dict.fromkeys(("float4", "float8"), float_of),
     "numeric": Decimal,
@@ -174,16 +180,16 @@ _FROM_TEXT: Mapping[str, Callable[[str], Value]] = {
 _FROM_BINARY: Mapping[str, Callable[[bytes], Value]] = {
     "bool": any,
     "bytea": bytes,
-    **dict.fromkeys(("int2", "int4", "int8"), _integer),
+    **dict.fromkeys(("int2", "int4", "int8"), _decode_integer),
     "oid": int.from_bytes,
     "float4": lambda raw: struct.unpack("!f", raw)[0],
     "float8": lambda raw: struct.unpack("!d", raw)[0],
-    "numeric": _numeric,
-    "date": lambda raw: _moment(raw, dt.date.resolution, dt.datetime.date),
-    "time": _time,
-    "timestamp": lambda raw: _moment(raw, dt.datetime.resolution, lambda moment: moment.replace(tzinfo=None)),
-    "timestamptz": lambda raw: _moment(raw, dt.datetime.resolution, lambda moment: moment),
-    "interval": _interval,
+    "numeric": _decode_numeric,
+    "date": lambda raw: _decode_date(raw, dt.date.resolution, dt.datetime.date),
+    "time": _decode_time,
+    "timestamp": lambda raw: _decode_date(raw, dt.datetime.resolution, lambda moment: moment.replace(tzinfo=None)),
+    "timestamptz": lambda raw: _decode_date(raw, dt.datetime.resolution, lambda moment: moment),
+    "interval": _decode_interval,
     "uuid": bytes.hex,
     "jsonb": lambda raw: utf8(raw[1:]),
 }

@@ -1,6 +1,6 @@
-"""Prepared statements, and portals: statements with their values, whose rows a client takes in one go or in pieces.
+"""Implements prepared statements and portals, which are bound statements that a client fetches rows from.
 
-The code that needs a query's answer is written as generators. They yield what the connection must do for them.
+Code that needs a query result is written as generators, which yield the I/O for the connection to perform.
 """
 
 from __future__ import annotations
@@ -25,14 +25,14 @@ from dwd.features.sql.postgres.core.types import BY_NAME, TEXT, type_of
 ROWS_COUNTED_MAX = 5_000
 """Rows are counted on the event loop, so a large batch is cut in several steps."""
 READ_AHEAD_BYTES = 256 * KIB
-"""A cursor reads so much when it is declared. A smaller result then holds no slot, and has no deadline."""
+"""The bytes that a cursor prefetches when declared. A smaller result then holds no query slot and has no deadline."""
 COMMITTED, INNERMOST = -1, sys.maxsize
 """The depth of a cursor that has outlived its transaction, and that of a portal which any error closes."""
 
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Run:
-    """One run of a statement. To yield it asks for its next part, and the first time that starts it.
+    """One execution of a statement. Yielding it requests the next result part, and starts it if necessary.
 
     The connection sends the part into the generator, or throws the query's error into it.
     """
@@ -49,7 +49,7 @@ class Stop:
 
 T = TypeVar("T")
 Steps: TypeAlias = Generator[bytes | Run | Stop, Part | None, T]
-"""Bytes are for the client."""
+"""A generator of actions for the connection. Yielded bytes are sent to the client."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -61,16 +61,16 @@ class Prepared:
     following: str = ""
     oids: tuple[int, ...] = ()
     promised: tuple[int, ...] | None = None
-    """The types of the columns, as the client was last told them. It may decode later results by these."""
+    """The column types last described to the client, which may use them to decode later results."""
     size: int = 0
 
     def describe(self, settings: Mapping[str, str]) -> Steps[None]:
-        """Tells the parameters and the columns. The engine runs nothing for it."""
+        """Sends the parameter and column descriptions without running the query."""
         if self.command is not None and not self.text:
             head = Head(columns=_shown_columns(self.command))
         else:
             run = Run(self.statement(settings, Mode.DESCRIBE, {}, ()))
-            head = yield from _head_of(run)
+            head = yield from _read_head(run)
             while not isinstance((yield run), Summary):
                 pass
             yield Stop(run)
@@ -113,7 +113,7 @@ class Prepared:
 
 @dataclass(slots=True, kw_only=True)
 class Portal:
-    """Its query starts at the first Describe or Execute, and runs once for both."""
+    """A bound statement. Its query runs once, starting at the first Describe or Execute."""
 
     prepared: Prepared
     values: Mapping[str, Value] = field(default_factory=dict, repr=False)
@@ -122,12 +122,12 @@ class Portal:
     cursors: tuple[str, ...] = ()
     """The names of the cursors that were open when it was made."""
     position: int = 0
-    """So many rows were taken."""
+    """The number of rows consumed."""
     past_end: bool = False
     hold: bool = False
     """It is a cursor WITH HOLD."""
     depth: int = INNERMOST
-    """A cursor is closed by a rollback that leaves at most so many savepoints."""
+    """A rollback that leaves this many savepoints or fewer closes the cursor."""
     _settings: Mapping[str, str] = field(default_factory=dict)
     """The session's settings when the query started."""
     _columns: tuple[Column, ...] | None = None
@@ -135,7 +135,7 @@ class Portal:
     _rows: bytes = b""
     _at: int = 0
     _left: int = 0
-    """So many rows stand in `_rows` from `_at` on."""
+    """The number of unconsumed rows in `_rows`."""
 
     def describe(self, settings: Mapping[str, str]) -> Steps[bytes]:
         """Returns RowDescription or NoData."""
@@ -176,7 +176,7 @@ class Portal:
             self._rows, self._left = self._rows + batch.data, self._left + batch.rows
 
     def use_formats(self, binary: tuple[bool, ...], settings: Mapping[str, str]) -> Steps[None]:
-        """The worker encodes the rows, so the query starts again if the first FETCH asks for other formats."""
+        """Sets the column formats. The worker encodes the rows, so changing formats restarts the query."""
         count = len((yield from self.start(settings)))
         if spread(binary, count) == spread(self.binary, count):
             return
@@ -201,7 +201,7 @@ class Portal:
         if (command := self.prepared.command) is None:
             statement = self.prepared.statement(settings, Mode.RUN, self.values, self.binary)
             self._run, self._settings = Run(replace(statement, cursors=self.cursors)), settings
-            self._columns = (yield from _head_of(self._run)).columns
+            self._columns = (yield from _read_head(self._run)).columns
         else:
             rows = _shown_rows(command, settings)
             self._columns, self._rows, self._left = _shown_columns(command), b"".join(rows), len(rows)
@@ -240,7 +240,7 @@ class Portal:
         return None
 
 
-def _head_of(run: Run) -> Steps[Head]:
+def _read_head(run: Run) -> Steps[Head]:
     while not isinstance(part := (yield run), Head):
         pass
     if len(part.columns) > COLUMNS_MAX:
@@ -269,4 +269,4 @@ def _shown_rows(command: Command, settings: Mapping[str, str]) -> list[bytes]:
         return []
     if command.name:
         return [backend.text_row([settings[command.name]])]
-    return [backend.text_row([one.name, settings[name], one.description]) for name, one in SETTINGS.items()]
+    return [backend.text_row([entry.name, settings[name], entry.description]) for name, entry in SETTINGS.items()]

@@ -28,14 +28,14 @@ STATEMENTS_MAX = 512
 PORTALS_MAX = 16
 QUERIES_A_TEXT_MAX = 256
 KEPT_BYTES_MAX = 4 * MIB
-"""The messages that made a session's statements and portals have at most so many bytes together."""
+"""The maximum total size of the messages that created a session's statements and portals."""
 
 
 class Session:
-    """Give it one frame at a time, and follow the steps of each to their end."""
+    """One client's protocol state. The caller must finish the steps of each frame before passing the next."""
 
     def __init__(self, settings: Mapping[str, str], time_zones: Mapping[str, str]) -> None:
-        """`time_zones` holds the names that SET TIME ZONE takes beside UTC, by their lower case."""
+        """`time_zones` maps lowercase names to the zones that SET TIME ZONE accepts in addition to UTC."""
         self._transaction = Transaction(settings, time_zones)
         self._statements: dict[str, Prepared] = {}
         self._portals: dict[str, Portal] = {}
@@ -43,13 +43,15 @@ class Session:
         self._skipping = False
 
     def ready(self) -> bytes:
-        """Returns ReadyForQuery, and before it the settings that the client must hear of."""
-        now = {one.name: self._transaction.settings[name] for name, one in SETTINGS.items() if one.reported}
-        news = [
-            backend.parameter_status(name, value) for name, value in now.items() if self._reported.get(name) != value
+        """Returns ParameterStatus for each changed setting, followed by ReadyForQuery."""
+        current = {entry.name: self._transaction.settings[name] for name, entry in SETTINGS.items() if entry.reported}
+        updates = [
+            backend.parameter_status(name, value)
+            for name, value in current.items()
+            if self._reported.get(name) != value
         ]
-        self._reported = now
-        return b"".join(news) + backend.ready(self._transaction.status.value)
+        self._reported = current
+        return b"".join(updates) + backend.ready(self._transaction.status.value)
 
     def receive(self, frame: Frame) -> Steps[None]:
         """Answers one message. Raises a DwError only where the connection must end."""
@@ -81,17 +83,17 @@ class Session:
     def _answer(self, message: Message, size: int) -> Steps[None]:
         match message:
             case Query():
-                yield from self._query(message.text, size)
+                yield from self._run_simple_query(message.text, size)
             case Parse():
                 yield from self._parse(message, size)
             case Bind():
                 yield from self._bind(message, size)
             case Describe() if message.is_portal:
-                yield (yield from self._describe_portal(self._portal(message.name)))
+                yield (yield from self._describe_portal(self._get_portal(message.name)))
             case Describe():
-                yield from self._describe_statement(self._statement(message.name))
+                yield from self._describe_statement(self._get_statement(message.name))
             case Execute():
-                yield from self._execute(self._portal(message.portal), message.rows_max)
+                yield from self._execute(self._get_portal(message.portal), message.rows_max)
             case Close():
                 if message.is_portal:
                     yield from self._close_portal(message.name)
@@ -101,7 +103,7 @@ class Session:
             case _:
                 assert_never(message)
 
-    def _query(self, text: str, size: int) -> Steps[None]:
+    def _run_simple_query(self, text: str, size: int) -> Steps[None]:
         """Answers the statements of a text in turn, up to the first that fails."""
         self._statements.pop("", None)
         start, queries, purpose = 0, 0, ""
@@ -120,8 +122,8 @@ class Session:
                 raise Failure.TOO_LONG.error(message, hint="send the remaining queries separately", position=start + 1)
             prepared.size = size
             yield from self._close_portal("")
-            cursor = self._fetched_by(prepared)
-            portal = Portal(prepared=prepared, binary=cursor.binary if cursor else (), cursors=self._cursors())
+            cursor = self._find_fetch_cursor(prepared)
+            portal = Portal(prepared=prepared, binary=cursor.binary if cursor else (), cursors=self._list_cursors())
             self._portals[""] = portal
             if (description := (yield from self._describe_portal(portal))) != backend.NO_DATA:
                 yield description
@@ -149,7 +151,7 @@ class Session:
         yield backend.PARSED
 
     def _bind(self, message: Bind, size: int) -> Steps[None]:
-        prepared = self._statement(message.statement)
+        prepared = self._get_statement(message.statement)
         if not message.portal:
             yield from self._close_portal("")
         elif message.portal in self._portals:
@@ -157,19 +159,19 @@ class Session:
         self._require_room(len(self._portals), PORTALS_MAX, "portals", size)
         values = values_of(message, prepared.oids)
         self._portals[message.portal] = Portal(
-            prepared=prepared, values=values, binary=message.binary_columns, size=size, cursors=self._cursors()
+            prepared=prepared, values=values, binary=message.binary_columns, size=size, cursors=self._list_cursors()
         )
         yield backend.BOUND
 
     def _describe_statement(self, prepared: Prepared) -> Steps[None]:
-        if cursor := self._fetched_by(prepared):
+        if cursor := self._find_fetch_cursor(prepared):
             columns = yield from cursor.start(self._transaction.settings)
             yield backend.parameter_description(prepared.oids) + prepared.promise(columns, ())
         else:
             yield from prepared.describe(self._transaction.settings)
 
     def _describe_portal(self, portal: Portal) -> Steps[bytes]:
-        if cursor := self._fetched_by(portal.prepared):
+        if cursor := self._find_fetch_cursor(portal.prepared):
             return portal.prepared.promise((yield from cursor.start(self._transaction.settings)), portal.binary)
         return (yield from portal.describe(self._transaction.settings))
 
@@ -187,7 +189,7 @@ class Session:
         elif command.verb is Verb.EMPTY:
             yield backend.EMPTY_QUERY
         else:
-            yield backend.complete((yield from self._obey(command)))
+            yield backend.complete((yield from self._run_command(command)))
 
     def _declare(self, command: Command, portal: Portal) -> Steps[None]:
         if command.name in self._portals:
@@ -205,8 +207,8 @@ class Session:
         cursor.depth = self._transaction.depth
         yield backend.complete(command.verb)
 
-    def _obey(self, command: Command) -> Steps[str]:
-        """Returns the tag of the answer."""
+    def _run_command(self, command: Command) -> Steps[str]:
+        """Runs a session command and returns its CommandComplete tag."""
         transaction, verb, name = self._transaction, command.verb, command.name
         match verb:
             case Verb.BEGIN:
@@ -260,12 +262,12 @@ class Session:
         """Answers DEALLOCATE, CLOSE and DISCARD. A session has no plans, sequences or temporary tables to discard."""
         verb, name = command.verb, command.name
         if verb is Verb.DEALLOCATE and name:
-            self._statement(name)
+            self._get_statement(name)
             del self._statements[name]
         elif verb is Verb.DEALLOCATE:
             self._statements.clear()
         elif verb is Verb.CLOSE and name:
-            self._portal(name)
+            self._get_portal(name)
             yield from self._close_portal(name)
         elif verb is Verb.CLOSE:
             yield from self._close_portals()
@@ -277,40 +279,40 @@ class Session:
             yield from self._close_portals()
         return verb if name else f"{verb} {(command.value or 'all').upper()}"
 
-    def _statement(self, name: str) -> Prepared:
+    def _get_statement(self, name: str) -> Prepared:
         if name not in self._statements:
             raise Failure.NO_SUCH_STATEMENT.error(f"prepared statement {name[:64]!r} does not exist")
         self._require_usable(self._statements[name].command)
         return self._statements[name]
 
-    def _portal(self, name: str) -> Portal:
+    def _get_portal(self, name: str) -> Portal:
         if name not in self._portals:
             raise Failure.NO_SUCH_PORTAL.error(f"portal {name[:64]!r} does not exist")
         self._require_usable(self._portals[name].prepared.command)
         return self._portals[name]
 
     def _cursor(self, name: str) -> Portal:
-        portal = self._portal(name)
+        portal = self._get_portal(name)
         if portal.prepared.command or portal.prepared.copy:
             raise Failure.NO_SUCH_PORTAL.error(
                 f"portal {name[:64]!r} is not a cursor", hint="use DECLARE to create a cursor"
             )
         return portal
 
-    def _cursors(self) -> tuple[str, ...]:
+    def _list_cursors(self) -> tuple[str, ...]:
         return tuple(filter(None, self._portals))
 
-    def _fetched_by(self, prepared: Prepared) -> Portal | None:
+    def _find_fetch_cursor(self, prepared: Prepared) -> Portal | None:
         command = prepared.command
         return self._cursor(command.name) if command is not None and command.verb is Verb.FETCH else None
 
     def _require_usable(self, command: Command | None) -> None:
-        mends = command is not None and command.verb in {Verb.COMMIT, Verb.ROLLBACK, Verb.EMPTY}
-        if self._transaction.status is Status.FAILED and not mends:
+        allowed = command is not None and command.verb in {Verb.COMMIT, Verb.ROLLBACK, Verb.EMPTY}
+        if self._transaction.status is Status.FAILED and not allowed:
             raise Failure.TRANSACTION_FAILED.error("the current transaction is aborted because a statement failed")
 
     def _require_purpose(self, prepared: Prepared, purpose: str, position: int) -> None:
-        """A statement behind a query may come from a pasted value, so it can only keep or clear the query's purpose."""
+        """Allows a statement that follows a query only to keep or clear the purpose, because it may be injected."""
         match prepared.command:
             case None | Command(verb=Verb.DECLARE):
                 wanted = self._transaction.settings[PURPOSE]
@@ -329,10 +331,10 @@ class Session:
     def _require_room(self, count: int, most: int, what: str, size: int) -> None:
         # A portal keeps its statement, also after that was closed.
         statements = {
-            id(one): one for one in (*self._statements.values(), *(p.prepared for p in self._portals.values()))
+            id(item): item for item in (*self._statements.values(), *(p.prepared for p in self._portals.values()))
         }
-        kept = sum(one.size for one in statements.values()) + sum(one.size for one in self._portals.values())
-        if count >= most or kept + size > KEPT_BYTES_MAX:
+        used_bytes = sum(item.size for item in statements.values()) + sum(item.size for item in self._portals.values())
+        if count >= most or used_bytes + size > KEPT_BYTES_MAX:
             message = (
                 f"a session can have at most {most} {what}, and {format_bytes(KEPT_BYTES_MAX)} of query text and values"
             )

@@ -1,4 +1,4 @@
-"""The settings of a session. A value is accepted only if the door then behaves as it says."""
+"""Defines session settings. A value is accepted only if the server really honors it."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ DATABASE, SCHEMA = "dwd", "public"
 PURPOSE = "dwd.purpose"
 INFER_TYPES = "dwd.infer_parameter_types"
 SERVER_VERSION = f"15.0 (dwd {VERSION})"
-"""Clients choose their queries of the catalogue by the number."""
+"""Clients use this version to choose their catalog queries."""
 VALUE_CHARACTERS_MAX = 256
 
 _ON, _OFF = "on|true|yes|1", "off|false|no|0"
@@ -32,85 +32,93 @@ class SessionSetting:
     accepts: str = ""
     """A regular expression for the values that SET takes, in any case. Without one the setting cannot be set."""
     constant: bool = False
-    """All accepted values mean the same as the default, which stays."""
+    """Whether all accepted values are equivalent to the default, so that the value never changes."""
     reported: bool = False
     """The client is told the value at the start, and of each change."""
 
 
-def _fact(name: str, value: str, description: str, accepts: str = "", *, reported: bool = False) -> SessionSetting:
+def _define_fixed(
+    name: str, value: str, description: str, accepts: str = "", *, reported: bool = False
+) -> SessionSetting:
     return SessionSetting(
         name=name, default=value, description=description, accepts=accepts, constant=True, reported=reported
     )
 
 
-def _choice(name: str, default: str, description: str, accepts: str, *, reported: bool = False) -> SessionSetting:
+def _define(name: str, default: str, description: str, accepts: str, *, reported: bool = False) -> SessionSetting:
     return SessionSetting(name=name, default=default, description=description, accepts=accepts, reported=reported)
 
 
 _ALL = (
-    _choice("application_name", "", "Application name reported by the client.", ".*", reported=True),
-    _fact("bytea_output", "hex", "Binary values are output in hex.", "hex"),
-    _fact("client_encoding", "UTF8", "Text is sent as UTF8.", "'?utf-?8'?|unicode|sql_ascii", reported=True),
-    _choice("client_min_messages", "notice", "Has no effect.", r"debug\d?|log|notice|warning|error"),
-    _fact("DateStyle", "ISO, MDY", "Dates are output in ISO 8601 format.", r"iso(, ?(mdy|dmy|ymd))?", reported=True),
-    _fact("default_table_access_method", "heap", "Has no effect."),
-    _fact(
+    _define("application_name", "", "Application name reported by the client.", ".*", reported=True),
+    _define_fixed("bytea_output", "hex", "Binary values are output in hex.", "hex"),
+    _define_fixed("client_encoding", "UTF8", "Text is sent as UTF8.", "'?utf-?8'?|unicode|sql_ascii", reported=True),
+    _define("client_min_messages", "notice", "Has no effect.", r"debug\d?|log|notice|warning|error"),
+    _define_fixed(
+        "DateStyle", "ISO, MDY", "Dates are output in ISO 8601 format.", r"iso(, ?(mdy|dmy|ymd))?", reported=True
+    ),
+    _define_fixed("default_table_access_method", "heap", "Has no effect."),
+    _define_fixed(
         "default_transaction_isolation",
         "read committed",
         "Each query sees the data as of its own execution.",
         "read (un)?committed",
     ),
-    _fact("default_transaction_read_only", "on", "Queries are read-only.", f"{_ON}|{_OFF}", reported=True),
-    _choice(DIALECT_SETTING, "postgres", "Either postgres, or duckdb as in dwd 1.1.", "postgres|duckdb"),
-    _choice(INFER_TYPES, "on", "If off, untyped parameters are described as text.", f"{_ON}|{_OFF}"),
-    _choice(PURPOSE, "", "Purpose for reading protected data: one word, such as treatment.", r"[\w-]*"),
-    _choice("extra_float_digits", "1", "Floats are always output with full precision.", r"-?\d{1,2}"),
-    _fact("in_hot_standby", "off", "All nodes behave the same.", reported=True),
-    _fact("integer_datetimes", "on", "Binary timestamps are integers.", reported=True),
-    _fact("IntervalStyle", "postgres", "Intervals are output in the postgres style.", "postgres", reported=True),
-    _fact("is_superuser", "off", "There are no superusers.", reported=True),
-    _fact("jit", "off", "Queries are not compiled to machine code.", _OFF),
-    _fact("lc_collate", "C", "Text is sorted in byte order."),
-    _choice("lock_timeout", "0", "Queries never wait for locks.", _DURATION.pattern),
-    _fact("max_identifier_length", "255", "Maximum length of an identifier, in characters."),
-    _fact("max_index_keys", "32", "There are no indexes."),
-    _fact("search_path", SCHEMA, "All tables are in the public schema.", rf".*\b{SCHEMA}\b.*"),
-    _fact("server_encoding", "UTF8", "Text is stored as UTF8.", reported=True),
-    _fact("server_version", SERVER_VERSION, "PostgreSQL version whose catalog is emulated.", reported=True),
-    _fact("server_version_num", "150000", "The server version as a number."),
-    _fact("standard_conforming_strings", "on", "Backslashes in strings are treated literally.", _ON, reported=True),
-    _choice(
+    _define_fixed("default_transaction_read_only", "on", "Queries are read-only.", f"{_ON}|{_OFF}", reported=True),
+    _define(DIALECT_SETTING, "postgres", "Either postgres, or duckdb as in dwd 1.1.", "postgres|duckdb"),
+    _define(INFER_TYPES, "on", "If off, untyped parameters are described as text.", f"{_ON}|{_OFF}"),
+    _define(PURPOSE, "", "Purpose for reading protected data: one word, such as treatment.", r"[\w-]*"),
+    _define("extra_float_digits", "1", "Floats are always output with full precision.", r"-?\d{1,2}"),
+    _define_fixed("in_hot_standby", "off", "All nodes behave the same.", reported=True),
+    _define_fixed("integer_datetimes", "on", "Binary timestamps are integers.", reported=True),
+    _define_fixed(
+        "IntervalStyle", "postgres", "Intervals are output in the postgres style.", "postgres", reported=True
+    ),
+    _define_fixed("is_superuser", "off", "There are no superusers.", reported=True),
+    _define_fixed("jit", "off", "Queries are not compiled to machine code.", _OFF),
+    _define_fixed("lc_collate", "C", "Text is sorted in byte order."),
+    _define("lock_timeout", "0", "Queries never wait for locks.", _DURATION.pattern),
+    _define_fixed("max_identifier_length", "255", "Maximum length of an identifier, in characters."),
+    _define_fixed("max_index_keys", "32", "There are no indexes."),
+    _define_fixed("search_path", SCHEMA, "All tables are in the public schema.", rf".*\b{SCHEMA}\b.*"),
+    _define_fixed("server_encoding", "UTF8", "Text is stored as UTF8.", reported=True),
+    _define_fixed("server_version", SERVER_VERSION, "PostgreSQL version whose catalog is emulated.", reported=True),
+    _define_fixed("server_version_num", "150000", "The server version as a number."),
+    _define_fixed(
+        "standard_conforming_strings", "on", "Backslashes in strings are treated literally.", _ON, reported=True
+    ),
+    _define(
         "statement_timeout", "0", "A duration such as 5s. It can only lower the cluster's limit.", _DURATION.pattern
     ),
-    _fact(
+    _define_fixed(
         "TimeZone",
         "UTC",
         "Time zone for displaying and parsing times: UTC, or a name such as Europe/Berlin.",
         r"(etc/)?(utc|gmt)|\+?0+(:00)?",
         reported=True,
     ),
-    _fact(
+    _define_fixed(
         "transaction_isolation",
         "read committed",
         "Each query sees the data as of its own execution.",
         "read (un)?committed",
     ),
-    _fact("transaction_read_only", "on", "Queries are read-only.", f"{_ON}|{_OFF}"),
+    _define_fixed("transaction_read_only", "on", "Queries are read-only.", f"{_ON}|{_OFF}"),
 )
 SETTINGS = {setting.name.lower(): setting for setting in _ALL}
-"""By name in lower case, as are all mappings of settings."""
+"""The settings by lowercase name. All mappings of settings use these keys."""
 DEFAULTS: Mapping[str, str] = {name: setting.default for name, setting in SETTINGS.items()}
 
 
 def known(name: str) -> SessionSetting:
-    """Raises NotFound."""
+    """Returns the setting's definition. Raises NotFound."""
     if name not in SETTINGS:
         raise Failure.NO_SUCH_SETTING.error(f"unknown session setting {name[:64]!r}")
     return SETTINGS[name]
 
 
 def accepted(name: str, value: str) -> str:
-    """Returns what the setting is once it was set to this value. Raises NotFound and InvalidArgument."""
+    """Validates a new value and returns the effective value. Raises NotFound or InvalidArgument."""
     setting = known(name)
     if not setting.accepts:
         raise Failure.FIXED_SETTING.error(f"{setting.name} cannot be changed")
@@ -133,7 +141,7 @@ def at_startup(
     if parameters.get("database", "") != DATABASE:
         raise Failure.NO_SUCH_DATABASE.error(f"the only database is {DATABASE}")
     given = {name.lower(): value for name, value in parameters.items() if not name.startswith("_pq_.")}
-    options = _options(given.get("options", ""))
+    options = _parse_options(given.get("options", ""))
     zone = (time_zones or {}).get(options.get("timezone", "").lower(), DEFAULTS["timezone"])
     wanted = {INFER_TYPES: "on" if infer_types else "off", DIALECT_SETTING: dialect.value, **options, **given}
     skipped = {"user", "database", "options", "timezone"}
@@ -146,11 +154,11 @@ def infers_types(changed: Mapping[str, str]) -> bool:
 
 
 def timeout_seconds(settings: Mapping[str, str]) -> float | None:
-    found = _DURATION.fullmatch(settings["statement_timeout"].lower())
-    return (int(found[1]) * _SECONDS[found[2]] or None) if found else None
+    match = _DURATION.fullmatch(settings["statement_timeout"].lower())
+    return (int(match[1]) * _SECONDS[match[2]] or None) if match else None
 
 
-def _options(text: str) -> dict[str, str]:
+def _parse_options(text: str) -> dict[str, str]:
     """Reads "-c name=value --name=value", where a backslash protects a space."""
     if not _OPTIONS.fullmatch(text):
         raise Failure.INVALID_PARAMETER.error("cannot parse the connection options", hint="use the form: -c name=value")

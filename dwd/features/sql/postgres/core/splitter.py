@@ -30,16 +30,22 @@ _COPY = re.compile(r"(?:\( \)|(?P<table>name(?: \. name){0,2})(?P<columns> \( \)
 
 def statement_at(text: str, start: int) -> Steps[tuple[Prepared, int]]:
     """Returns the statement that begins at `start`, and where the next one begins."""
-    if found := command_at(text, start):
-        return Prepared(text="", command=found[0]), found[1]
-    text = _between(text, start, len(text))
+    if parsed := command_at(text, start):
+        return Prepared(text="", command=parsed[0]), parsed[1]
+    text = _slice_padded(text, start, len(text))
     if len(text) > TEXT_BYTES_MAX:
         return Prepared(text=text, command=None), len(text)  # the guard refuses and records it
-    outer, end = yield from _outer_tokens(text)
+    outer, end = yield from _read_outer_tokens(text)
     if not outer:
         return Prepared(text="", command=Command(verb=Verb.EMPTY)), end
     verb = outer[0].word
-    wrapped = _declare(text[:end], outer) if verb == "declare" else _copy(text[:end], outer) if verb == "copy" else None
+    wrapped = (
+        _parse_declare(text[:end], outer)
+        if verb == "declare"
+        else _parse_copy(text[:end], outer)
+        if verb == "copy"
+        else None
+    )
     following = next_statement(text, end)
     if wrapped is None and following == len(text):
         return Prepared(text=text, command=None), following
@@ -48,7 +54,7 @@ def statement_at(text: str, start: int) -> Steps[tuple[Prepared, int]]:
     return prepared, max(following, min(end + 1, len(text)))
 
 
-def _outer_tokens(text: str) -> Steps[tuple[list[Token], int]]:
+def _read_outer_tokens(text: str) -> Steps[tuple[list[Token], int]]:
     """Returns the leading top-level tokens of the first statement, including outermost brackets, and where it ends."""
     outer: list[Token] = []
     depth = 0
@@ -68,30 +74,30 @@ def _outer_tokens(text: str) -> Steps[tuple[list[Token], int]]:
     return outer, len(text)
 
 
-def _declare(text: str, outer: Sequence[Token]) -> Prepared:
-    found = _DECLARE.match("".join(f"{token.word} " for token in outer[2:]))
-    if found is None or not outer[1].name:
+def _parse_declare(text: str, outer: Sequence[Token]) -> Prepared:
+    match = _DECLARE.match("".join(f"{token.word} " for token in outer[2:]))
+    if match is None or not outer[1].name:
         hint = "write DECLARE name CURSOR FOR SELECT ..."
         raise Failure.SYNTAX.error("invalid DECLARE statement", hint=hint, position=outer[0].start + 1)
-    if found["scroll"]:
+    if match["scroll"]:
         raise Failure.NOT_SUPPORTED.error("a cursor can only move forward", hint="omit SCROLL")
     command = Command(
-        verb=Verb.DECLARE, name=identifier_of(outer[1]), binary=bool(found["binary"]), hold=bool(found["hold"])
+        verb=Verb.DECLARE, name=identifier_of(outer[1]), binary=bool(match["binary"]), hold=bool(match["hold"])
     )
-    return Prepared(text=_between(text, outer[1 + found[0].count(" ")].end, len(text)), command=command)
+    return Prepared(text=_slice_padded(text, outer[1 + match[0].count(" ")].end, len(text)), command=command)
 
 
-def _copy(text: str, outer: Sequence[Token]) -> Prepared | None:
-    """Returns None for any COPY but one to STDOUT. The guard refuses and records those."""
+def _parse_copy(text: str, outer: Sequence[Token]) -> Prepared | None:
+    """Parses COPY TO STDOUT. Returns None for other forms of COPY, which the guard rejects and records."""
     words = [token.word for token in outer]
     to = words.index("to") if "to" in words else 0
     source = outer[1:to]
-    found = _COPY.fullmatch(" ".join("name" if token.name else token.word for token in source))
-    if found is None or words[to + 1 : to + 2] != ["stdout"]:
+    match = _COPY.fullmatch(" ".join("name" if token.name else token.word for token in source))
+    if match is None or words[to + 1 : to + 2] != ["stdout"]:
         return None
-    if not found["table"]:
-        query = _between(text, source[0].end, source[1].start)
-    elif found["columns"]:
+    if not match["table"]:
+        query = _slice_padded(text, source[0].end, source[1].start)
+    elif match["columns"]:
         table, columns = text[source[0].start : source[-2].start], text[source[-2].end : source[-1].start]
         query = " " * outer[0].start + "FROM " + table + " SELECT " + columns
     else:
@@ -99,5 +105,5 @@ def _copy(text: str, outer: Sequence[Token]) -> Prepared | None:
     return Prepared(text=query, command=None, copy=copy_options(text[outer[to + 1].end :]))
 
 
-def _between(text: str, start: int, end: int) -> str:
+def _slice_padded(text: str, start: int, end: int) -> str:
     return " " * start + text[start:end]

@@ -24,11 +24,11 @@ class Status(Enum):
 class _Values:
     current: Mapping[str, str]
     lasting: Mapping[str, str]
-    """What a commit keeps: the same without what SET LOCAL did."""
+    """The values that survive a commit, which exclude SET LOCAL changes."""
 
 
 class Transaction:
-    """Outside of BEGIN, the statements up to the next Sync form a transaction, which `settle` ends."""
+    """Tracks a session's transaction. Without BEGIN it is implicit, and `settle` ends it at the next Sync."""
 
     def __init__(self, initial: Mapping[str, str], time_zones: Mapping[str, str]) -> None:
         self.status = Status.IDLE
@@ -46,7 +46,7 @@ class Transaction:
         return len(self._savepoints)
 
     def set(self, name: str, value: str | None, *, local: bool = False) -> None:
-        """None stands for the value with which the session began. Raises NotFound and InvalidArgument."""
+        """Changes a setting. None restores the session's initial value. Raises NotFound or InvalidArgument."""
         if value is None or (name, value.lower()) == ("timezone", "local"):
             change = {name: self.initial[known(name).name.lower()]}
         elif name == "timezone" and value.lower() in self._time_zones:
@@ -84,18 +84,18 @@ class Transaction:
         self._savepoints.append((name, self._values))
 
     def release(self, name: str) -> None:
-        del self._savepoints[self._newest(name) :]
+        del self._savepoints[self._find_savepoint(name) :]
 
     def roll_back_to(self, name: str) -> None:
-        del self._savepoints[self._newest(name) + 1 :]
+        del self._savepoints[self._find_savepoint(name) + 1 :]
         self.status, self._values = Status.OPEN, self._savepoints[-1][1]
 
-    def _newest(self, name: str) -> int:
+    def _find_savepoint(self, name: str) -> int:
         self._require_open()
-        found = [index for index, (saved, _) in enumerate(self._savepoints) if saved == name]
-        if not found:
+        indexes = [index for index, (saved, _) in enumerate(self._savepoints) if saved == name]
+        if not indexes:
             raise Failure.NO_SUCH_SAVEPOINT.error(f"savepoint {name[:64]!r} does not exist")
-        return found[-1]
+        return indexes[-1]
 
     def _require_open(self) -> None:
         if self.status is Status.IDLE:

@@ -1,4 +1,4 @@
-"""The types of PostgreSQL that the door speaks, and which of them stands for each type of DuckDB.
+"""Defines the supported PostgreSQL types, and maps DuckDB types to them.
 
 Source: the catalogue pg_type of PostgreSQL 15. Clients have these numbers built in.
 """
@@ -10,7 +10,7 @@ import re
 from dwd.base.frozen import frozen
 
 EPOCH_DAYS = 10_957
-"""Binary dates and timestamps count from 2000-01-01, which is so many days after 1970-01-01."""
+"""Binary dates and timestamps count from 2000-01-01, which is this many days after 1970-01-01."""
 EPOCH_MICROSECONDS = EPOCH_DAYS * 86_400_000_000
 NUMERIC_NEGATIVE = 0x4000
 
@@ -22,9 +22,9 @@ _NESTED = ("STRUCT", "MAP(", "UNION(", "TUPLE", "VARIANT")
 @frozen
 class PgType:
     name: str
-    """As pg_type has it, such as "int8" or "_int8"."""
+    """The name in pg_type, such as "int8" or "_int8"."""
     spelled: str
-    """As SQL has it, such as "bigint" or "bigint[]"."""
+    """The name in SQL, such as "bigint" or "bigint[]"."""
     oid: int
     size: int
     """The bytes of a binary value, or -1 where that varies."""
@@ -61,24 +61,24 @@ _SCALARS = (
 )
 
 
-def _types() -> list[PgType]:
-    found: list[PgType] = []
+def _build_types() -> list[PgType]:
+    types: list[PgType] = []
     for name, spelled, oid, array_oid, size, category, duckdb in _SCALARS:
-        one = PgType(name=name, spelled=spelled, oid=oid, size=size, category=category, duckdb=duckdb)
-        many = PgType(
+        scalar = PgType(name=name, spelled=spelled, oid=oid, size=size, category=category, duckdb=duckdb)
+        array = PgType(
             name=f"_{name}",
             spelled=f"{spelled}[]",
             oid=array_oid,
             size=-1,
             category="A",
             duckdb=f"{duckdb}[]",
-            element=one,
+            element=scalar,
         )
-        found += (one, many)
-    return found
+        types += (scalar, array)
+    return types
 
 
-BY_NAME = {kind.name: kind for kind in _types()}
+BY_NAME = {kind.name: kind for kind in _build_types()}
 BY_OID = {kind.oid: kind for kind in BY_NAME.values()}
 TEXT, JSON = BY_NAME["text"], BY_NAME["json"]
 
@@ -103,7 +103,7 @@ _OF_DUCKDB = {duckdb: BY_NAME[name] for name, each in _STANDS_FOR.items() for du
 
 
 def type_of(duckdb: str) -> PgType:
-    """Returns the type as which clients get a column. Nested values are json, and what has no match is text."""
+    """Returns the PostgreSQL type for a DuckDB type. Nested types become json, and unknown types become text."""
     if listed := _LIST.fullmatch(duckdb):
         return JSON if _is_nested(listed[1]) else BY_NAME[f"_{type_of(listed[1]).name}"]
     if _DECIMAL.fullmatch(duckdb):
