@@ -45,7 +45,7 @@ from dwd.runtime.resources import count_spare_bytes
 from dwd.runtime.tasks import Tasks
 
 LAST_SAVE_SECONDS = 1.0
-"""A node that stops waits this long for control to take its charges."""
+"""How long a stopping node waits to save its usage in the control group."""
 _log = structlog.get_logger("dwd.sql")
 
 
@@ -55,7 +55,7 @@ def workers(context: FeatureContext) -> tuple[Usage, InjectionReporter]:
 
 def add_sandbox(context: FeatureContext, machine: Machine) -> Machine:
     active = context.get(WorkerPool).protections
-    missing = tuple(one.value for one in Protection if one not in active) if active else ()
+    missing = tuple(protection.value for protection in Protection if protection not in active) if active else ()
     return replace(machine, missing_sql_protections=missing)
 
 

@@ -1,4 +1,4 @@
-"""What the door needs of its node."""
+"""Defines the interfaces and options that the PostgreSQL listener needs from its node."""
 
 from __future__ import annotations
 
@@ -23,14 +23,14 @@ class Identity:
 
 
 class Accounts(Protocol):
-    """Access keys and tokens. Both methods raise Unavailable while this node's copy of control is stale."""
+    """Looks up access keys and tokens. Both methods raise Unavailable while the local control state is stale."""
 
     async def secret_of(self, access_key: str) -> str | None:
-        """Returns None for a key that is unknown or disabled."""
+        """Returns the key's secret, or None if the key is unknown or disabled."""
         ...
 
     async def identify(self, request: Request, secret: str) -> Identity:
-        """Returns who has the request's credential now, and names them in the request. Raises Unauthenticated."""
+        """Authenticates the request's credential and records its owner in the request. Raises Unauthenticated."""
         ...
 
 
@@ -46,11 +46,11 @@ class PostgresOptions:
     port: int = 0
     tls: Tls | None = None
     tls_proxy: bool = False
-    """Something in front of the door does TLS."""
+    """Whether a proxy terminates TLS in front of the listener."""
     tcp_proxies: TrustedProxies | None = None
     """Load balancers that must name the client in a PROXY header."""
     connections_max: int = 100
-    """It includes the room that is kept for clients who sign in or cancel."""
+    """The connection limit, including those reserved for sign-ins and cancel requests."""
     idle_seconds: float = 3_600.0
     infer_parameter_types: bool = True
     """Sessions begin with this value of the setting dwd.infer_parameter_types."""

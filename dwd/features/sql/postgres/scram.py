@@ -27,7 +27,7 @@ ITERATIONS = 4_096
 """The least that RFC 7677 allows. A secret has 238 random bits, so more would protect nothing."""
 KEPT_MAX = 1_024
 DERIVATIONS_MAX = 1
-"""So many threads derive keys at once."""
+"""The number of threads that derive keys."""
 _NAME = re.compile(",n=[^,]*")
 
 Keys = tuple[bytes, bytes]
@@ -35,7 +35,7 @@ Keys = tuple[bytes, bytes]
 
 
 class Exchange:
-    """One client's attempt. `binding` is empty where the server offers none. Raises InvalidArgument."""
+    """One client's SCRAM exchange. `binding` is empty without channel binding. Raises InvalidArgument."""
 
     def __init__(self, access_key: str, mechanism: str, first: str, binding: bytes) -> None:
         if mechanism not in mechanisms(binding):
@@ -45,20 +45,20 @@ class Exchange:
         self._mechanism, self._first, self._binding = mechanism, first, binding
         self._nonce = secrets.token_urlsafe(24)
         try:
-            self.challenge: str = self._server((b"", b"")).get_server_first()
+            self.challenge: str = self._build_server((b"", b"")).get_server_first()
         except (ScramException, ValueError):
             raise violation("invalid first SCRAM message, or channel binding mismatch") from None
 
     def signature(self, final: str, keys: Keys) -> str | None:
         """Returns the server's last message, or None unless the client's proof fits the keys."""
-        server = self._server(keys)
+        server = self._build_server(keys)
         server.get_server_first()
         with suppress(ScramException, ValueError):
             server.set_client_final(final)
             return str(server.get_server_final())
         return None
 
-    def _server(self, keys: Keys) -> Any:
+    def _build_server(self, keys: Keys) -> Any:
         server = ScramMechanism(self._mechanism).make_server(
             lambda _user: (self.salt, *keys, ITERATIONS),
             channel_binding=("tls-server-end-point", self._binding) if self._binding else None,
@@ -72,12 +72,12 @@ class Exchange:
 
 
 class Verifier:
-    """Checks proofs. It keeps the keys of those who have signed in, and derives all others in a thread."""
+    """Verifies SCRAM proofs. Keys are derived in a thread, and cached after a successful sign-in."""
 
     def __init__(self) -> None:
         self._kept: dict[tuple[bytes, str], Keys] = {}
         self._deriving = started_pool(DERIVATIONS_MAX, "dwd-scram")
-        """A pool of its own, because a derivation goes on when its client hangs up."""
+        """A dedicated pool, because a derivation continues after its client disconnects."""
 
     async def signature(self, exchange: Exchange, final: str, secret: str | None) -> str | None:
         """Returns the server's last message, or None for a wrong proof. `secret` is None for an unknown key."""

@@ -1,4 +1,4 @@
-"""The listener of the PostgreSQL door, and the life of each of its connections."""
+"""Accepts PostgreSQL connections and manages their lifecycle."""
 
 from __future__ import annotations
 
@@ -31,16 +31,19 @@ _log = structlog.get_logger("dwd.sql")
 
 
 class PostgresServer:
-    """Call `start` and `stop` once each. A client has the gate's `head_seconds` to sign in."""
+    """The PostgreSQL listener. Call `start` and `stop` once each.
+
+    A client must sign in within the connection limiter's `head_seconds`.
+    """
 
     def __init__(self, means: SessionContext, middleware: Middleware, options: PostgresOptions) -> None:
         self._context, self._options = means, options
         self._authenticator = Authenticator(means.accounts, middleware, options)
-        self._conversations: dict[bytes, SessionHandler] = {}
-        """By the key that cancels their queries."""
+        self._sessions: dict[bytes, SessionHandler] = {}
+        """The sessions, by cancel key."""
         self._draining, self._emptied = False, asyncio.Event()
         most = options.connections_max
-        self._tasks = Tasks("postgres", self._failed)
+        self._tasks = Tasks("postgres", self._log_failure)
         if options.tls is not None:
             options.tls.context.set_alpn_protocols([ALPN])
         self.gate = ConnectionLimiter("postgres", ConnectionLimits(connections=most, per_address=most), means.clock)
@@ -56,7 +59,7 @@ class PostgresServer:
         )
 
     async def start(self) -> int:
-        """Returns the port. Raises Unavailable."""
+        """Starts listening and returns the port. Raises Unavailable."""
         try:
             return await self._listener.start()
         except OSError as error:
@@ -66,13 +69,13 @@ class PostgresServer:
             ) from error
 
     async def stop(self, drain_seconds: float = 0.0) -> None:
-        """Statements that run get so long to finish. Every session ends with 57P01, the idle ones at once."""
+        """Ends all sessions with 57P01: idle ones immediately, and busy ones within `drain_seconds`."""
         try:
             await self._listener.close()
             self._draining = True
-            for conversation in self._conversations.values():
+            for conversation in self._sessions.values():
                 conversation.leave()
-            if self._conversations:
+            if self._sessions:
                 with suppress(TimeoutError):
                     await asyncio.wait_for(self._emptied.wait(), drain_seconds)
         finally:
@@ -80,13 +83,13 @@ class PostgresServer:
 
     def accounts_changed(self) -> None:
         """Ends the sessions whose keys or tokens were revoked, also those that are idle."""
-        for conversation in self._conversations.values():
+        for conversation in self._sessions.values():
             conversation.doubt()
 
     async def _serve(self, link: Link) -> None:
         farewell: DwError | None = stopping()
         try:
-            await self._talk(link)
+            await self._run_session(link)
             farewell = None
         except DwError as error:
             farewell = error
@@ -98,10 +101,10 @@ class PostgresServer:
         finally:
             link.close(b"" if farewell is None else backend.error(farewell, fatal=True))
 
-    async def _talk(self, link: Link) -> None:
+    async def _run_session(self, link: Link) -> None:
         opening = await self._authenticator.greet(link)
         if isinstance(opening, CancelRequest):
-            if (cancelled := self._conversations.get(opening.key)) is not None:
+            if (cancelled := self._sessions.get(opening.key)) is not None:
                 cancelled.cancel()
             return
         visitor = await self._authenticator.sign_in(link, opening)
@@ -115,13 +118,13 @@ class PostgresServer:
         link.admit()
         # Clients take the first half for a process id, which must be positive. It is as secret as the second.
         key = (1 << 62 | secrets.randbits(62)).to_bytes(8)
-        conversation = self._conversations[key] = SessionHandler(link, visitor, self._context)
+        conversation = self._sessions[key] = SessionHandler(link, visitor, self._context)
         try:
             await link.send(backend.key_data(key))
             await conversation.serve(settings, self._options.idle_seconds)
         finally:
-            del self._conversations[key]
-            if self._draining and not self._conversations:
+            del self._sessions[key]
+            if self._draining and not self._sessions:
                 self._emptied.set()
 
     def _require_room(self, who: str) -> None:
@@ -131,11 +134,11 @@ class PostgresServer:
             int(self._options.connections_max * SESSIONS_SHARE),
             "close some sessions, or connect to another node",
         )
-        if len(self._conversations) >= most:
+        if len(self._sessions) >= most:
             raise Failure.BUSY.error(f"this node already has {most} sessions", hint=hint)
-        own = sum(conversation.who == who for conversation in self._conversations.values())
+        own = sum(conversation.who == who for conversation in self._sessions.values())
         if own >= most * CALLER_SHARE:
             raise Failure.BUSY.error(f"{who} already has {own} sessions on this node", hint=hint)
 
-    def _failed(self, name: str, error: BaseException) -> None:
+    def _log_failure(self, name: str, error: BaseException) -> None:
         _log.error("PostgreSQL connection failed", task=name, exc_info=error)

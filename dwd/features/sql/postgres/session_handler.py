@@ -39,7 +39,7 @@ class RunningQuery:
     """A query that starts at the first call of `part`. Call `stop` in any case."""
 
     def __init__(self, answer: Answer) -> None:
-        self._parts = _parts_of(answer)
+        self._parts = _stream_parts(answer)
         self._waiting: asyncio.Timeout | None = None
         self._cancelled = False
 
@@ -70,7 +70,10 @@ class RunningQuery:
 
 @cache
 def _time_zones() -> Mapping[str, str]:
-    """Leaves out abbreviations such as CET, which PostgreSQL and DuckDB may read differently, and aliases of UTC."""
+    """Returns time zones by lowercase name.
+
+    It omits aliases of UTC, and abbreviations such as CET, which PostgreSQL and DuckDB may interpret differently.
+    """
     names = zoneinfo.available_timezones() - {"Etc/UTC", "Etc/GMT"}
     return {name.lower(): name for name in names if "/" in name}
 
@@ -86,7 +89,7 @@ class SessionContext:
     """How long a session may go without a query. It is infinite unless a framework of compliance asks for a limit."""
     time_zones: Mapping[str, str] = field(default_factory=_time_zones)
     turn: asyncio.Lock = field(default_factory=asyncio.Lock)
-    """Busy sessions go on one after the other, so their work does not add up in one turn of the event loop."""
+    """Serializes busy sessions, so that their work does not accumulate in one event loop iteration."""
 
 
 class SessionHandler:
@@ -95,7 +98,7 @@ class SessionHandler:
         self._link, self._visitor, self._context = link, visitor, means
         self._runs: dict[Run, RunningQuery] = {}
         self._current: RunningQuery | None = None
-        self._doubted = self._leaving = self._cancelled = False
+        self._needs_recheck = self._leaving = self._cancelled = False
         self._answered = True
         """The last message was one that is answered with ReadyForQuery."""
         self._steps = 0
@@ -107,9 +110,9 @@ class SessionHandler:
         session = Session(settings, self._context.time_zones)
         try:
             await self._link.send(session.ready())
-            while (frame := await self._frame(idle_seconds)).kind != TERMINATE:
+            while (frame := await self._receive_frame(idle_seconds)).kind != TERMINATE:
                 self._cancelled = False
-                await self._follow(session.receive(frame))
+                await self._perform_steps(session.receive(frame))
                 self._current, self._heard_at = None, self._context.clock.monotonic()
                 self._answered = frame.kind in {QUERY, SYNC, FUNCTION_CALL}
         finally:
@@ -124,7 +127,7 @@ class SessionHandler:
 
     def doubt(self) -> None:
         """Makes the session check whether its key or token is still valid."""
-        self._doubted = True
+        self._needs_recheck = True
         self._link.wake()
 
     def leave(self) -> None:
@@ -132,7 +135,7 @@ class SessionHandler:
         self._leaving = True
         self._link.wake()
 
-    async def _frame(self, idle_seconds: float) -> Frame:
+    async def _receive_frame(self, idle_seconds: float) -> Frame:
         while True:
             await self._require_credential()
             # A pool's pings keep a connection open, but they are no sign of a person.
@@ -146,7 +149,7 @@ class SessionHandler:
                 raise stopping()
             await self._link.wait(min(left, self._seconds_until_expiry()))
 
-    async def _follow(self, steps: Steps[None]) -> None:
+    async def _perform_steps(self, steps: Steps[None]) -> None:
         reply: Part | DwError | None = None
         while True:
             try:
@@ -162,15 +165,15 @@ class SessionHandler:
                 if step.run in self._runs:
                     await self._runs.pop(step.run).stop()
             else:
-                reply = await self._part(step)
+                reply = await self._fetch_part(step)
 
-    async def _part(self, run: Run) -> Part | DwError:
+    async def _fetch_part(self, run: Run) -> Part | DwError:
         await self._link.flush()
         if run not in self._runs:
             if len(self._runs) == RUNS_MAX:
                 return Failure.BUSY.error(f"the session has {RUNS_MAX} unfinished results", hint="close one first")
             try:
-                requester = await self._requester(run.statement.settings.get(PURPOSE, ""))
+                requester = await self._authenticate(run.statement.settings.get(PURPOSE, ""))
             except DwError as error:
                 return error
             self._runs[run] = RunningQuery(self._context.queries.run(requester, run.statement))
@@ -185,10 +188,10 @@ class SessionHandler:
 
     async def _require_credential(self) -> None:
         """Checks the key or token again if it has expired or may have changed. Raises a DwError to end the session."""
-        while self._doubted or self._seconds_until_expiry() <= 0:
-            self._doubted = False
+        while self._needs_recheck or self._seconds_until_expiry() <= 0:
+            self._needs_recheck = False
             try:
-                await self._requester("")
+                await self._authenticate("")
             except Unavailable:  # each query looks again
                 if self._seconds_until_expiry() <= 0:
                     raise
@@ -196,7 +199,7 @@ class SessionHandler:
     def _seconds_until_expiry(self) -> float:
         return (self._expires_unix_ms - self._context.clock.unix_ms()) / 1_000
 
-    async def _requester(self, purpose: str) -> Requester:
+    async def _authenticate(self, purpose: str) -> Requester:
         first = self._visitor.request
         request = first.next(first.action, first.effect)
         request.id, request.headers = secrets.token_hex(8), {PURPOSE_HEADER: purpose} if purpose else {}
@@ -212,7 +215,7 @@ class SessionHandler:
                 await asyncio.sleep(0)
 
 
-async def _parts_of(answer: Answer) -> AsyncGenerator[Part, None]:
+async def _stream_parts(answer: Answer) -> AsyncGenerator[Part, None]:
     async with answer as parts:
         async for part in parts:
             if not isinstance(part, Progress):

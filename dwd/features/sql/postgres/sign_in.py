@@ -46,21 +46,21 @@ class Authenticator:
         """Answers the requests for encryption. A client may ask once for each kind, and not inside TLS."""
         if link.tls is not None and link.tls.selected_alpn_protocol() != ALPN:
             raise frontend.violation(f"a client that starts with TLS must request the ALPN protocol {ALPN}")
-        asked: set[EncryptionRequest] = set()
+        requested: set[EncryptionRequest] = set()
         while True:
             opening: frontend.Opening = await link.take(link.inbox.opening)
             if not isinstance(opening, EncryptionRequest):
                 return opening
-            if opening in asked or link.tls is not None:
+            if opening in requested or link.tls is not None:
                 raise frontend.violation("the client requested encryption twice")
-            asked.add(opening)
+            requested.add(opening)
             if opening.tls and self._options.tls is not None:
                 await link.start_tls(self._options.tls.context)
             else:
                 await link.send(backend.DECLINE)
 
     async def sign_in(self, link: Link, startup: Startup) -> SignedInClient:
-        """The form of the user's name decides which proof is asked for, so the question tells a stranger nothing."""
+        """Authenticates the client. The method depends only on the user name's format, so it reveals nothing."""
         if link.tls is None and not self._options.tls_proxy and not is_loopback(link.address):
             raise Failure.TLS_NEEDED.error("remote clients must connect with TLS")
         unknown = [name for name in startup.parameters if name.startswith("_pq_.")]
@@ -85,9 +85,9 @@ class Authenticator:
             identity = await self._accounts.identify(request, secret)
         except DwError as error:
             request.fail(error)
-            told = self._middleware.masked(request) or error
+            client_error = self._middleware.masked(request) or error
             self._middleware.finish(request)
-            raise told from None
+            raise client_error from None
         except BaseException:
             request.code = BROKEN_OFF
             self._middleware.finish(request)
@@ -102,9 +102,9 @@ class Authenticator:
         """Returns the exchange and the client's last message. Behind a proxy the client sees another certificate."""
         tls = None if link.tls is None or self._options.tls_proxy else self._options.tls
         binding = b"" if tls is None else scram.binding_of(tls.chain)
-        chosen, first = frontend.sasl_initial(await _answer(link, backend.ask_sasl(scram.mechanisms(binding))))
+        chosen, first = frontend.sasl_initial(await _prompt(link, backend.ask_sasl(scram.mechanisms(binding))))
         exchange = scram.Exchange(access_key, chosen, first, binding)
-        return exchange, frontend.utf8((await _answer(link, backend.sasl_continue(exchange.challenge))).body)
+        return exchange, frontend.utf8((await _prompt(link, backend.sasl_continue(exchange.challenge))).body)
 
     async def _verify(self, access_key: str, exchange: scram.Exchange, final: str) -> tuple[str, bytes]:
         """Returns the key's secret, and the message with which the server proves that it knows it."""
@@ -121,10 +121,10 @@ def wrong_password() -> DwError:
 
 
 async def _ask_token(link: Link) -> str:
-    return frontend.password(await _answer(link, backend.ASK_PASSWORD))
+    return frontend.password(await _prompt(link, backend.ASK_PASSWORD))
 
 
-async def _answer(link: Link, question: bytes) -> Frame:
+async def _prompt(link: Link, question: bytes) -> Frame:
     await link.send(question)
     frame = await link.take(partial(link.inbox.frame, OPENING_BYTES_MAX))
     if frame.kind != frontend.PASSWORD:

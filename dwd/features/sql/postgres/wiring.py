@@ -1,4 +1,4 @@
-"""The door for clients of PostgreSQL, put together from this node's settings, keys and tokens."""
+"""Builds the PostgreSQL listener from this node's settings, keys and tokens."""
 
 from __future__ import annotations
 
@@ -46,8 +46,8 @@ class KeysAndTokens:
         self._credentials, self._tokens, self._clock = credentials, Authenticator(tokens, clock), clock
 
     async def secret_of(self, access_key: str) -> str | None:
-        found = await self._credentials.find(access_key)
-        return None if found is None else found.secret
+        credential = await self._credentials.find(access_key)
+        return None if credential is None else credential.secret
 
     async def identify(self, request: Request, secret: str) -> Identity:
         facts = RequestFacts(
@@ -57,25 +57,25 @@ class KeysAndTokens:
             unix_ms=self._clock.unix_ms(),
         )
         if request.credential.startswith(PREFIX):
-            return await self._of_token(request, secret, facts)
-        key = await self._of_key(request.credential, secret)
+            return await self._verify_token(request, secret, facts)
+        key = await self._verify_key(request.credential, secret)
         caller = key.caller
 
         async def confirm() -> None:
-            if (await self._of_key(request.credential, secret)).caller != caller:
-                raise _revoked(request.credential)
+            if (await self._verify_key(request.credential, secret)).caller != caller:
+                raise _revoked_error(request.credential)
 
         request.who, request.role = f"user/{caller.user}", "admin" if caller.admin else "user"
         requester = Requester(request=request, caller=replace(caller, facts=facts), role=None, confirm=confirm)
         return Identity(requester=requester, expires_unix_ms=key.expires_unix_ms or math.inf)
 
-    async def _of_key(self, access_key: str, secret: str) -> Credential:
-        found = await self._credentials.find(access_key)
-        if found is None or not hmac.compare_digest(found.secret.encode(), secret.encode()):
-            raise _revoked(access_key)
-        return found
+    async def _verify_key(self, access_key: str, secret: str) -> Credential:
+        credential = await self._credentials.find(access_key)
+        if credential is None or not hmac.compare_digest(credential.secret.encode(), secret.encode()):
+            raise _revoked_error(access_key)
+        return credential
 
-    async def _of_token(self, request: Request, word: str, facts: RequestFacts) -> Identity:
+    async def _verify_token(self, request: Request, word: str, facts: RequestFacts) -> Identity:
         try:
             principal = await self._tokens.identify(request.credential, word, facts)
         except Unauthenticated as error:
@@ -93,7 +93,7 @@ async def serving_postgres(context: FeatureContext) -> AsyncIterator[None]:
     if (tls := tls_for("sql", files.postgres_certificate, files.postgres_key)) is not None:
         context.workers.add(tls)
     credentials = ControlCredentials(meta.view, meta.freshness, context.keyring())
-    means = SessionContext(
+    session_context = SessionContext(
         queries=query_service(context),
         accounts=KeysAndTokens(credentials, ControlTokens(meta.view, meta.freshness), clock),
         clock=clock,
@@ -111,7 +111,7 @@ async def serving_postgres(context: FeatureContext) -> AsyncIterator[None]:
         infer_parameter_types=section.infer_parameter_types,
         choose_dialect=lambda: choose_dialect(meta.view.topology(), _find_defaults_version(context)),
     )
-    server = PostgresServer(means, context.middleware, options)
+    server = PostgresServer(session_context, context.middleware, options)
     async with AsyncExitStack() as stack:
         stack.callback(meta.view.watch(server.accounts_changed, frozenset({Part.USERS, Part.API_TOKENS})))
         stack.push_async_callback(lambda: server.stop(context.drain_seconds()))
@@ -124,6 +124,6 @@ def _find_defaults_version(context: FeatureContext) -> int:
     return choose_defaults_version(upgrades[-1].value if upgrades else None, context.meta.version(CONTROL_GROUP))
 
 
-def _revoked(access_key: str) -> Unauthenticated:
+def _revoked_error(access_key: str) -> Unauthenticated:
     message = f"access key {access_key} was revoked, or its user has changed"
     return Unauthenticated("sql.revoked_key", message, hint="reconnect with a valid key")

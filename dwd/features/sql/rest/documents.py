@@ -37,12 +37,12 @@ class SqlQuery(RequestBody):
     """Maximum number of rows in a JSON page. A page has fewer if the rows are long."""
 
     def statement(self, encoding: Encoding) -> Statement:
-        """Raises InvalidArgument sql.invalid_parameter."""
+        """Converts the request to a `Statement`. Raises InvalidArgument sql.invalid_parameter."""
         given = self.parameters
-        named = given if isinstance(given, dict) else {str(number): one for number, one in enumerate(given, 1)}
+        named = given if isinstance(given, dict) else {str(number): item for number, item in enumerate(given, 1)}
         return Statement(
             text=self.sql,
-            parameters={name: _value(name, one) for name, one in named.items()},
+            parameters={name: _parse_value(name, item) for name, item in named.items()},
             mode=Mode(self.mode),
             encoding=encoding,
             timeout_seconds=self.timeout_seconds,
@@ -90,14 +90,14 @@ def summary_of(summary: answers.Summary, query: str) -> SqlSummary:
     return SqlSummary(id=query, **asdict(summary))
 
 
-def _value(name: str, given: object) -> Value:
+def _parse_value(name: str, given: object) -> Value:
     match given:
         case float() if not math.isfinite(given):
             raise Failure.INVALID_PARAMETER.error(f"parameter {name[:64]!r} is out of range for a double")
         case None | bool() | int() | float() | str():
             return given
         case list():
-            return tuple(_value(name, one) for one in given)
+            return tuple(_parse_value(name, item) for item in given)
         case {"type": str(kind), "value": str(text)} if isinstance(given, dict) and len(given) == 2:
             return typed_value(name, kind, text)
         case _:

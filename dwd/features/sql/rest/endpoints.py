@@ -72,10 +72,13 @@ FETCH = Operation(
 
 
 def sql_endpoints(queries: Queries, authenticator: Authenticator, pages: Pages) -> tuple[Endpoint, ...]:
-    """The query and all that it reads pass the seam as requests of their own, so running it only looks."""
+    """Returns the SQL endpoints.
+
+    The run endpoint needs no special effect: the query and its reads pass the middleware as separate requests.
+    """
 
     async def run(exchange: Exchange) -> Reply:
-        kind = _accepted(exchange.head.headers.get("accept") or JSON)
+        kind = _choose_media_type(exchange.head.headers.get("accept") or JSON)
         options = await exchange.document(SqlQuery, BODY_BYTES_MAX)
         if kind == ARROW and options.mode != "run":
             raise InvalidArgument(
@@ -101,8 +104,8 @@ def sql_endpoints(queries: Queries, authenticator: Authenticator, pages: Pages) 
     return Endpoint(operation=RUN, handle=run), Endpoint(operation=FETCH, handle=fetch, effect=Effect.QUERY)
 
 
-def _accepted(header: str) -> str:
-    """Returns the type that the client likes best; of equals, the first that it names. Source: RFC 9110, 12.5.1."""
+def _choose_media_type(header: str) -> str:
+    """Returns the client's preferred media type. The first listed wins a tie. Source: RFC 9110, 12.5.1."""
     weights: dict[str, float] = {}
     for options in header.lower().split(","):
         kind, weight = options.partition(";")[0].strip(), _WEIGHT.search(options)

@@ -1,10 +1,10 @@
-"""Keeps the results that clients fetch page by page.
+"""Stores the results that clients fetch page by page.
 
-A query runs to its end before its first page leaves. So it holds no slot while its client thinks, and no page belongs
-to a query that fails later.
+A query completes before its first page is sent. It therefore holds no slot between fetches, and cannot fail after a
+page.
 
-Invariants: a result is given only to the token that asked for it. Fetching a page again gives the same page.
-No page leaves once the right to something that the query has read was withdrawn.
+Invariants: only the token that ran a query gets its result. Fetching a page again returns the same page. No page is
+sent after access to anything that the query read is revoked.
 """
 
 from __future__ import annotations
@@ -31,17 +31,17 @@ RESULT_BYTES_MAX = 16 * MIB
 KEPT_BYTES_MAX = 128 * MIB
 KEPT_MAX = 1_024
 USER_KEPT_MAX = 4
-"""A user's further result takes the place of the one that they used longest ago."""
+"""The results stored per user. Another one evicts that user's least recently used result."""
 KEPT_SECONDS = 300.0
 """A result stays this long after each fetch."""
 STALLED_SECONDS = 30.0
-"""A result that was not fetched for so long gives way to a user who has less, when the node is full."""
+"""When the node is full, a result unused for this long may be evicted for a user who holds less."""
 AGE_SECONDS_MAX = 900.0
-"""Fetching must not keep it without end. HIPAA's logoff comes as late."""
+"""A result's maximum lifetime, however often it is fetched. It matches the HIPAA logoff time."""
 JUDGED_SECONDS = 1.0
-"""A judgement holds for so long, or for as long as it took."""
+"""An authorization stays valid this long, or as long as the check took if that is longer."""
 JUDGEMENT_BYTES = 1_024
-"""What keeping one access is reckoned to cost."""
+"""The estimated memory cost of remembering one access."""
 Accesses = Collection[Callable[[], Awaitable[object]]]
 _STREAM = "add LIMIT, or request a stream with `Accept: application/x-ndjson`"
 
@@ -55,13 +55,13 @@ class _Result:
     lines: bytearray
     page_rows: int
     made_at: float
-    """By the clock of the event loop."""
+    """The creation time, on the event loop's clock."""
     accesses: Accesses
     used_at: float = 0.0
     judged_until: float = 0.0
     timer: asyncio.TimerHandle | None = None
     fetched: bool = False
-    """Its last page has left, so it stays only while there is room."""
+    """Whether the last page was sent, after which the result may be evicted."""
 
     @property
     def size(self) -> int:
@@ -74,7 +74,7 @@ class Pages:
     def __init__(self, kept_seconds: float = KEPT_SECONDS) -> None:
         self._kept_seconds = kept_seconds
         self._kept: dict[str, _Result] = {}
-        """The one that was used last comes last."""
+        """The results, least recently used first."""
 
     async def first(self, parts: AsyncIterator[Part], request: Request, page_rows: int, accesses: Accesses) -> bytes:
         """Takes a whole answer, and returns its first page. Raises what the query raises, and Busy."""
@@ -98,7 +98,7 @@ class Pages:
             made_at=asyncio.get_running_loop().time(),
         )
         name = secrets.token_hex(12)
-        page = _page(name, result, 0)
+        page = _build_page(name, result, 0)
         if not result.fetched:
             self._make_room(result)
             self._keep(name, result)
@@ -118,29 +118,33 @@ class Pages:
         self._drop(name)
         self._keep(name, result)
         request.target = f"query {result.summary.id}"
-        await _judge_again(result)
-        return _page(name, result, start)
+        await _reauthorize(result)
+        return _build_page(name, result, start)
 
     def _make_room(self, new: _Result) -> None:
-        """Drops what has been fetched, has stalled or is the same user's, and nothing that others are fetching."""
-        own = [name for name, one in self._kept.items() if one.user == new.user]
+        """Evicts completed or stalled results, or the same user's. Results that others are fetching stay."""
+        own = [name for name, result in self._kept.items() if result.user == new.user]
         if len(own) >= USER_KEPT_MAX:
             self._drop(min(own, key=lambda name: not self._kept[name].fetched))
-        while len(self._kept) >= KEPT_MAX or sum(one.size for one in (new, *self._kept.values())) > KEPT_BYTES_MAX:
-            spare = next((name for name, one in self._kept.items() if one.fetched), None) or self._stalled(new)
+        while (
+            len(self._kept) >= KEPT_MAX or sum(result.size for result in (new, *self._kept.values())) > KEPT_BYTES_MAX
+        ):
+            spare = next((name for name, result in self._kept.items() if result.fetched), None) or self._find_stalled(
+                new
+            )
             if spare is None:
                 raise Failure.BUSY.error("this node has no capacity for another paginated result", hint=_STREAM)
             self._drop(spare)
 
-    def _stalled(self, new: _Result) -> str | None:
+    def _find_stalled(self, new: _Result) -> str | None:
         """Returns a stalled result of the user who has the most, if that is more than the caller has."""
         held = Counter[str]()
-        for one in self._kept.values():
-            held[one.user] += one.size
+        for result in self._kept.values():
+            held[result.user] += result.size
         stalled = {
-            name: held[one.user]
-            for name, one in self._kept.items()
-            if new.made_at - one.used_at >= STALLED_SECONDS and held[one.user] > held[new.user]
+            name: held[result.user]
+            for name, result in self._kept.items()
+            if new.made_at - result.used_at >= STALLED_SECONDS and held[result.user] > held[new.user]
         }
         return max(stalled, key=stalled.__getitem__, default=None)
 
@@ -156,7 +160,7 @@ class Pages:
             timer.cancel()
 
 
-async def _judge_again(result: _Result) -> None:
+async def _reauthorize(result: _Result) -> None:
     clock = asyncio.get_running_loop().time
     if (began := clock()) < result.judged_until:
         return
@@ -166,8 +170,8 @@ async def _judge_again(result: _Result) -> None:
     result.judged_until = clock() + max(JUDGED_SECONDS, clock() - began)
 
 
-def _page(name: str, result: _Result, start: int) -> bytes:
-    """The rows are JSON already, so they are put into the document unread."""
+def _build_page(name: str, result: _Result, start: int) -> bytes:
+    """Builds the page at byte `start`. The rows are already JSON, so they are not parsed."""
     lines = result.lines
     last = max(lines.rfind(b"\n", start, start + PAGE_BYTES_MAX), lines.find(b"\n", start))
     *rows, rest = lines[start : last + 1].split(b"\n", result.page_rows)

@@ -1,4 +1,4 @@
-"""A result as a stream. Its status leaves with the first rows, so that a query which fails before has a problem.
+"""Streams a query result. The HTTP status waits for the first rows, so early failures get an error response.
 
 Invariants: a stream that fails later cannot be taken for whole. JSON lines end in an error instead of a summary. Arrow
 ends in the middle of a message, and its connection is broken.
@@ -20,17 +20,17 @@ from dwd.features.sql.rest.documents import columns_of, summary_of
 from dwd.runtime.files import Buffer
 
 PIECE_BYTES = MIB
-"""So much is encrypted and written in one turn of the event loop. A single row can be far larger."""
+"""This much is encrypted and written in one turn of the event loop. A single row can be far larger."""
 
 
 async def streamed(answer: Answer, exchange: Exchange, *, arrow: bool) -> AsyncGenerator[Buffer, None]:
-    """Yields an empty piece once the status may leave, and then the body. What fails before that is raised."""
+    """Yields an empty chunk once the HTTP status can be sent, and then the body. Earlier errors are raised."""
     opening, begun = b"", False
     try:
         async with answer as parts:
             async for part in parts:
                 if isinstance(part, Head | Progress):
-                    opening += b"" if arrow else _opening(part)
+                    opening += b"" if arrow else _encode_columns(part)
                     continue
                 if not begun:
                     begun = True
@@ -41,7 +41,7 @@ async def streamed(answer: Answer, exchange: Exchange, *, arrow: bool) -> AsyncG
                         yield part.data[start : start + PIECE_BYTES]
                         await asyncio.sleep(0)
                 elif not arrow:
-                    yield _line("summary", summary_of(part, exchange.request_id).model_dump())
+                    yield _encode_line("summary", summary_of(part, exchange.request_id).model_dump())
     except DwError as error:
         if not begun:
             raise
@@ -49,12 +49,14 @@ async def streamed(answer: Answer, exchange: Exchange, *, arrow: bool) -> AsyncG
             yield BROKEN_END
             raise DwError(error.code, "the query failed") from None  # this is logged, and a message may quote data
         problem = problem_of(error, exchange.request_id, for_operator=exchange.bearer.is_operator)
-        yield _line("error", problem)
+        yield _encode_line("error", problem)
 
 
-def _opening(part: Head | Progress) -> bytes:
-    return _line("columns", [column.model_dump() for column in columns_of(part)]) if isinstance(part, Head) else b""
+def _encode_columns(part: Head | Progress) -> bytes:
+    return (
+        _encode_line("columns", [column.model_dump() for column in columns_of(part)]) if isinstance(part, Head) else b""
+    )
 
 
-def _line(name: str, document: object) -> bytes:
+def _encode_line(name: str, document: object) -> bytes:
     return encode({name: document}) + b"\n"

@@ -1,4 +1,4 @@
-"""What operators see of a query."""
+"""Defines the query history entries that operators see."""
 
 from __future__ import annotations
 
@@ -36,4 +36,4 @@ class Entry:
     code: str = ""
     """The code of the error that ended it."""
     techniques: tuple[Technique, ...] = ()
-    """What the injection watch found."""
+    """The SQL injection techniques that were detected."""

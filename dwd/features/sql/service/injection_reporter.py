@@ -38,7 +38,7 @@ _log = structlog.get_logger("dwd.sql")
 
 
 @dataclass(slots=True, kw_only=True)
-class _Told:
+class _Report:
     """A user's first finding in this period, and how many followed it."""
 
     act: AuditEvent
@@ -55,7 +55,7 @@ class InjectionReporter:
         self, audit_log: AuditLog, meta: Proposing, allowances: Callable[[], Iterable[Allowance]], clock: Clock
     ) -> None:
         self._audit_log, self._meta, self._allowances, self._clock = audit_log, meta, allowances, clock
-        self._told: dict[str, _Told] = {}
+        self._reports: dict[str, _Report] = {}
         self._period_began = clock.monotonic()
         self._events: dict[str, RecordEvent] = {}
         """Each user's event that the control group does not have yet."""
@@ -69,17 +69,21 @@ class InjectionReporter:
         """Reports one query, without the names or values of its parameters."""
         SUSPICIOUS.add(1, technique=findings[0].technique.value)
         user = request.who
-        if user in self._told:
-            self._told[user].more += 1
-        elif len(self._told) < USERS_MAX:
-            places = {(one.technique.value, "a parameter" if one.parameter else "the text") for one in findings}
+        if user in self._reports:
+            self._reports[user].more += 1
+        elif len(self._reports) < USERS_MAX:
+            places = {
+                (finding.technique.value, "a parameter" if finding.parameter else "the text") for finding in findings
+            }
             seen = ", ".join(f"{technique} in {place}" for technique, place in sorted(places))
-            act = _finding(request, f"a query looks like SQL injection: {seen}", self._clock.unix_ms(), refused=refused)
-            self._told[user] = _Told(act=act)
+            act = _build_audit_event(
+                request, f"a query looks like SQL injection: {seen}", self._clock.unix_ms(), refused=refused
+            )
+            self._reports[user] = _Report(act=act)
             self._audit_log.note(act)
             _log.warning("attack detected", detector=act.code, subject=user, seen=act.detail, answer=act.after)
             if len(self._events) < USERS_MAX:
-                self._events.setdefault(user, _event(act, seen))
+                self._events.setdefault(user, _build_event(act, seen))
 
     async def work(self) -> Progress:
         if self._clock.monotonic() - self._period_began >= PERIOD_SECONDS:
@@ -91,14 +95,14 @@ class InjectionReporter:
 
     def close_period(self) -> None:
         """Records how many findings followed the first ones. The node calls it once more when it stops."""
-        for told in self._told.values():
-            if told.more:
-                detail = f"further queries look like SQL injection: count={told.more}"
-                self._audit_log.note(replace(told.act, at_ms=self._clock.unix_ms(), request_id="", detail=detail))
-        self._told, self._period_began = {}, self._clock.monotonic()
+        for report in self._reports.values():
+            if report.more:
+                detail = f"further queries look like SQL injection: count={report.more}"
+                self._audit_log.note(replace(report.act, at_ms=self._clock.unix_ms(), request_id="", detail=detail))
+        self._reports, self._period_began = {}, self._clock.monotonic()
 
 
-def _finding(request: Request, detail: str, now_ms: int, *, refused: bool) -> AuditEvent:
+def _build_audit_event(request: Request, detail: str, now_ms: int, *, refused: bool) -> AuditEvent:
     return AuditEvent(
         at_ms=now_ms,
         kind=Kind.SYSTEM,
@@ -116,7 +120,7 @@ def _finding(request: Request, detail: str, now_ms: int, *, refused: bool) -> Au
     )
 
 
-def _event(finding: AuditEvent, seen: str) -> RecordEvent:
+def _build_event(finding: AuditEvent, seen: str) -> RecordEvent:
     return RecordEvent(
         kind="sql.suspicious",
         text=f"a query by {finding.user} looks like SQL injection: {seen}",

@@ -1,9 +1,9 @@
-"""One query on its way from the task that runs it to the door that takes its parts.
+"""Passes a query's result from the task that runs it to the API handler that sends it.
 
-A query has a task of its own, because its door may be stuck in writing to a slow client. It can so be stopped, and give
-up its worker and its slot, whatever the client does.
+Each query has its own task, because the handler may be blocked on a slow client. A query can therefore always be
+stopped, releasing its worker and slot.
 
-Invariants: the door gets either a summary or an error, and nothing of a query that was stopped.
+Invariants: the handler gets either a summary or an error, and no more parts once the query is stopped.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from dwd.features.sql.service.history import Entry
 
 
 class OpenQuery:
-    """A query that waits or runs. Times are monotonic seconds. The request of `asker` is the query's own."""
+    """A queued or running query. Times are monotonic seconds. `requester` carries the query's own request."""
 
     def __init__(self, requester: Requester, statement: Statement, entry: Entry, now: float) -> None:
         self.requester, self.statement, self.entry = requester, statement, entry
@@ -34,7 +34,7 @@ class OpenQuery:
         self._scope: asyncio.Timeout | None = None
 
     async def parts(self) -> AsyncGenerator[Part, None]:
-        """Yields the parts to the door. Raises the error that ended the query."""
+        """Yields the parts to the API handler. Raises the error that ended the query."""
         while self._outcome is None:
             part, self._offered = self._offered, None
             if part is None:
@@ -47,11 +47,11 @@ class OpenQuery:
             try:
                 raise self._outcome
             finally:
-                self._outcome = self._stopped_by = None  # the traceback refers to this query, and to the door's rows
+                self._outcome = self._stopped_by = None  # the traceback refers to this query, and to the API's rows
         yield self._outcome
 
     async def hand(self, part: Part) -> None:
-        """Returns once the door has taken the part."""
+        """Offers a part and waits until the API handler has taken it."""
         if self._stopped_by is not None:
             raise self._stopped_by
         self._offered = part
@@ -67,7 +67,7 @@ class OpenQuery:
         self._news.set()
 
     def stop(self, error: DwError) -> None:
-        """Has `stoppable` raise the error at once. The first reason counts."""
+        """Makes `stoppable` raise `error` immediately. Only the first call has an effect."""
         if self._stopped_by is None:
             self._stopped_by, self._offered = error, None
             if self._scope is not None:

@@ -1,8 +1,8 @@
-"""Takes each query of a node through its steps, whichever door it came by.
+"""Runs each query on a node through the same steps, for every API.
 
-    confirm the caller -> the seam -> delay after failures -> a slot -> the engine -> record
+    confirm the caller -> middleware -> delay after failures -> a slot -> the engine -> record
 
-Invariants: every query is recorded once, in the trail and in the history, before its door learns how it ended. Nothing
+Invariants: every query is recorded once, in the audit log and the history, before its API learns how it ended. Nothing
 that is recorded holds a literal of its text or the value of a parameter.
 """
 
@@ -51,8 +51,8 @@ LOOK_SECONDS = 1.0
 """How often the caller, the time and the settings of a query are checked."""
 HISTORY_MAX = 1_000
 INJECTION_WEIGHT = 4
-"""A query that the watch refuses counts as so many failed ones."""
-_ASKERS_FAULTS = (InvalidArgument, NotFound, PermissionDenied)
+"""A query rejected as SQL injection counts as this many failures."""
+_CLIENT_ERRORS = (InvalidArgument, NotFound, PermissionDenied)
 _AFTER_PARSING = frozenset(
     failure.code
     for failure in (Failure.NO_SUCH_TABLE, Failure.NO_SUCH_COLUMN, Failure.NO_SUCH_FUNCTION, Failure.INVALID_QUERY)
@@ -61,8 +61,9 @@ _log = structlog.get_logger("dwd.sql")
 
 
 class QueryService:
-    """Implements `dwd.features.sql.ports.Queries`. `stored` tells the cluster's settings, and `tasks` owns the
-    queries.
+    """Implements `dwd.features.sql.ports.Queries`.
+
+    `stored` returns the cluster's settings, and `tasks` owns the query tasks.
     """
 
     def __init__(
@@ -102,7 +103,7 @@ class QueryService:
             began_unix_ms=self._clock.unix_ms(),
         )
         run = OpenQuery(replace(requester, request=request), statement, entry, self._clock.monotonic())
-        task = self._open[run] = self._tasks.spawn(self._carry_out(run), name="query")
+        task = self._open[run] = self._tasks.spawn(self._run_and_record(run), name="query")
         try:
             async with aclosing(self._unsent.parts_of(run)) as parts:
                 yield parts
@@ -114,9 +115,9 @@ class QueryService:
     async def messages(
         self, requester: Requester, statement: Statement, split: Callable[[Part], Iterable[T]]
     ) -> AsyncGenerator[T, None]:
-        """Does `run` for a door whose own task must not be cancelled, because its client would not notice.
+        """Runs a query for a handler whose task must not be canceled, because its client would not notice.
 
-        Another task holds each part, and the door only one of its messages. An eviction raises Busy.
+        A separate task holds each part, and the handler holds one message at a time. Raises Busy on eviction.
         """
         handed = asyncio.Queue[tuple[T] | Exception | None]()
 
@@ -130,15 +131,15 @@ class QueryService:
                 handed.put_nowait(None)
             except asyncio.CancelledError as cause:
                 handed.put_nowait(Failure.BUSY.error(EVICTED) if EVICTED in cause.args else stopping())
-            except Exception as error:  # noqa: BLE001 - the door raises it
-                handed.put_nowait(_told(error, requester.request.id).with_traceback(None))
+            except Exception as error:  # noqa: BLE001 - the handler raises it
+                handed.put_nowait(_to_client_error(error, requester.request.id).with_traceback(None))
 
         task = self._tasks.spawn(take(), name="rows")
         try:
-            while (found := await handed.get()) is not None:
-                if isinstance(found, Exception):
-                    raise found
-                yield found[0]
+            while (item := await handed.get()) is not None:
+                if isinstance(item, Exception):
+                    raise item
+                yield item[0]
                 handed.task_done()
         finally:
             task.cancel()
@@ -162,22 +163,22 @@ class QueryService:
                 return run.entry
         return None
 
-    async def _carry_out(self, run: OpenQuery) -> None:
+    async def _run_and_record(self, run: OpenQuery) -> None:
         trace = sampling.begin_request(self._clock)
         outcome: Summary | DwError = stopping()
         try:
             async with run.stoppable():
                 outcome = await self._answer(run)
         except Exception as error:  # noqa: BLE001 - whatever it is, this asker gets an answer and others go on
-            outcome = _told(error, run.entry.id)
+            outcome = _to_client_error(error, run.entry.id)
         finally:
             del self._open[run]
             run.end(outcome)
             self._record(run, outcome)
-            telemetry.ended(run.entry, trace, own_fault=not isinstance(outcome, (Summary, Busy, *_ASKERS_FAULTS)))
+            telemetry.ended(run.entry, trace, own_fault=not isinstance(outcome, (Summary, Busy, *_CLIENT_ERRORS)))
 
     async def _answer(self, run: OpenQuery) -> Summary:
-        await self._look_at(run)
+        await self._check_may_continue(run)
         await self._middleware.admit(run.requester.request)
         self._require_allowance(run)
         watch = self._tasks.spawn(self._watch(run), name="watch")
@@ -199,7 +200,7 @@ class QueryService:
         run.deadline = self._clock.monotonic() + limits.seconds_for(statement) + LOOK_SECONDS
         self.usage.charge(entry.user, queries=statement.mode is not Mode.DESCRIBE)
         sources = replace(await self._sources(run.requester), charge=partial(self._charge, run))
-        async with self._engine.run(statement, sources, limits, judge=partial(self._judge, run)) as parts:
+        async with self._engine.run(statement, sources, limits, judge=partial(self._handle_findings, run)) as parts:
             async for part in parts:
                 if isinstance(part, Summary):
                     entry.rows = part.rows
@@ -215,13 +216,13 @@ class QueryService:
         try:
             while True:
                 await asyncio.sleep(LOOK_SECONDS)
-                await self._look_at(run)
+                await self._check_may_continue(run)
                 await self._middleware.check_again(run.requester.request)
         except Exception as error:  # noqa: BLE001 - a query that cannot be watched does not go on
-            run.stop(_told(error, run.entry.id))
+            run.stop(_to_client_error(error, run.entry.id))
 
-    async def _look_at(self, run: OpenQuery) -> None:
-        """Raises why the query may not go on."""
+    async def _check_may_continue(self, run: OpenQuery) -> None:
+        """Raises if the query has timed out, its credential is no longer valid, or SQL is disabled."""
         if self._clock.monotonic() >= run.deadline:
             raise Failure.TIMEOUT.error("the query timed out before its client had fetched the rows")
         await run.requester.confirm()
@@ -252,11 +253,11 @@ class QueryService:
                 f"your queries have reached the daily read limit of {format_bytes(allowance)}"
             )
 
-    def _judge(self, run: OpenQuery, findings: tuple[InjectionFinding, ...]) -> None:
-        techniques = run.entry.techniques = tuple(dict.fromkeys(one.technique for one in findings))
+    def _handle_findings(self, run: OpenQuery, findings: tuple[InjectionFinding, ...]) -> None:
+        techniques = run.entry.techniques = tuple(dict.fromkeys(item.technique for item in findings))
         if not findings or self._injections.leaves_alone(run.requester.request):
             return
-        answer, in_text = settings.ANSWER.of(self._stored()), any(not one.parameter for one in findings)
+        answer, in_text = settings.ANSWER.of(self._stored()), any(not item.parameter for item in findings)
         refused = answer is WatchAction.REFUSE_ALL or (answer is WatchAction.REFUSE and in_text)
         self._injections.report(run.requester.request, findings, refused=refused)
         if refused:
@@ -267,7 +268,7 @@ class QueryService:
         entry, request = run.entry, run.requester.request
         entry.seconds, entry.state = self._clock.monotonic() - run.began, State.DONE
         if isinstance(outcome, DwError):
-            # Of a flood of refusals the trail keeps only the count.
+            # The audit log reduces a flood of refusals to a count.
             request.refused = request.refused or isinstance(outcome, Busy)
             request.fail(outcome)
             entry.code, entry.state = outcome.code, State.REFUSED if request.refused else State.FAILED
@@ -277,7 +278,7 @@ class QueryService:
                 entry.shape = first_word_of(entry.shape)
             if outcome.code == Failure.CANCELLED.code:
                 entry.state = State.CANCELLED
-            elif isinstance(outcome, _ASKERS_FAULTS):
+            elif isinstance(outcome, _CLIENT_ERRORS):
                 self._penalize(entry)
         request.target, request.size = entry.shape, entry.scanned_bytes
         request.notes += f"mode={run.statement.mode} parameters={len(run.statement.parameters)} rows={entry.rows}"
@@ -292,7 +293,7 @@ class QueryService:
             self._penalties.fail(entry.user, entry.address, self._clock.monotonic(), allowed=allowed, weight=weight)
 
 
-def _told(error: Exception, query: str) -> DwError:
+def _to_client_error(error: Exception, query: str) -> DwError:
     """Returns the error for the caller, with its SQLSTATE. A bug is only logged."""
     if not isinstance(error, DwError) or isinstance(error, InvariantViolation):
         _log.error("query failed with an internal error", query=query, exc_info=error)

@@ -26,7 +26,7 @@ class QueryQueue:
     def __init__(self, sizes: Callable[[], tuple[int, int]]) -> None:
         self._sizes = sizes
         self._held = Counter[str]()
-        self._lines: dict[str, deque[asyncio.Event]] = {}
+        self._queues: dict[str, deque[asyncio.Event]] = {}
         """Each user's waiting queries. Whoever had a turn last comes last."""
 
     @property
@@ -35,16 +35,16 @@ class QueryQueue:
 
     @property
     def waiting(self) -> int:
-        return sum(map(len, self._lines.values()))
+        return sum(map(len, self._queues.values()))
 
     @asynccontextmanager
     async def held(self, user: str, *, wait_seconds: float) -> AsyncIterator[None]:
         """Waits for the query's turn. Raises Busy sql.busy if the queue is full or the wait times out."""
-        own = len(self._lines.get(user, ()))
+        own = len(self._queues.get(user, ()))
         if own >= USER_WAITING_MAX or self.waiting >= (CROWDED if own else WAITING_MAX):
-            raise Failure.BUSY.error(f"{self.waiting} queries are queued on this node, and {_yours(own)}")
+            raise Failure.BUSY.error(f"{self.waiting} queries are queued on this node, and {_format_share(own)}")
         turn = asyncio.Event()
-        self._lines.setdefault(user, deque()).append(turn)
+        self._queues.setdefault(user, deque()).append(turn)
         try:
             self._give_turns()
             await self._wait(turn, user, wait_seconds)
@@ -53,7 +53,7 @@ class QueryQueue:
             if turn.is_set():
                 self._held -= Counter([user])
             else:
-                self._leave_line(user, turn)
+                self._dequeue(user, turn)
             self._give_turns()
 
     async def _wait(self, turn: asyncio.Event, user: str, seconds: float) -> None:
@@ -63,26 +63,26 @@ class QueryQueue:
         except TimeoutError:
             if not turn.is_set():
                 queries = counted(self.running, "query", "queries")
-                running = f"this node is running {queries}, and {_yours(self._held[user])}"
+                running = f"this node is running {queries}, and {_format_share(self._held[user])}"
                 raise Failure.BUSY.error(f"no query slot became free within {seconds:g} s: {running}") from None
 
     def _give_turns(self) -> None:
         slots, user_slots = self._sizes()
-        while self._lines and self.running < slots:
-            user = min(self._lines, key=self._held.__getitem__)
+        while self._queues and self.running < slots:
+            user = min(self._queues, key=self._held.__getitem__)
             if self._held[user] >= user_slots:
                 return
-            line = self._lines.pop(user)
+            line = self._queues.pop(user)
             line.popleft().set()
             self._held[user] += 1
             if line:
-                self._lines[user] = line
+                self._queues[user] = line
 
-    def _leave_line(self, user: str, turn: asyncio.Event) -> None:
-        self._lines[user].remove(turn)
-        if not self._lines[user]:
-            del self._lines[user]
+    def _dequeue(self, user: str, turn: asyncio.Event) -> None:
+        self._queues[user].remove(turn)
+        if not self._queues[user]:
+            del self._queues[user]
 
 
-def _yours(number: int) -> str:
+def _format_share(number: int) -> str:
     return counted(number, "of them is yours", "of them are yours")

@@ -1,4 +1,4 @@
-"""The shape of a statement is its text without literals and comments. Records and histories show nothing else of it."""
+"""Redacts a statement's literals and comments. Audit records and the history show only this "shape"."""
 
 from __future__ import annotations
 
@@ -25,9 +25,10 @@ _STATEMENT = re.compile(
 
 
 def shape_of(text: str, *, parsed: bool) -> str:
-    """Unless the text was `parsed`, the shape ends at its first quote. A stray quote turns strings inside out.
+    """Returns the text with its literals and comments masked.
 
-    A text that does not begin like a statement may be a password in the wrong field, so nothing of it is kept.
+    Unless it was `parsed`, the result ends at the first quote, because a stray quote would expose strings as code. Text
+    that does not start like SQL may be a misplaced password, so it is masked entirely.
     """
     text = text.lstrip()  # spaces stand for the earlier statements of a text
     pieces: list[str] = []
@@ -41,7 +42,7 @@ def shape_of(text: str, *, parsed: bool) -> str:
         if token.kind in _QUOTES and not parsed:
             whole = whole and not text[end:].strip()
             break
-    shape = "".join(one if one.isprintable() else "?" for one in "".join(pieces).strip())
+    shape = "".join(character if character.isprintable() else "?" for character in "".join(pieces).strip())
     shape = without_secrets(shape)
     if shape and not parsed and not _STATEMENT.match(shape):
         return "?"
@@ -49,5 +50,5 @@ def shape_of(text: str, *, parsed: bool) -> str:
 
 
 def first_word_of(shape: str) -> str:
-    """Returns what is kept of a text with a syntax error, whose other words may be anything."""
+    """Returns only the leading keyword. After a syntax error, the other words could be sensitive."""
     return f"{begun[0]} {CUT}" if (begun := _STATEMENT.match(shape)) else "?"

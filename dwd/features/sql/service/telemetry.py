@@ -34,11 +34,13 @@ def ended(entry: Entry, trace: Recording | None, *, own_fault: bool) -> None:
     if entry.state is State.DONE:
         _SECONDS.record(entry.seconds)
     if trace is not None:
-        told: dict[str, Attribute] = {
+        attributes: dict[str, Attribute] = {
             "dwd.door": entry.door,
             "dwd.error": entry.code,
             "dwd.sql.rows": entry.rows,
             "dwd.sql.scanned_bytes": entry.scanned_bytes,
         }
         error = entry.code if own_fault else ""
-        sampling.end_request(trace, "sql.query", told, request_id=entry.id, error=error, body_bytes=entry.scanned_bytes)
+        sampling.end_request(
+            trace, "sql.query", attributes, request_id=entry.id, error=error, body_bytes=entry.scanned_bytes
+        )

@@ -1,4 +1,4 @@
-"""Bounds the rows that doors hold for slow clients. Slots do not: a query ends once its door has its last batch."""
+"""Limits the rows buffered for slow clients. Query slots cannot: a query ends before its last batch is sent."""
 
 from __future__ import annotations
 
@@ -18,9 +18,9 @@ from dwd.features.sql.service.open_query import OpenQuery
 USER_BYTES_MAX = 2 * BATCH_BYTES_MAX
 BYTES_MAX = 4 * BATCH_BYTES_MAX
 SMALL_BYTES = 2 * MIB
-"""Such a batch passes when the node is full, so a few users cannot stop the ordinary queries of the others."""
+"""Batches up to this size pass even when the node is full, so a few users cannot block ordinary queries."""
 STALLED_SECONDS = 10.0
-"""A batch that has waited so long gives way to a user who has less, when the node is full."""
+"""When the node is full, a batch this old may be evicted for a user who holds less."""
 EVICTED = "the client did not fetch its rows, and their memory was needed for other queries"
 
 
@@ -33,10 +33,10 @@ class _Held:
 
 
 class UnsentRows:
-    """One for each node. A door holds a batch until it asks for the next part, or leaves the query.
+    """Tracks a node's unsent batches. An API handler holds a batch until it requests the next part or exits.
 
-    Hazard: only the door can let go of a batch. So the task that took a stalled one is cancelled, with the message
-    EVICTED. That task must serve no other client.
+    Hazard: only the handler can free a batch, so eviction cancels its task with the message EVICTED. That task must
+    serve no other client.
     """
 
     def __init__(self, clock: Clock) -> None:
@@ -68,7 +68,7 @@ class UnsentRows:
                     )
 
     def _make_room(self, user: str, size: int) -> bool:
-        """Evicts nothing unless that makes the batch fit."""
+        """Returns whether the batch fits, evicting stalled batches only if that makes it fit."""
         if self._bytes[user] + size > USER_BYTES_MAX:
             return False
         if size <= SMALL_BYTES:
@@ -76,17 +76,17 @@ class UnsentRows:
         reserved = BYTES_MAX // 4 if self._bytes[user] > SMALL_BYTES else 0  # for a user who has no large batch yet
         left, evicted, now = self._bytes.copy(), list[_Held](), self._clock.monotonic()
         lacking = left.total() + size + reserved - BYTES_MAX
-        for one in sorted(self._held, key=lambda one: (-left[one.user], -one.size)):
-            if lacking > 0 and now - one.since >= STALLED_SECONDS and left[one.user] > left[user]:
-                evicted.append(one)
-                left[one.user] -= one.size
-                lacking -= one.size
+        for batch in sorted(self._held, key=lambda batch: (-left[batch.user], -batch.size)):
+            if lacking > 0 and now - batch.since >= STALLED_SECONDS and left[batch.user] > left[user]:
+                evicted.append(batch)
+                left[batch.user] -= batch.size
+                lacking -= batch.size
         if lacking > 0:
             return False
-        for one in evicted:
-            self._release(one)
-            if one.task is not None and not one.task.cancelling():
-                one.task.cancel(EVICTED)
+        for batch in evicted:
+            self._release(batch)
+            if batch.task is not None and not batch.task.cancelling():
+                batch.task.cancel(EVICTED)
         return True
 
     def _release(self, held: _Held) -> None:

@@ -63,29 +63,31 @@ class Usage:
         """The bytes of each user in the records `_summed`, without those of this run."""
 
     def charge(self, user: str, *, queries: int = 0, scanned_bytes: int = 0) -> None:
-        day = self._day()
+        day = self._format_day()
         users = self._own.setdefault(day, Charges(users={})).users
-        users.setdefault(_account(users, user), Charge()).add(Charge(queries=queries, scanned_bytes=scanned_bytes))
+        users.setdefault(_choose_account(users, user), Charge()).add(
+            Charge(queries=queries, scanned_bytes=scanned_bytes)
+        )
         self._unsaved.add(day)
 
     def bytes_today(self, user: str) -> int:
-        """Returns what all nodes have charged the user today, by this node's copy of control."""
-        day = self._day()
+        """Returns the bytes charged to the user today on all nodes, according to the local control state."""
+        day = self._format_day()
         if (rows := self._copy.records(f"{KIND}/{day}/")) is not self._summed:
             self._summed, self._elsewhere = rows, Counter()
-            for kept in self._records.known(self._copy, f"{day}/"):
-                if not self._is_own(kept.name):
-                    self._elsewhere.update({name: one.scanned_bytes for name, one in kept.value.users.items()})
+            for record in self._records.known(self._copy, f"{day}/"):
+                if not self._is_own(record.name):
+                    self._elsewhere.update({name: use.scanned_bytes for name, use in record.value.users.items()})
         users = self._own[day].users if day in self._own else {}
-        return self._elsewhere[user] + users.get(_account(users, user), Charge()).scanned_bytes
+        return self._elsewhere[user] + users.get(_choose_account(users, user), Charge()).scanned_bytes
 
     async def report(self, days: int) -> dict[tuple[str, str], Charge]:
         """Returns the charges of the last days, by day and user. Raises what reading control raises."""
         sums = defaultdict[tuple[str, str], Charge](Charge)
-        for day in map(self._day, range(min(days, DAYS_KEPT))):
-            saved = [kept async for kept in self._records.each(f"{day}/")]
+        for day in map(self._format_day, range(min(days, DAYS_KEPT))):
+            saved = [record async for record in self._records.each(f"{day}/")]
             own = [self._own[day]] if day in self._own else []
-            for charges in (*own, *(kept.value for kept in saved if not (own and self._is_own(kept.name)))):
+            for charges in (*own, *(record.value for record in saved if not (own and self._is_own(record.name)))):
                 for user, charge in charges.users.items():
                     sums[day, user].add(charge)
         return sums
@@ -94,10 +96,10 @@ class Usage:
         if not self._unsaved:
             return Progress.IDLE
         await self.save()
-        today = self._day()
+        today = self._format_day()
         if self._trimmed_on != today:
-            oldest = self._day(DAYS_KEPT - 1)
-            for name in [kept.name async for kept in self._records.each() if kept.name < oldest]:
+            oldest = self._format_day(DAYS_KEPT - 1)
+            for name in [record.name async for record in self._records.each() if record.name < oldest]:
                 await self._records.remove(name)
             self._own = {day: charges for day, charges in self._own.items() if day >= oldest}
             self._trimmed_on = today
@@ -116,9 +118,9 @@ class Usage:
     def _is_own(self, name: str) -> bool:
         return name.endswith(self._run)
 
-    def _day(self, days_ago: int = 0) -> str:
+    def _format_day(self, days_ago: int = 0) -> str:
         return datetime.fromtimestamp((self._clock.unix_ms() - days_ago * DAY_MS) // 1000, UTC).date().isoformat()
 
 
-def _account(users: dict[str, Charge], user: str) -> str:
+def _choose_account(users: dict[str, Charge], user: str) -> str:
     return user if user in users or len(users) < USERS_MAX else OTHERS

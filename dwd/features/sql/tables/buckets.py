@@ -25,28 +25,30 @@ _ACTIONS = {
 
 
 async def bucket_rows(context: Context, access: ScanGuard, scan: Scan) -> AsyncGenerator[Iterable[Row], None]:
-    """Raises PermissionDenied where a bucket's policy hides a column even from its owner."""
+    """Yields pages of bucket rows. Raises PermissionDenied if a bucket policy denies a requested column."""
     async with access.passing(Right.LIST_BUCKETS):
-        every = await own_buckets(context, access.caller, deadline=context.clock.monotonic() + CALL_SECONDS)
+        buckets = await own_buckets(context, access.caller, deadline=context.clock.monotonic() + CALL_SECONDS)
     names, actions = scan.ranges("name"), [_ACTIONS[column] for column in scan.columns if column in _ACTIONS]
-    for start in range(0, len(every), PAGE_BUCKETS):
+    for start in range(0, len(buckets), PAGE_BUCKETS):
         deadline = context.clock.monotonic() + CALL_SECONDS
         page = [
-            one for one in every[start : start + PAGE_BUCKETS] if access.reaches(one.name) and holds(names, one.name)
+            bucket
+            for bucket in buckets[start : start + PAGE_BUCKETS]
+            if access.reaches(bucket.name) and holds(names, bucket.name)
         ]
         for info in page if actions else ():
-            at = await visit(context, access.caller, info.name, deadline=deadline)
+            bucket_access = await visit(context, access.caller, info.name, deadline=deadline)
             for action in actions:
-                at.require(action)
+                bucket_access.require(action)
         sums = {info.name: dict.fromkeys(USAGE, 0) for info in page}
         if not set(USAGE).isdisjoint(scan.columns):
             async for held in usage(context.meta, sums, deadline=deadline):
                 for column, amount in zip(USAGE, (held.objects, held.bytes, held.stored), strict=True):
                     sums[held.bucket][column] += amount
-        yield [{**_row(info), **sums[info.name]} for info in page]
+        yield [{**_to_row(info), **sums[info.name]} for info in page]
 
 
-def _row(info: BucketInfo) -> Row:
+def _to_row(info: BucketInfo) -> Row:
     return {
         "name": info.name,
         "owner": info.owner,

@@ -21,11 +21,11 @@ async def event_rows(context: FeatureContext, scan: Scan) -> AsyncGenerator[Iter
         page, stale = await read_history(context, query)
         if stale:
             raise stale_table("events", "dwctl events")
-        yield (_row(event) for event in reversed(page.events) if event.unix_ms < until)
+        yield (_to_row(event) for event in reversed(page.events) if event.unix_ms < until)
         before, more = page.events[0].event if page.events else 0, page.more
 
 
-def _row(event: EventRow) -> Row:
+def _to_row(event: EventRow) -> Row:
     return {
         "id": event_name(event.event),
         "time": event.unix_ms,

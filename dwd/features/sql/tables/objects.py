@@ -1,4 +1,4 @@
-"""The tables `objects` and `object_versions`: each range of keys is a listing, with the rights that S3 asks for it."""
+"""Scans the `objects` and `object_versions` tables. Each key range is authorized like an S3 listing."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ _MODES: Mapping[bytes, EncryptionMode] = {
     bytes((FORMAT, Scheme.CUSTOMER)): EncryptionMode.CUSTOMER_KEY,
 }
 _NEEDS_THE_KEY = bytes((FORMAT, Scheme.CUSTOMER))
-"""S3 tells the headers of such an object only to whoever sends its key."""
+"""Marks SSE-C objects, whose headers S3 reveals only to a caller who supplies the key."""
 
 
 class ObjectScan:
@@ -57,9 +57,11 @@ class ObjectScan:
             Right.READ_TAGS: ("tags",),
         }
         self._guarded = {
-            right: used for right, names in guarded.items() if (used := [one for one in scan.columns if one in names])
+            right: used
+            for right, names in guarded.items()
+            if (used := [name for name in scan.columns if name in names])
         }
-        """The columns that a listing does not tell, by the right that they need."""
+        """The requested columns that need more than list permission, by required permission."""
         self._requests: list[Request] = []
         """The requests by which the present range was admitted."""
 
@@ -67,10 +69,10 @@ class ObjectScan:
         """Raises PermissionDenied at the first range or object that the caller may not see."""
         for bucket in await self._buckets():
             cases = [case for case in self._scan.filter if holds(case.get("bucket", ALL), bucket)]
-            for keys in united(one for case in cases for one in _keys_of(case)):
-                query: ScanObjects | None = await self._admitted(bucket, keys)
+            for keys in united(key_range for case in cases for key_range in _keys_of(case)):
+                query: ScanObjects | None = await self._admit_range(bucket, keys)
                 name = (self._scan.table, bucket, keys.prefix, *self._scan.columns)
-                self._access.remember(name, partial(self._admitted, bucket, keys))
+                self._access.remember(name, partial(self._admit_range, bucket, keys))
                 while query is not None:
                     page, query = await self._page(query, keys.prefix)
                     if page.rows:
@@ -78,35 +80,37 @@ class ObjectScan:
 
     async def _buckets(self) -> list[str]:
         own = await own_buckets(self._context, self._access.caller, deadline=self._deadline())
-        found = {one.name for one in own if self._access.reaches(one.name)}
-        for name in set(self._scan.named) - found:
+        names = {bucket.name for bucket in own if self._access.reaches(bucket.name)}
+        for name in set(self._scan.named) - names:
             with suppress(NotFound):
                 if self._access.reaches(name):  # else its listing is refused, which must not tell whether it exists
                     await bucket_row(self._context, name, deadline=self._deadline())
-                found.add(name)
+                names.add(name)
         wanted = self._scan.ranges("bucket")
-        return sorted(name for name in found if holds(wanted, name))
+        return sorted(name for name in names if holds(wanted, name))
 
-    async def _admitted(self, bucket: str, keys: Range) -> ScanObjects:
-        """Takes the listing through the seam, and then each further right as a request for all keys of the prefix."""
+    async def _admit_range(self, bucket: str, keys: Range) -> ScanObjects:
+        """Authorizes the listing and each further permission for the whole prefix, and returns the first query."""
         access, prefix = self._access, keys.prefix
         try:
             async with access.passing(
                 Right.LIST_VERSIONS if self._versions else Right.LIST_OBJECTS, bucket, prefix
-            ) as it:
-                at = await self._visit(bucket, prefix)
-                away = await begin_listing(self._context, access.caller, at.row, prefix, "", deadline=self._deadline())
+            ) as request:
+                listed = await self._authorize(bucket, prefix)
+                away = await begin_listing(
+                    self._context, access.caller, listed.row, prefix, "", deadline=self._deadline()
+                )
                 require_listable(away)
         except (PermissionDenied, Conflict) as error:
             advice = f"add bucket <> '{bucket}', or narrow the keys with starts_with(key, ...)"
-            raise _advised(error, f"cannot list the objects in {bucket}/{prefix}", advice) from error
-        self._requests = [it]
+            raise _add_hint(error, f"cannot list the objects in {bucket}/{prefix}", advice) from error
+        self._requests = [request]
         for right in self._guarded:
             try:
-                async with access.passing(right, bucket, prefix, audit=it.audit) as further:
+                async with access.passing(right, bucket, prefix, audit=request.audit) as further:
                     self._requests.append(further)
             except PermissionDenied as error:
-                raise self._unreadable(error, right, f"{bucket}/{prefix}") from error
+                raise self._explain_denial(error, right, f"{bucket}/{prefix}") from error
         return ScanObjects(
             bucket=bucket,
             first=keys.first,
@@ -117,19 +121,19 @@ class ObjectScan:
             limit=FIRST_PAGE_ROWS,
         )
 
-    async def _visit(self, bucket: str, prefix: str) -> BucketAccess:
-        at = await visit(self._context, self._access.caller, bucket, deadline=self._deadline())
-        # All three are said, so that no parameter of the query's own request passes for one of a listing.
-        said = {"s3:prefix": (prefix,), "s3:delimiter": (), "s3:max-keys": ()}
-        at.require(Action.LIST_BUCKET_VERSIONS if self._versions else Action.LIST_BUCKET, said=said)
-        return at
+    async def _authorize(self, bucket: str, prefix: str) -> BucketAccess:
+        access = await visit(self._context, self._access.caller, bucket, deadline=self._deadline())
+        # All three are set, so that no parameter of the query's own request passes for one of a listing.
+        conditions = {"s3:prefix": (prefix,), "s3:delimiter": (), "s3:max-keys": ()}
+        access.require(Action.LIST_BUCKET_VERSIONS if self._versions else Action.LIST_BUCKET, said=conditions)
+        return access
 
     async def _page(self, query: ScanObjects, prefix: str) -> tuple[ObjectColumns, ScanObjects | None]:
-        """Judges again, for a policy may change or a grant may end while a long scan runs."""
+        """Reauthorizes and reads the next page. A policy may change or a grant may expire during a long scan."""
         for request in self._requests:
             await self._access.check_again(request)
-        at = await self._visit(query.bucket, prefix)
-        judged = at.rules is not None and bool(self._guarded)
+        access = await self._authorize(query.bucket, prefix)
+        judged = access.rules is not None and bool(self._guarded)
         try:
             async with self._throttle.turn(PAGE_BYTES, query=id(self._access)) as allowed:
                 limit = min(query.limit, ROWS_MAX * allowed // PAGE_BYTES)
@@ -137,21 +141,23 @@ class ObjectScan:
                 page, following = await next_page(self._context.meta, query, deadline=self._deadline())
         except VersionRefused as error:
             raise upgrade_under_way() from error
-        if judged and page.rows and (refused := await in_turns(self._first_refusal(at, page))):
+        if judged and page.rows and (refused := await in_turns(self._find_denial(access, page))):
             right, key, denial = refused
             try:
                 async with self._access.passing(right, query.bucket, key):
                     raise denial
             except PermissionDenied as error:
-                raise self._unreadable(error, right, f"{query.bucket}/{key}") from error
+                raise self._explain_denial(error, right, f"{query.bucket}/{key}") from error
         return page, following
 
-    def _first_refusal(self, at: BucketAccess, page: ObjectColumns) -> Work[tuple[Right, str, PermissionDenied] | None]:
+    def _find_denial(
+        self, access: BucketAccess, page: ObjectColumns
+    ) -> Work[tuple[Right, str, PermissionDenied] | None]:
         rows = zip(*(column.split(BETWEEN) for column in page.columns[len(self._facts) :]), strict=True)
         for count, (key, version, headers) in enumerate(rows, 1):
             for right in () if headers == NULL else self._guarded:
                 action, name = _ACTIONS[right], version.decode() if self._versions else ""
-                decision = at.decide(action, key.decode(), decode_headers(headers), version=name)
+                decision = access.decide(action, key.decode(), decode_headers(headers), version=name)
                 if not decision.allowed:
                     return right, key.decode(), PermissionDenied("objects.access_denied", f"{action.label}: {decision}")
             if count % ROWS_A_PIECE == 0:
@@ -159,29 +165,29 @@ class ObjectScan:
         return None
 
     def _written(self, bucket: str, page: ObjectColumns) -> bytes:
-        found = dict(zip(self._facts, page.columns, strict=False))
-        for sealing, mode in _MODES.items() if ObjectFact.SEALING in found else ():
+        by_fact = dict(zip(self._facts, page.columns, strict=False))
+        for sealing, mode in _MODES.items() if ObjectFact.SEALING in by_fact else ():
             written = f"[{sealing.hex().upper()}]".encode()
-            found[ObjectFact.SEALING] = found[ObjectFact.SEALING].replace(written, mode.value.encode())
-        columns = (bucket.encode() if name == "bucket" else found[_FACTS[name]] for name in self._scan.columns)
+            by_fact[ObjectFact.SEALING] = by_fact[ObjectFact.SEALING].replace(written, mode.value.encode())
+        columns = (bucket.encode() if name == "bucket" else by_fact[_FACTS[name]] for name in self._scan.columns)
         return join_page(page.rows, columns)
 
-    def _unreadable(self, error: DwError, right: Right, where: str) -> DwError:
+    def _explain_denial(self, error: DwError, right: Right, where: str) -> DwError:
         names = ", ".join(self._guarded[right])
-        return _advised(error, f"cannot read {names} of {where}", "select other columns, or filter by bucket and key")
+        return _add_hint(error, f"cannot read {names} of {where}", "select other columns, or filter by bucket and key")
 
     def _deadline(self) -> float:
         return self._context.clock.monotonic() + CALL_SECONDS
 
 
 def _keys_of(case: Case) -> Ranges:
-    """A key whose first folder is `prefix` begins with it."""
+    """Returns the key ranges to scan, narrowed by exact filters on the `prefix` column."""
     keys, prefixes = case.get("key", ALL), case.get("prefix", ALL)
-    if all(one.is_point for one in prefixes):
-        return common(keys, united(beginning(one.first) for one in prefixes))
+    if all(bounds.is_point for bounds in prefixes):
+        return common(keys, united(beginning(bounds.first) for bounds in prefixes))
     return keys
 
 
-def _advised(error: DwError, what: str, advice: str) -> DwError:
+def _add_hint(error: DwError, what: str, advice: str) -> DwError:
     hint = f"{advice}; or {error.hint}" if error.hint else advice
     return type(error)(error.code, f"{what}: {error.message}", hint=hint)

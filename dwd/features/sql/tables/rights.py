@@ -24,7 +24,7 @@ from dwd.objects.values import Caller
 
 USAGE = ("object_count", "size", "stored_size")
 FOR_OPERATORS = (*USAGE, "profile", "compression")
-"""S3 has no call that tells these."""
+"""Columns that only operators see, because no S3 call returns them."""
 
 
 class Right(Enum):
@@ -38,7 +38,7 @@ class Right(Enum):
 
 
 class Equivalent(NamedTuple):
-    """`method` is what an operator would call. A user's request has its effect, under the name `action`."""
+    """The admin API `method` that a scan corresponds to. A user's scan has the same effect, but is named `action`."""
 
     method: str
     action: str
@@ -52,7 +52,7 @@ OF_RIGHTS: Mapping[Right, Equivalent] = {
     Right.HEAD_OBJECTS: Equivalent("Admin/StatObject", "sql:HeadObjects"),
     Right.READ_TAGS: Equivalent("Admin/GetObject", "sql:ReadTags", Need.READ),
 }
-"""No method tells tags. They count as contents."""
+"""No admin method returns tags, so they are treated as object content."""
 
 
 def tables_of(requester: Requester, tables: Iterable[Table]) -> tuple[Table, ...]:
@@ -63,7 +63,7 @@ def tables_of(requester: Requester, tables: Iterable[Table]) -> tuple[Table, ...
     elif requester.role not in METHODS[PREFIX + OF_RIGHTS[Right.READ_TAGS].method].roles:
         hidden = {OBJECTS.name: ("tags",), OBJECT_VERSIONS.name: ("tags",)}
     return tuple(
-        replace(table, columns=tuple(one for one in table.columns if one.name not in hidden.get(table.name, ())))
+        replace(table, columns=tuple(item for item in table.columns if item.name not in hidden.get(table.name, ())))
         for table in tables
     )
 
@@ -107,7 +107,7 @@ class ScanGuard:
             yield request
 
     async def authorize(self, table: str, method: str) -> None:
-        """Has a scan of an `OperatorTable` checked and recorded as a call of its method."""
+        """Authorizes and audits a scan of an `OperatorTable` as a call of `method`."""
         request = call_of(self._requester.request, method)
         request.target, request.whole = table, self._requester.request
         async with self._middleware.passing(request):

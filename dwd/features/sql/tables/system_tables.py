@@ -28,12 +28,12 @@ def operator_tables() -> dict[str, OperatorTable]:
     """Returns the tables that only operators may scan, by name."""
     events = OperatorTable(tables.EVENTS, "Events/ListEvents", event_rows)
     repairs = OperatorTable(tables.LEDGER, "Healing/ListRepairs", repair_rows)
-    added = sorted(SQL_TABLES.all(), key=lambda one: one.table.name)
-    return {one.table.name: one for one in (events, *added, repairs)}
+    added = sorted(SQL_TABLES.all(), key=lambda entry: entry.table.name)
+    return {entry.table.name: entry for entry in (events, *added, repairs)}
 
 
 def all_tables() -> tuple[Table, ...]:
-    return tables.OBJECTS, tables.OBJECT_VERSIONS, tables.BUCKETS, *(one.table for one in operator_tables().values())
+    return tables.OBJECTS, tables.OBJECT_VERSIONS, tables.BUCKETS, *(item.table for item in operator_tables().values())
 
 
 class SystemTables:
@@ -41,28 +41,30 @@ class SystemTables:
 
     def __init__(self, context: FeatureContext, throttle: ReadThrottle, requester: Requester) -> None:
         self.tables = tables_of(requester, all_tables())
-        """What the caller's catalogue has."""
-        self._context, self._throttle, self._of_operators = context, throttle, operator_tables()
+        """The tables in the caller's catalog."""
+        self._context, self._throttle, self._operator_tables = context, throttle, operator_tables()
         self._access = ScanGuard(context.meta.view, context.middleware, requester)
 
     def unreadable(self) -> list[str]:
-        return [name for name, one in self._of_operators.items() if not self._access.may_inspect(one.method)]
+        return [name for name, table in self._operator_tables.items() if not self._access.may_inspect(table.method)]
 
     async def scan(self, request: bytes) -> AsyncGenerator[bytes, None]:
         scan = decode_scan(request, self.tables)
         objects = self._context.regions.objects
-        if found := self._of_operators.get(scan.table):
-            await self._access.authorize(scan.table, found.method)
-            pages = self._pages(found.rows(self._context, scan), scan)
+        if table := self._operator_tables.get(scan.table):
+            await self._access.authorize(scan.table, table.method)
+            pages = self._encode_pages(table.rows(self._context, scan), scan)
         elif scan.table == tables.BUCKETS.name:
-            pages = self._pages(bucket_rows(objects, self._access, scan), scan)
+            pages = self._encode_pages(bucket_rows(objects, self._access, scan), scan)
         else:
             pages = ObjectScan(objects, self._access, self._throttle, scan).pages()
         async with aclosing(pages):
             async for page in pages:
                 yield page
 
-    async def _pages(self, batches: AsyncGenerator[Iterable[Row], None], scan: Scan) -> AsyncGenerator[bytes, None]:
+    async def _encode_pages(
+        self, batches: AsyncGenerator[Iterable[Row], None], scan: Scan
+    ) -> AsyncGenerator[bytes, None]:
         async with aclosing(batches):
             async for batch in batches:
                 rows = iter(batch)

@@ -33,40 +33,40 @@ _EPOCH = dt.datetime(1970, 1, 1, tzinfo=dt.UTC)
 
 
 def with_exact_parameters(connection: duckdb.DuckDBPyConnection, checked: Checked, dialect: Dialect) -> Checked:
-    """Raises sql.invalid_parameter where no type would keep a value."""
-    at_risk = {name for name, value in checked.values.items() if _decimals(value) or _is_instant(value)}
+    """Retypes parameters that an implicit cast would change. Raises sql.invalid_parameter if no type fits."""
+    at_risk = {name for name, value in checked.values.items() if _count_decimals(value) or _is_instant(value)}
     if not at_risk:
         return checked
     typed, values = TypedTree(connection, checked), dict(checked.values)
-    for name, uses in _uses(typed, at_risk).items():
+    for name, uses in _find_uses(typed, at_risk).items():
         value = values[name]
         if _is_instant(value):
-            values[name] = _exact_instant(connection, name, str(value), [kind for kind, _ in uses], dialect)
+            values[name] = _preserve_instant(connection, name, str(value), [kind for kind, _ in uses], dialect)
         else:
-            values[name] = _exact_number(name, value, uses)
+            values[name] = _preserve_number(name, value, uses)
     return replace(checked, values=values)
 
 
-def _uses(typed: TypedTree, names: set[str]) -> dict[str, list[tuple[str, Node]]]:
+def _find_uses(typed: TypedTree, names: set[str]) -> dict[str, list[tuple[str, Node]]]:
     """Returns for each use of a parameter the type to which a string would be cast there, and the node around it."""
     uses = defaultdict(list)
     for parent, _ in typed.scopes.order:
         columns = zip(*parent["values"], strict=False) if parent.get("type") == "EXPRESSION_LIST" else ()
         for node in [call("list_value", *column) for column in columns] or [parent]:
             given = operands(node) if "class" in node or "limit" in node or "offset" in node else ()
-            found = [one for one in (*given, *node.get("select_list", ())) if one.get("identifier") in names]
-            kinds = ["BIGINT" if _counts_rows(node) else ""] * len(found)
-            values = [typed.values[one["identifier"]] for one in found]
-            is_cast = any(isinstance(one, str if _compares(node) else str | Decimal) for one in values)
+            matches = [item for item in (*given, *node.get("select_list", ())) if item.get("identifier") in names]
+            kinds = ["BIGINT" if _counts_rows(node) else ""] * len(matches)
+            values = [typed.values[item["identifier"]] for item in matches]
+            is_cast = any(isinstance(item, str if _compares(node) else str | Decimal) for item in values)
             if is_cast and node.get("class", "CAST") != "CAST":
-                kinds = typed.implicit_casts(node, found)
-            for one, kind in zip(found, kinds, strict=True):
-                uses[one["identifier"]].append((kind, node))
+                kinds = typed.implicit_casts(node, matches)
+            for item, kind in zip(matches, kinds, strict=True):
+                uses[item["identifier"]].append((kind, node))
     return uses
 
 
-def _exact_number(name: str, value: Value, uses: list[tuple[str, Node]]) -> Value:
-    decimals, exact = _decimals(value), value
+def _preserve_number(name: str, value: Value, uses: list[tuple[str, Node]]) -> Value:
+    decimals, exact = _count_decimals(value), value
     for kind, node in uses:
         element = kind.rstrip("[]")
         width, scale = digits_of(element)
@@ -74,12 +74,12 @@ def _exact_number(name: str, value: Value, uses: list[tuple[str, Node]]) -> Valu
             is_too_wide = width - scale + decimals > DIGITS_MAX and not _compares(node)
             stays_text = isinstance(value, str) and (not NUMBER.fullmatch(value) or _is_also_text(uses))
             if _counts_rows(node) or is_too_wide or stays_text:
-                raise _changed(name, kind)
+                raise _lossy_cast_error(name, kind)
             exact = Decimal(value) if isinstance(value, str) else value
     return exact
 
 
-def _exact_instant(
+def _preserve_instant(
     connection: duckdb.DuckDBPyConnection, name: str, text: str, kinds: list[str], dialect: Dialect
 ) -> Value:
     for kind in sorted(_RESOLUTIONS.keys() & kinds):
@@ -93,14 +93,14 @@ def _exact_instant(
             if _TEXT.isdisjoint(kinds):
                 with suppress(OverflowError):
                     return (_EPOCH + dt.timedelta(microseconds=meant)).replace(tzinfo=None)
-            raise _changed(name, kind)
+            raise _lossy_cast_error(name, kind)
     return text
 
 
-def _decimals(value: Value) -> int:
+def _count_decimals(value: Value) -> int:
     """Returns how many digits a number, or a list of numbers as text, needs after its point."""
     if isinstance(value, str) and value.lstrip().startswith("["):
-        return max(map(_decimals, re.split(r"""[][,'"]""", value)))
+        return max(map(_count_decimals, re.split(r"""[][,'"]""", value)))
     if not isinstance(value, str | float | Decimal) or not NUMBER.fullmatch(str(value)):
         return 0
     return len(f"{Decimal(str(value)):f}".partition(".")[2].rstrip("0"))
@@ -124,7 +124,7 @@ def _counts_rows(node: Node) -> bool:
     return node.get("type") == "LIMIT_MODIFIER" and "PERCENT" not in node.get("limit_type", "")
 
 
-def _changed(name: str, kind: str) -> DwError:
+def _lossy_cast_error(name: str, kind: str) -> DwError:
     hint = "send a value of that type, or cast the parameter to the intended type"
     return Failure.INVALID_PARAMETER.error(
         f"parameter ${name:.80} cannot be converted to {kind} without changing its value", hint=hint

@@ -1,6 +1,6 @@
-"""The daemon, as a worker sees it. Every call blocks, and any thread may make it.
+"""The worker's client for the daemon. Every call blocks and is thread-safe.
 
-A question that the daemon refuses gets no reply: the daemon ends the query with its own error, and kills the worker.
+A rejected request gets no reply: the daemon fails the query and kills the worker.
 """
 
 from __future__ import annotations
@@ -46,14 +46,14 @@ _WHAT = {
 
 
 class Daemon:
-    """The worker's ends of its line and its lanes."""
+    """The worker's ends of its control socket (`line`) and data sockets (`lanes`)."""
 
     _line: socket.socket
 
     def __init__(self) -> None:
         self.options_hint = ""
-        """Says where the options of this query's files go. It follows each hint that advises one."""
-        self._telling = threading.Lock()
+        """Explains how to set file options for this query. It is appended to hints that suggest an option."""
+        self._send_lock = threading.Lock()
         self._lanes: queue.SimpleQueue[socket.socket] = queue.SimpleQueue()
 
     def attach(self, line: socket.socket, lanes: Sequence[socket.socket]) -> None:
@@ -65,65 +65,65 @@ class Daemon:
         return bool(select.select([self._line], [], [], 0)[0])
 
     def order(self) -> WorkerTask:
-        _, _, length = _header(self._line)
+        _, _, length = _read_header(self._line)
         # nosemgrep: eval - the daemon can already do all that this process can
-        order: WorkerTask = pickle.loads(_exactly(self._line, length))  # noqa: S301 - as above
+        order: WorkerTask = pickle.loads(_read_exactly(self._line, length))  # noqa: S301 - as above
         return order
 
     def tell(self, kind: Kind, payload: bytes | memoryview = b"", number: int = 0) -> None:
-        """Sends a frame of the answer. It waits while the caller is behind."""
-        with self._telling:
+        """Sends a result frame, blocking while the client is behind."""
+        with self._send_lock:
             _send(self._line, kind, payload, number, LINE_BYTES_MAX[kind])
 
     def fail(self, error: DwError, origin: str = "") -> NoReturn:
         """Ends the query with this error. DuckDB would turn an error that is raised in its callbacks into text."""
-        message, hint, origin = (_short(text) for text in (error.message, error.hint, origin))
+        message, hint, origin = (_truncate(text) for text in (error.message, error.hint, origin))
         if self.options_hint and " => " in hint:
-            hint = _short(f"{hint}; {self.options_hint}")
+            hint = _truncate(f"{hint}; {self.options_hint}")
         kind = type(error).__name__
         failed = Failed(kind=kind, code=error.code, message=message, hint=hint, fields=error.fields, origin=origin)
         self.tell(Kind.FAILED, to_json(failed))
         os._exit(0)
 
     def find(self, pattern: str) -> tuple[File, ...]:
-        with self._asking(Kind.FIND, pattern.encode()) as (lane, _, _, length):
-            return from_json(Found, _exactly(lane, length)).files
+        with self._request(Kind.FIND, pattern.encode()) as (lane, _, _, length):
+            return from_json(Found, _read_exactly(lane, length)).files
 
     def read(self, path: str, offset: int, length: int) -> bytes:
         """Returns a range of a file. It is shorter only at the file's end."""
         pieces = []
         for start in range(offset, offset + length, RANGE_BYTES_MAX):
             wanted = min(RANGE_BYTES_MAX, offset + length - start)
-            with self._asking(Kind.READ, RANGE.pack(start, wanted) + path.encode()) as (lane, _, _, given):
-                pieces.append(_exactly(lane, given))
+            with self._request(Kind.READ, RANGE.pack(start, wanted) + path.encode()) as (lane, _, _, given):
+                pieces.append(_read_exactly(lane, given))
             if given < wanted:
                 break
         return b"".join(pieces)
 
     def scan(self, request: bytes) -> Iterator[bytes]:
         """Returns the pages of a system table. Each is made only when it is asked for."""
-        with self._asking(Kind.SCAN, request) as (_, _, scan, _):
+        with self._request(Kind.SCAN, request) as (_, _, scan, _):
             pass
         while True:
-            with self._asking(Kind.NEXT, b"", scan) as (lane, kind, _, length):
-                page = _exactly(lane, length)
+            with self._request(Kind.NEXT, b"", scan) as (lane, kind, _, length):
+                page = _read_exactly(lane, length)
             if kind == Kind.EXHAUSTED:
                 return
             yield page
 
     @contextmanager
-    def _asking(self, kind: Kind, payload: bytes, number: int = 0) -> Iterator[tuple[socket.socket, int, int, int]]:
-        """Gives the lane and the header of the reply, whose payload is still to be read."""
+    def _request(self, kind: Kind, payload: bytes, number: int = 0) -> Iterator[tuple[socket.socket, int, int, int]]:
+        """Sends a request, and yields the socket and the reply's header. The caller reads the payload."""
         lane = self._lanes.get()
         try:
             _send(lane, kind, payload, number, LANE_BYTES_MAX[kind])
-            yield lane, *_header(lane)
+            yield lane, *_read_header(lane)
         except DwError as error:
             self.fail(error)
         self._lanes.put(lane)
 
 
-def _short(text: str) -> str:
+def _truncate(text: str) -> str:
     text = text if len(text) <= TEXT_CHARACTERS_MAX else f"{text[:TEXT_CHARACTERS_MAX]}..."
     return text.encode(errors="replace").decode()
 
@@ -139,12 +139,12 @@ def _send(end: socket.socket, kind: Kind, payload: bytes | memoryview, number: i
         end.sendall(part)
 
 
-def _header(end: socket.socket) -> tuple[int, int, int]:
-    kind, number, length = HEADER.unpack(_exactly(end, HEADER.size))
+def _read_header(end: socket.socket) -> tuple[int, int, int]:
+    kind, number, length = HEADER.unpack(_read_exactly(end, HEADER.size))
     return kind, number, length
 
 
-def _exactly(end: socket.socket, length: int) -> bytes:
+def _read_exactly(end: socket.socket, length: int) -> bytes:
     data = b""
     while len(data) < length:  # only a signal makes it go round again
         piece = end.recv(length - len(data), socket.MSG_WAITALL)

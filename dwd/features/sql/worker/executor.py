@@ -31,7 +31,7 @@ _OFFSET = re.compile(r'[{,]"position":"([0-9]+)"')
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Compiled:
-    """What DuckDB is given."""
+    """A query that is ready for DuckDB, with details for its plan and error messages."""
 
     text: str
     values: Mapping[str, Value] = field(repr=False)
@@ -52,36 +52,36 @@ class Compiled:
 
 
 def answer(query: Query, compiled: Compiled) -> None:
-    with _telling_fractions(query):
+    with _report_progress(query):
         plan = _run(query, compiled)
     query.daemon.tell(Kind.DONE, plan.encode())
 
 
 def _run(query: Query, compiled: Compiled) -> str:
-    """Tells the columns and the rows. Returns the plan, if the mode asks for one."""
+    """Sends the columns and the rows. Returns the plan, if the mode asks for one."""
     mode = query.statement.mode
     require_query(query.connection, compiled.text)
-    relation = _bound(query, compiled)
+    relation = _bind(query, compiled)
     if mode in {Mode.EXPLAIN, Mode.ANALYZE}:
-        _tell_head(query, compiled, relation)
-        return _plan(query, compiled, mode)
+        _send_head(query, compiled, relation)
+        return _explain(query, compiled, mode)
     if compiled.explain is not None:
-        lines = _plan(query, compiled, compiled.explain).splitlines() if mode is Mode.RUN else []
+        lines = _explain(query, compiled, compiled.explain).splitlines() if mode is Mode.RUN else []
         relation = query.connection.sql('SELECT unnest(?::VARCHAR[]) AS "QUERY PLAN"', params=[lines])
-    _tell_head(query, compiled, relation)
+    _send_head(query, compiled, relation)
     if mode is Mode.RUN:
-        _tell_rows(query, relation)
+        _send_rows(query, relation)
     return ""
 
 
 def require_query(connection: duckdb.DuckDBPyConnection, text: str) -> None:
-    """This backs up the guard: DuckDB only binds a query, but runs any other statement at once."""
+    """Rejects anything but one SELECT. This backs up the guard, because DuckDB runs other statements immediately."""
     kinds = [statement.type for statement in connection.extract_statements(text)]
     if kinds != [StatementType.SELECT]:
         raise Failure.READ_ONLY.error("the statement is not a query")
 
 
-def _bound(query: Query, compiled: Compiled) -> DuckDBPyRelation:
+def _bind(query: Query, compiled: Compiled) -> DuckDBPyRelation:
     try:
         # nosemgrep: sql-from-values - the caller's own statement, which the guard has checked
         return query.connection.sql(compiled.text, params=dict(compiled.values))
@@ -91,7 +91,7 @@ def _bound(query: Query, compiled: Compiled) -> DuckDBPyRelation:
             raise
     # The error of a relation names no position. That of a statement does.
     try:
-        _plan(query, compiled, Mode.EXPLAIN)
+        _explain(query, compiled, Mode.EXPLAIN)
     except duckdb.Error as error:
         if offset := _OFFSET.search(str(error)):
             failure.fields["position"] = compiled.position(int(offset[1]) - len("EXPLAIN "))
@@ -102,39 +102,39 @@ def _bound(query: Query, compiled: Compiled) -> DuckDBPyRelation:
     raise failure
 
 
-def _tell_head(query: Query, compiled: Compiled, relation: DuckDBPyRelation) -> None:
+def _send_head(query: Query, compiled: Compiled, relation: DuckDBPyRelation) -> None:
     kinds = ("NULL" if kind.id == "null" else str(kind) for kind in relation.types)
     columns = tuple(Column(name=name, type=kind) for name, kind in zip(relation.columns, kinds, strict=True))
     parameters = tuple(Column(name=name, type=compiled.parameter_types.get(name, "")) for name in compiled.parameters)
     query.daemon.tell(Kind.HEAD, to_json(Head(columns=columns, parameters=parameters)))
 
 
-def _tell_rows(query: Query, relation: DuckDBPyRelation) -> None:
+def _send_rows(query: Query, relation: DuckDBPyRelation) -> None:
     encoder = copy_encoder(query.statement.copy) if query.statement.copy else encoder_for(query.statement)
     for batch in encoder.select(relation).to_arrow_reader(BATCH_ROWS):
-        for piece in _pieces(batch):
+        for piece in _split_batch(batch):
             query.daemon.tell(Kind.BATCH, encoder.encode(piece), piece.num_rows)
     if rest := encoder.finish():
         query.daemon.tell(Kind.BATCH, rest)
 
 
-def _pieces(batch: pa.RecordBatch) -> Iterator[pa.RecordBatch]:
+def _split_batch(batch: pa.RecordBatch) -> Iterator[pa.RecordBatch]:
     if batch.num_rows > 1 and batch.nbytes > BATCH_BYTES:
-        yield from _pieces(batch.slice(0, batch.num_rows // 2))
-        yield from _pieces(batch.slice(batch.num_rows // 2))
+        yield from _split_batch(batch.slice(0, batch.num_rows // 2))
+        yield from _split_batch(batch.slice(batch.num_rows // 2))
     elif batch.num_rows:
         yield batch
 
 
-def _plan(query: Query, compiled: Compiled, mode: Mode) -> str:
+def _explain(query: Query, compiled: Compiled, mode: Mode) -> str:
     verb = "EXPLAIN ANALYZE " if mode is Mode.ANALYZE else "EXPLAIN "
-    # nosemgrep: sql-from-values - as in `_bound`
+    # nosemgrep: sql-from-values - as in `_bind`
     rows = query.connection.execute(verb + compiled.text, dict(compiled.values)).fetchall()
     return "\n".join((*compiled.scans, *(plan for _, plan in rows)))
 
 
 @contextmanager
-def _telling_fractions(query: Query) -> Iterator[None]:
+def _report_progress(query: Query) -> Iterator[None]:
     over = threading.Event()
 
     def tell() -> None:

@@ -58,8 +58,8 @@ _LAST_NAME = re.compile(r'"(?:[^"]*\.)?([^"]+)"')
 _FAILED_CHECK = re.compile(r"""Could not convert string ['"]#(range|data): ([^'"]+)""")
 """PostgreSQL's dialect reports these by a cast, because DuckDB neither moves error() nor lets a window use it."""
 _LOCKED = frozenset({"permission", "extension autoloading", "missing extension", "invalid configuration"})
-_OWN_MISTAKES = (ImportError, AttributeError, NameError)
-"""Their messages speak of code. Those of other exceptions may quote data."""
+_CODING_ERRORS = (ImportError, AttributeError, NameError)
+"""Exceptions whose messages are safe to log because they describe only code. Others may quote data."""
 
 
 def explained(error: Exception, limits: Limits) -> tuple[DwError, str]:
@@ -71,26 +71,30 @@ def explained(error: Exception, limits: Limits) -> tuple[DwError, str]:
     if isinstance(error, RecursionError):
         return Failure.TOO_COMPLEX.error("the query or its data is nested too deeply"), ""
     # An error in mid-result comes through Arrow, which keeps only its text.
-    kind, text = _report(str(error)) if isinstance(error, duckdb.Error | pa.ArrowException | OSError) else ("", "")
+    kind, text = _parse_error(str(error)) if isinstance(error, duckdb.Error | pa.ArrowException | OSError) else ("", "")
     if type(error) is duckdb.Error and not kind and "Traceback" not in text:
         kind = "serialization"  # the library that reads a Parquet footer gives its errors no kind
-    if known := _of_duckdb(kind, text, limits):
+    if known := _translate_error(kind, text, limits):
         return known, ""
-    return Failure.INTERNAL.error("the query failed with an internal error"), _origin(error, kind)
+    return Failure.INTERNAL.error("the query failed with an internal error"), _describe_origin(error, kind)
 
 
 def advised_of_columns(error: DwError, text: str, columns: Iterable[str]) -> DwError:
     """Improves sql.no_such_column. DuckDB's candidates lack the `columns` of system tables that are not scanned."""
     message, _, candidates = error.message.partition("\n")
-    name, at = "".join(_LAST_NAME.findall(message)[-1:]), position(error)
+    name, offset = "".join(_LAST_NAME.findall(message)[-1:]), position(error)
     if close := difflib.get_close_matches(name.lower(), [*columns, *_LAST_NAME.findall(candidates)], n=1):
         hint = f"did you mean {close[0]}?"
     else:
-        hint = "double quotes denote an identifier; use single quotes for a string" if text[at - 1 : at] == '"' else ""
-    return Failure.NO_SUCH_COLUMN.error(message, hint=hint, position=at)
+        hint = (
+            "double quotes denote an identifier; use single quotes for a string"
+            if text[offset - 1 : offset] == '"'
+            else ""
+        )
+    return Failure.NO_SUCH_COLUMN.error(message, hint=hint, position=offset)
 
 
-def _report(error: str) -> tuple[str, str]:
+def _parse_error(error: str) -> tuple[str, str]:
     """Returns the kind and the text of an error of DuckDB, which has written it in words, in JSON, or in both."""
     worded = _REPORT.match(error)
     kind, text = (worded["kind"], worded["text"]) if worded else ("", error)
@@ -100,7 +104,7 @@ def _report(error: str) -> tuple[str, str]:
     return kind.lower(), text
 
 
-def _of_duckdb(kind: str, text: str, limits: Limits) -> DwError | None:
+def _translate_error(kind: str, text: str, limits: Limits) -> DwError | None:
     if kind == "out of memory" and "max_temp_directory_size" in text:
         return out_of_temporary_space(limits.temporary_bytes)
     if kind == "out of memory" or (kind == "invalid" and "bad_alloc" in text):
@@ -123,7 +127,7 @@ def _of_duckdb(kind: str, text: str, limits: Limits) -> DwError | None:
     return None if failure is None else failure.error(re.sub(URL_PREFIX, "", _INTERNALS.sub("", text)).strip())
 
 
-def _origin(error: Exception, kind: str) -> str:
+def _describe_origin(error: Exception, kind: str) -> str:
     frames = list(traceback.walk_tb(error.__traceback__))[-ORIGIN_FRAMES:]
     places = " < ".join(f"{Path(frame.f_code.co_filename).name}:{line}" for frame, line in reversed(frames))
-    return f"{type(error).__name__}({error if isinstance(error, _OWN_MISTAKES) else kind}) at {places}"
+    return f"{type(error).__name__}({error if isinstance(error, _CODING_ERRORS) else kind}) at {places}"

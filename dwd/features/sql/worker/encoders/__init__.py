@@ -1,1 +1,1 @@
-"""How rows are written. DuckDB formats the values and Arrow carries them, so Python touches no single value."""
+"""Encodes result rows. DuckDB formats the values and Arrow carries them, so Python touches no single value."""

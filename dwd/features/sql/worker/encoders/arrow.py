@@ -13,15 +13,15 @@ from dwd.features.sql.worker.encoders.base import columns_of, with_leaves
 from dwd.features.sql.worker.files.expressions import call, choose
 
 _AS_TEXT = frozenset({"time with time zone", "bit", "bignum", "enum", "interval"})
-"""Arrow would drop the zone, show DuckDB's inner form, repeat a dictionary, or overflow where nothing can check it."""
+"""Types sent as text. Arrow would drop the zone, expose DuckDB internals, repeat a dictionary, or overflow."""
 _HOURS_MAX = 2_562_046
 """Arrow counts the time of an interval in 64 bits of nanoseconds."""
 _AS_DECIMAL = frozenset({"hugeint", "uhugeint"})
-"""Arrow would wrap a value of 39 digits round in silence. The cast refuses it."""
+"""Types cast to DECIMAL. The cast rejects 39-digit values, which would silently overflow in Arrow."""
 
 
 class ArrowEncoder:
-    """Sums of integers are DECIMAL(38,0)."""
+    """Encodes rows as an Arrow IPC stream. Sums of integers become DECIMAL(38,0)."""
 
     _selected: DuckDBPyRelation
 
@@ -32,7 +32,7 @@ class ArrowEncoder:
 
     def select(self, relation: DuckDBPyRelation) -> DuckDBPyRelation:
         self._names = relation.columns
-        self._selected = relation.project(*map(_exact, columns_of(relation), relation.types))
+        self._selected = relation.project(*map(_cast_losslessly, columns_of(relation), relation.types))
         return self._selected
 
     def encode(self, batch: pa.RecordBatch) -> bytes:
@@ -55,15 +55,15 @@ class ArrowEncoder:
         return written
 
 
-def _exact(column: Expression, kind: DuckDBPyType) -> Expression:
+def _cast_losslessly(column: Expression, kind: DuckDBPyType) -> Expression:
     if kind.id == "interval":
         refusal = call("error", "an interval is too large for Arrow; cast it to VARCHAR")
         return choose(call("abs", call("hour", column)) > _HOURS_MAX, refusal, column)
-    portable = with_leaves(kind, _portable)
+    portable = with_leaves(kind, _to_portable_type)
     return column if str(portable) == str(kind) else column.cast(portable)
 
 
-def _portable(kind: DuckDBPyType) -> DuckDBPyType:
+def _to_portable_type(kind: DuckDBPyType) -> DuckDBPyType:
     if kind.id in _AS_TEXT:
         return VARCHAR
     if kind.id in _AS_DECIMAL:

@@ -1,4 +1,4 @@
-"""What an encoder is."""
+"""Defines the interface of result encoders, and their shared helpers."""
 
 from __future__ import annotations
 
@@ -24,11 +24,11 @@ class Encoder(Protocol):
         ...
 
     def encode(self, batch: pa.RecordBatch) -> Encoded:
-        """Writes some rows of the selected relation, and before the first of all whatever precedes them."""
+        """Encodes a batch of rows. The first call also emits the format's header."""
         ...
 
     def finish(self) -> bytes:
-        """Returns what follows the last row. If there was none, it also returns what would have preceded it."""
+        """Returns the format's trailer, preceded by its header if there were no rows."""
         ...
 
 
@@ -52,10 +52,10 @@ def with_leaves(kind: DuckDBPyType, replace: Callable[[DuckDBPyType], DuckDBPyTy
     inner = [(name, with_leaves(child, replace)) for name, child in children if isinstance(child, DuckDBPyType)]
     if all(str(new) == str(old) for (_, new), (_, old) in zip(inner, children, strict=False)):
         return kind
-    return _nested(kind, inner)
+    return _rebuild_type(kind, inner)
 
 
-def _nested(kind: DuckDBPyType, inner: list[tuple[str, DuckDBPyType]]) -> DuckDBPyType:
+def _rebuild_type(kind: DuckDBPyType, inner: list[tuple[str, DuckDBPyType]]) -> DuckDBPyType:
     match kind.id:
         case "list":
             return duckdb.list_type(inner[0][1])

@@ -26,7 +26,10 @@ _NEEDS_QUOTES = r'^$|[",\r\n]'
 
 
 class JsonEncoder:
-    """Integers and decimals keep all their digits. NaN, the infinities and values of the type JSON are strings."""
+    """Encodes each row as a JSON array.
+
+    Integers and decimals keep all their digits. NaN, infinities and JSON values become strings.
+    """
 
     def __init__(self) -> None:
         self._texts: list[bool] = []
@@ -39,7 +42,7 @@ class JsonEncoder:
         pieces: list[Values] = []
         for column, is_text in zip(batch.columns, self._texts, strict=True):
             pieces.append("," if pieces else "[")
-            pieces += _quoted(_escaped(column), pc.is_valid(column)) if is_text else [finite(column)]
+            pieces += _quoted(_escape(column), pc.is_valid(column)) if is_text else [finite(column)]
         return joined([*pieces, "]\n"], null="null")
 
     def finish(self) -> bytes:
@@ -47,18 +50,18 @@ class JsonEncoder:
 
 
 class CsvEncoder:
-    """Each value is written as a cast to VARCHAR gives it."""
+    """Encodes rows as CSV, casting each value to VARCHAR."""
 
     def __init__(self) -> None:
         self._names = b""
 
     def select(self, relation: DuckDBPyRelation) -> DuckDBPyRelation:
-        self._names = bytes(_records([pa.array([name], pa.string()) for name in relation.columns], ""))
+        self._names = bytes(_join_csv([pa.array([name], pa.string()) for name in relation.columns], ""))
         return relation.project(*(column.cast(VARCHAR) for column in columns_of(relation)))
 
     def encode(self, batch: pa.RecordBatch) -> Encoded:
         names = self.finish().decode()  # they go in with the first row, so that its bytes are not copied again
-        return _records(batch.columns, pa.array([names, *[""] * (batch.num_rows - 1)], pa.string()) if names else "")
+        return _join_csv(batch.columns, pa.array([names, *[""] * (batch.num_rows - 1)], pa.string()) if names else "")
 
     def finish(self) -> bytes:
         names, self._names = self._names, b""
@@ -74,7 +77,7 @@ def _as_json(column: Expression, kind: DuckDBPyType) -> Expression:
     return FunctionExpression("to_json", column if str(as_text) == str(kind) else column.cast(as_text).cast(widened))
 
 
-def _escaped(texts: Values) -> Values:
+def _escape(texts: Values) -> Values:
     if pc.any(pc.match_substring_regex(texts, r'["\\\x00-\x1f]')).as_py():
         for character, escape in _ESCAPES.items():
             if pc.any(pc.match_substring(texts, character)).as_py():
@@ -83,17 +86,17 @@ def _escaped(texts: Values) -> Values:
 
 
 def finite(values: Values) -> Values:
-    """DuckDB writes NaN and Infinity bare, which JSON does not allow."""
+    """Quotes NaN and Infinity, which DuckDB writes unquoted although JSON forbids that."""
     if not pc.any(pc.match_substring_regex(values, "NaN|Infinity")).as_py():
         return values
     quoted = (
-        value and _STRING_OR_NOT_FINITE.sub(lambda found: found[1] or f'"{found[2]}"', value)
+        value and _STRING_OR_NOT_FINITE.sub(lambda match: match[1] or f'"{match[2]}"', value)
         for value in values.to_pylist()
     )
     return pa.array(quoted, pa.string())
 
 
-def _records(columns: list[Values], before: Values) -> memoryview:
+def _join_csv(columns: list[Values], before: Values) -> memoryview:
     pieces: list[Values] = []
     for column in columns:
         matches: Values = pc.match_substring_regex(column, _NEEDS_QUOTES)

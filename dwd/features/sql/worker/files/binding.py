@@ -1,4 +1,4 @@
-"""Makes a view of DuckDB for each `read(...)` and each of our views that a statement names."""
+"""Creates a DuckDB view for each `read(...)` call and each stored view in a statement."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ _FORMAT_HINT = "match only one file format, or set format => 'parquet', 'csv' or
 
 
 def options_hint(checked: Checked) -> str:
-    """Returns how to give an option to those sources of a statement that have no place for one."""
+    """Returns a hint on setting options for views and URLs, which take none in the query text."""
     hints = ["to set options on a view, use `dwctl sql table create --replace --option`"] if checked.views else []
     if any(read.name.startswith(URL_READ) for read in checked.reads):
         hints.append("to set options on a URL, use read('s3://bucket/key', option => value)")
@@ -38,20 +38,22 @@ def bind_files(query: Query, checked: Checked) -> bool:
     Raises sql.invalid_read, sql.invalid_file.
     """
     named = [
-        Read(name=one.name, patterns=(one.pattern,), options={"format": one.format, **dict(one.options)}, position=0)
-        for one in checked.views
+        Read(
+            name=view.name, patterns=(view.pattern,), options={"format": view.format, **dict(view.options)}, position=0
+        )
+        for view in checked.views
     ]
     reads = [*checked.reads, *named]
     patterns = dict.fromkeys(pattern for read in reads for pattern in read.patterns)
-    found = {pattern: query.daemon.find(pattern) for pattern in patterns}
-    for pattern, matches in found.items():
+    by_pattern = {pattern: query.daemon.find(pattern) for pattern in patterns}
+    for pattern, matches in by_pattern.items():
         hidden = next((file.path for file in matches if _HIDDEN.search(file.path)), None)
         if hidden and not _HIDDEN.search(pattern):
             query.notify(f"the pattern also matches hidden files such as {hidden}; [!._]* excludes such names")
     usage, sampled = Usage(checked.text), False
     for read in reads:
-        files = list(dict.fromkeys(file for pattern in read.patterns for file in found[pattern]))
-        form = _format(read, files)
+        files = list(dict.fromkeys(file for pattern in read.patterns for file in by_pattern[pattern]))
+        form = _detect_format(read, files)
         options = checked_options(form, read.options, read.position)
         if form is Format.PARQUET and not options.pop("ignore_table_log", False):
             _refuse_tables(read, files)
@@ -78,15 +80,15 @@ def _refuse_tables(read: Read, files: Sequence[File]) -> None:
             raise Failure.INVALID_READ.error(message, hint=hint, position=read.position)
 
 
-def _format(read: Read, files: Sequence[File]) -> Format:
-    """Returns what the option says, or else what all keys say."""
+def _detect_format(read: Read, files: Sequence[File]) -> Format:
+    """Returns the format from the `format` option, or else infers it from the keys."""
     if not files:
         raise Failure.INVALID_READ.error("read() needs at least one pattern", position=read.position)
     if "format" in read.options:
-        said = format_named(str(read.options["format"]))
-        if said is None:
+        requested = format_named(str(read.options["format"]))
+        if requested is None:
             raise Failure.INVALID_READ.error("unknown format", hint=_FORMAT_HINT, position=read.position)
-        return said
+        return requested
     examples = {format_of(file.path): file.path for file in files}
     form, *others = examples
     if form is not None and not others:

@@ -1,7 +1,7 @@
-"""Decompresses files. DuckDB would verify no checksum of gzip, and would take a cut stream for a shorter one.
+"""Decompresses files, because DuckDB skips gzip checksums and accepts truncated streams.
 
-Hazard: plain gzip and zstd do not say whether another member follows, so what is left by a cut between two is a valid
-file. The formats of bgzip and pzstd do tell, and are held to it.
+Hazard: plain gzip and zstd files that are truncated between members remain valid. bgzip and pzstd files reveal such
+truncation, and are checked.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ class Compression:
     start: Callable[[], _Decompressor]
     """Begins one member or frame. Several may follow each other in a file."""
     step_bytes: int
-    """So many bytes cannot grow to more than about 32 MiB."""
+    """The input size per step, chosen to expand to at most about 32 MiB."""
 
 
 _COMPRESSIONS = (
@@ -52,9 +52,11 @@ _COMPRESSIONS = (
 
 def compression_of(path: str, option: str) -> Compression | None:
     """Returns how a CSV or JSON file is compressed, given the option `compression`."""
-    said = option.lower()
-    by_suffix = said in {"auto", "auto_detect", "infer"}
-    return next((one for one in _COMPRESSIONS if (path.endswith(one.suffix) if by_suffix else one.name == said)), None)
+    name = option.lower()
+    by_suffix = name in {"auto", "auto_detect", "infer"}
+    return next(
+        (codec for codec in _COMPRESSIONS if (path.endswith(codec.suffix) if by_suffix else codec.name == name)), None
+    )
 
 
 def decompressed(chunks: Iterable[bytes], compression: Compression, path: str) -> Iterator[bytes]:
@@ -62,29 +64,29 @@ def decompressed(chunks: Iterable[bytes], compression: Compression, path: str) -
     member: _Decompressor | None = None
     head, content = b"", bytearray()
     for data in chunks:
-        at = 0
-        while at < len(data):
+        offset = 0
+        while offset < len(data):
             if member is None:
                 member, head = compression.start(), b""
-            step = data[at : at + compression.step_bytes]
+            step = data[offset : offset + compression.step_bytes]
             head += step[: HEAD_BYTES - len(head)]
             try:
                 content += member.decompress(step)
             except (zlib.error, zstandard.ZstdError):
-                raise _refusal(path, f"is corrupt, or is not {compression.name} data") from None
-            at += len(step)
+                raise _invalid_file_error(path, f"is corrupt, or is not {compression.name} data") from None
+            offset += len(step)
             if member.eof:
-                at -= len(member.unused_data)
+                offset -= len(member.unused_data)
                 member = None
             while len(content) > CHUNK_BYTES:
                 yield bytes(content[:CHUNK_BYTES])
                 del content[:CHUNK_BYTES]
     if member is not None:
-        raise _refusal(path, f"is truncated inside its {compression.name} data")
+        raise _invalid_file_error(path, f"is truncated inside its {compression.name} data")
     if _NEVER_LAST.match(head):
-        raise _refusal(path, f"is truncated before the end of its {compression.name} data")
+        raise _invalid_file_error(path, f"is truncated before the end of its {compression.name} data")
     yield bytes(content)
 
 
-def _refusal(path: str, why: str) -> DwError:
+def _invalid_file_error(path: str, why: str) -> DwError:
     return Failure.INVALID_FILE.error(f"{path} {why}", hint="upload it again, or exclude it")

@@ -38,10 +38,13 @@ class Conversion:
         return f"column {self.name!r}"
 
     def checked(self, place: Expression | None = None, cast: Expression | None = None) -> Expression:
-        """`cast` is the result of TRY_CAST, if the caller has it. DuckDB would compute it again for each use."""
+        """Returns an expression that converts the text, and fails on invalid values unless lenient.
+
+        Pass the TRY_CAST result as `cast` if it is available, or DuckDB recomputes it for each use.
+        """
         if self.type == VARCHAR:
             return self.text
-        why, hint = self._complaint()
+        why, hint = self._explain_failure()
         failure = refusal(self.place if place is None else place, self.text, why, hint)
         checked = CoalesceOperator(self._value(), choose(self._is_blank(), None, failure)).cast(self.type)
         if self.lenient:
@@ -51,7 +54,7 @@ class Conversion:
         return checked if plain is None else choose(plain | self.text.isnull(), cast, checked)
 
     def is_readable(self) -> Expression:
-        """Tells which rows `ignore_errors` keeps. A value that needs only a wider type is no error of the file."""
+        """Returns the condition for rows that `ignore_errors` keeps, including values that only need a wider type."""
         if self.type == VARCHAR or (self.notation and self.notation.doubt):
             return expression(value=True)
         readable = self._value().isnotnull() | self._is_blank()
@@ -89,7 +92,7 @@ class Conversion:
         # A cast reads 01/02/24 as a day of the year 1.
         return choose(call("regexp_matches", text, r"^ *\d\d?\D"), None, value) if _has_date(kind) else value
 
-    def _complaint(self) -> tuple[str, str]:
+    def _explain_failure(self) -> tuple[str, str]:
         as_text = f"{self.option} => {{{self.name!r}: 'VARCHAR'}} keeps it as text"
         if self.notation and self.notation.doubt:
             if not self.notation.formats:
@@ -97,8 +100,8 @@ class Conversion:
             example = self.notation.formats[0].partition(" ")[0]
             return self.notation.doubt, f"specify the format, such as dateformat => '{example}'; {as_text}"
         if self.declared:
-            other = "dateformat" if _has_date(self.type) else "nullstr" if self.option == "types" else "another type"
-            return f"is not a valid {self.type}", f"set {other}; {as_text}"
+            option = "dateformat" if _has_date(self.type) else "nullstr" if self.option == "types" else "another type"
+            return f"is not a valid {self.type}", f"set {option}; {as_text}"
         hint = f"set sample_size => -1 to infer the types from all rows, or specify them with the {self.option} option"
         return f"does not fit the type {self.type} inferred from the sampled rows", hint
 
@@ -109,24 +112,24 @@ def batches(conversions: Iterable[Conversion]) -> list[list[Conversion]]:
     The expression of a column takes up to a MiB in each thread, so the columns of a wide table have to share them.
     """
     alike: dict[object, list[Conversion]] = {}
-    for one in conversions:
-        alike.setdefault((str(one.type), one.notation, one.declared), []).append(one)
+    for conversion in conversions:
+        alike.setdefault((str(conversion.type), conversion.notation, conversion.declared), []).append(conversion)
     return list(alike.values())
 
 
 def checked_list(batch: Sequence[Conversion]) -> Expression:
-    place = call("list_extract", [one.place for one in batch], col("read#index"))
-    return _for_each(batch, lambda one: one.checked(place))
+    place = call("list_extract", [conversion.place for conversion in batch], col("read#index"))
+    return _for_each(batch, lambda conversion: conversion.checked(place))
 
 
 def all_readable(conversions: Iterable[Conversion]) -> Expression:
     lists = (_for_each(batch, Conversion.is_readable) for batch in batches(conversions))
-    return ~call("greatest", *(call("list_contains", one, expression(value=False)) for one in lists))
+    return ~call("greatest", *(call("list_contains", flags, expression(value=False)) for flags in lists))
 
 
 def _for_each(batch: Sequence[Conversion], convert: Callable[[Conversion], Expression]) -> Expression:
     body = convert(replace(batch[0], name="NAME", text=col("read#text")))
-    texts = call("list_value", *(one.text for one in batch))
+    texts = call("list_value", *(conversion.text for conversion in batch))
     return call("list_transform", texts, LambdaExpression(("read#text", "read#index"), body))
 
 

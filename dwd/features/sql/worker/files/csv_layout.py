@@ -44,7 +44,7 @@ class Layout:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Head:
-    """`prefix` is what stands before the first row, and `lines` counts its lines."""
+    """The analyzed start of a file. `prefix` is the text before the first row, and `lines` is its line count."""
 
     layout: Layout
     lines: int
@@ -60,7 +60,7 @@ class Head:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _Row:
-    """It takes the lines from `start`, counted from 0, up to `end`."""
+    """A row that spans the zero-based lines from `start` up to `end`."""
 
     start: int
     end: int
@@ -72,21 +72,21 @@ class _Row:
 
 
 def examine(data: bytes, path: str, options: Options) -> Head | None:
-    """Takes the text after the lines that `skip` names. Returns None if it is blank. Raises sql.invalid_file."""
+    """Detects the layout from the text after any skipped lines. Returns None if blank. Raises sql.invalid_file."""
     lines, stated = data.splitlines(keepends=True), options.get("delim", options.get("sep"))
     text = data.decode(errors="replace")
     if sep := _SEP_LINE.match(data):
         stated, text = stated or sep[1].decode(), text[len(lines[0].rstrip(b"\r\n")) :]
-    dialect = _dialect(text, path, stated, options)
-    if not (rows := _rows(text, dialect)):
+    dialect = _detect_dialect(text, path, stated, options)
+    if not (rows := _parse_rows(text, dialect)):
         return None
     if max(len(row.cells) for row in rows) > COLUMNS_MAX:
         raise Failure.INVALID_FILE.error(f"{path} has more than {COLUMNS_MAX:,} columns", hint="check the delim option")
     if "skip" not in options and options.get("header") is not False:
-        rows = rows[_title_rows(rows, path, options) :]
+        rows = rows[_count_title_rows(rows, path, options) :]
     first = rows[0]
     has_header = options["header"] if "header" in options else _has_header(rows, path, options)
-    width = _width(rows, dialect.rows(text), options, has_header=has_header)
+    width = _count_columns(rows, dialect.rows(text), options, has_header=has_header)
     above = first.end if has_header else int(bool(sep))
     repeatable = has_header and width > 1
     spaced = stated is None and width > 1 and _is_spaced(b"".join(lines[first.start : rows[-1].end]), dialect)
@@ -111,7 +111,7 @@ def _is_spaced(table: bytes, dialect: Dialect) -> bool:
     return 0 < first.count(mark) == first.count(mark + b" ") and starts <= {b" ", b'"', b""}
 
 
-def _rows(text: str, dialect: Dialect) -> list[_Row]:
+def _parse_rows(text: str, dialect: Dialect) -> list[_Row]:
     rows: list[_Row] = []
     start = 0
     for end, fields in dialect.rows(text):
@@ -123,22 +123,22 @@ def _rows(text: str, dialect: Dialect) -> list[_Row]:
     return rows
 
 
-def _usual_width(rows: Sequence[_Row]) -> tuple[int, int]:
+def _find_usual_width(rows: Sequence[_Row]) -> tuple[int, int]:
     """Returns the most frequent number of fields above one, and how many rows have it."""
     widths = Counter(len(row.cells) for row in rows if len(row.cells) > 1)
     return widths.most_common(1)[0] if widths else (1, 0)
 
 
-def _dialect(text: str, path: str, stated: str | None, options: Options) -> Dialect:
+def _detect_dialect(text: str, path: str, stated: str | None, options: Options) -> Dialect:
     if stated is not None:
-        return _quoting(text, stated or "\x1f", options)
+        return _detect_quoting(text, stated or "\x1f", options)
     usual = "\t" if ".tsv" in path.lower() else ","
-    free = [one for one in _DELIMITERS if one not in map(options.get, ("quote", "escape", "comment"))]
+    free = [mark for mark in _DELIMITERS if mark not in map(options.get, ("quote", "escape", "comment"))]
     scores = {}
-    for dialect in (_quoting(text, one, options) for one in free if one in text):
-        rows = _rows(text, dialect)
-        count = _usual_width(rows)[1]
-        split = [at for at, row in enumerate(rows) if len(row.cells) > 1]
+    for dialect in (_detect_quoting(text, mark, options) for mark in free if mark in text):
+        rows = _parse_rows(text, dialect)
+        count = _find_usual_width(rows)[1]
+        split = [index for index, row in enumerate(rows) if len(row.cells) > 1]
         if split and (split[0] == 0 or 2 * count > len(rows) or _is_evident_header(rows[split[0] :])):
             typed = sum(is_typed(cell) for row in rows[-2:] for cell in row.cells[:COMPARED_ROWS])
             scores[dialect] = (_is_evident_header(rows) and split[0] == 0, count, dialect.delimiter == "\t", typed > 0)
@@ -146,11 +146,11 @@ def _dialect(text: str, path: str, stated: str | None, options: Options) -> Dial
     if len(best) > 1:
         message = f"ambiguous delimiter in {path}: it could be {best[0].delimiter!r} or {best[1].delimiter!r}"
         raise Failure.INVALID_FILE.error(message, hint=f"specify the delimiter, such as delim => {best[1].delimiter!r}")
-    return best[0] if best else _quoting(text, usual if usual in free else free[0], options)
+    return best[0] if best else _detect_quoting(text, usual if usual in free else free[0], options)
 
 
-def _quoting(text: str, delimiter: str, options: Options) -> Dialect:
-    """Takes RFC 4180, unless the text is valid only in another common style."""
+def _detect_quoting(text: str, delimiter: str, options: Options) -> Dialect:
+    """Detects the quoting style. It assumes RFC 4180 unless only another common style fits."""
     quote = options.get("quote", '"')
     if "quote" not in options and '"' not in text and "'" in text:
         mark = re.escape(delimiter)
@@ -159,15 +159,15 @@ def _quoting(text: str, delimiter: str, options: Options) -> Dialect:
     dialect = Dialect(
         delimiter=delimiter, quote=quote, escape=options.get("escape", quote), comment=options.get("comment", "")
     )
-    if any(one and one in delimiter for one in (quote, dialect.escape, dialect.comment)):
+    if any(candidate and candidate in delimiter for candidate in (quote, dialect.escape, dialect.comment)):
         hint = "set delim to a character that differs from quote, escape and comment"
         raise Failure.INVALID_READ.error(f"{delimiter!r} cannot be the delimiter of these files", hint=hint)
     if quote and "escape" not in options and f"\\{quote}" in text:
-        return max(dialect, replace(dialect, escape="\\"), key=lambda one: _valid_lines(text, one))
+        return max(dialect, replace(dialect, escape="\\"), key=lambda candidate: _count_valid_lines(text, candidate))
     return dialect
 
 
-def _valid_lines(text: str, dialect: Dialect) -> int:
+def _count_valid_lines(text: str, dialect: Dialect) -> int:
     valid = 0
     try:
         for end, _ in dialect.rows(text, strict=True):
@@ -177,40 +177,43 @@ def _valid_lines(text: str, dialect: Dialect) -> int:
     return valid
 
 
-def _title_rows(rows: Sequence[_Row], path: str, options: Options) -> int:
-    width = _usual_width(rows)[0]
+def _count_title_rows(rows: Sequence[_Row], path: str, options: Options) -> int:
+    width = _find_usual_width(rows)[0]
     if width == 1:
         _refuse_title_of_one_column(rows, path)
         return 0
-    at = next((at for at, row in enumerate(rows) if not _is_title(row, width)), 0)
+    index = next((index for index, row in enumerate(rows) if not _is_title(row, width)), 0)
     certain = True
-    if not _is_evident_header(rows[at:]) or len(rows[at].cells) < width:
-        for later in range(at + 1, min(len(rows), TITLE_ROWS_MAX)):
-            above = rows[at:later]
+    if not _is_evident_header(rows[index:]) or len(rows[index].cells) < width:
+        for later in range(index + 1, min(len(rows), TITLE_ROWS_MAX)):
+            above = rows[index:later]
             narrower = all(row.filled < rows[later].filled for row in above)
             gap = rows[later].start > above[-1].end
             suspect = (gap or narrower) if later <= SHORT_TITLE_ROWS else (gap and narrower)
             if suspect and _is_evident_header(rows[later:]):
-                at, certain = later, gap and narrower and not any(is_typed(cell) for row in above for cell in row.cells)
+                index, certain = (
+                    later,
+                    gap and narrower and not any(is_typed(cell) for row in above for cell in row.cells),
+                )
                 break
-    if not at:
+    if not index:
         return 0
-    apart = rows[at].start > rows[at - 1].end or rows[at - 1].cells[0].startswith("#")
-    names = rows[at].filled > 1 and not any(map(is_typed, rows[at].cells))
-    if all(row.cells[0].startswith("# ") for row in rows[:at]) and names:
-        return at
-    titles = certain and not any(is_typed(row.cells[0]) for row in rows[:at])
-    if titles and (_is_evident_header(rows[at:]) or _names_periods(rows[at:]) or (apart and names)):
-        return at
+    apart = rows[index].start > rows[index - 1].end or rows[index - 1].cells[0].startswith("#")
+    names = rows[index].filled > 1 and not any(map(is_typed, rows[index].cells))
+    if all(row.cells[0].startswith("# ") for row in rows[:index]) and names:
+        return index
+    titles = certain and not any(is_typed(row.cells[0]) for row in rows[:index])
+    if titles and (_is_evident_header(rows[index:]) or _names_periods(rows[index:]) or (apart and names)):
+        return index
     if certain and (options.get("null_padding") or (len(rows[0].cells) == width and not names)):
         return 0
-    raise _unclear_start(path, rows[at].start)
+    raise _unclear_start(path, rows[index].start)
 
 
 def _refuse_title_of_one_column(rows: Sequence[_Row], path: str) -> None:
-    for at in range(1, min(len(rows), SHORT_TITLE_ROWS + 1)):
-        if rows[at].start > rows[at - 1].end and _is_evident_header(rows[at:]):
-            raise _unclear_start(path, rows[at].start)
+    for index in range(1, min(len(rows), SHORT_TITLE_ROWS + 1)):
+        if rows[index].start > rows[index - 1].end and _is_evident_header(rows[index:]):
+            raise _unclear_start(path, rows[index].start)
 
 
 def _describe_guess(rows: Sequence[_Row], path: str, options: Options, *, has_header: bool) -> str:
@@ -243,28 +246,30 @@ def _is_title(row: _Row, width: int) -> bool:
     return not any(row.cells[1:]) or (row.cells[0].startswith("#") and len(row.cells) != width)
 
 
-def _below(rows: Sequence[_Row], at: int) -> list[str]:
+def _sample_column(rows: Sequence[_Row], column: int) -> list[str]:
     others = (row.cells for row in rows[1:] if row.cells[1:] != rows[0].cells[1:] or len(row.cells) == 1)
     return list(
-        islice((cells[at] for cells in others if at < len(cells) and cells[at] not in _NO_VALUE), COMPARED_ROWS)
+        islice(
+            (cells[column] for cells in others if column < len(cells) and cells[column] not in _NO_VALUE), COMPARED_ROWS
+        )
     )
 
 
 def _names_typed_column(rows: Sequence[_Row]) -> bool:
-    named = (at for at, cell in enumerate(rows[0].cells) if cell not in _NO_VALUE and not is_typed(cell))
-    return any((values := _below(rows, at)) and all(map(is_typed, values)) for at in named)
+    named = (column for column, cell in enumerate(rows[0].cells) if cell not in _NO_VALUE and not is_typed(cell))
+    return any((values := _sample_column(rows, column)) and all(map(is_typed, values)) for column in named)
 
 
 def _has_word_above_values(rows: Sequence[_Row]) -> bool:
-    """Is `_names_typed_column`, but takes cells like +1.5 and <5 for values."""
+    """Works like `_names_typed_column`, but treats cells such as +1.5 and <5 as values."""
     words = ["" if _STARTS_WITH_NUMBER.match(cell) else cell for cell in rows[0].cells]
     return _names_typed_column([replace(rows[0], cells=words), *rows[1:]])
 
 
 def _names_periods(rows: Sequence[_Row]) -> bool:
     """Tells whether the first row has dates, times or a series of years above values of another kind."""
-    typed = {at: cell for at, cell in enumerate(rows[0].cells) if is_typed(cell)}
-    columns = (values for at in typed if (values := _below(rows, at)))
+    typed = {column: cell for column, cell in enumerate(rows[0].cells) if is_typed(cell)}
+    columns = (values for column in typed if (values := _sample_column(rows, column)))
     if all(map(_DATE_OR_TIME.fullmatch, typed.values())):
         below = list(chain.from_iterable(columns))
         differs = not any(is_typed(value) and _DATE_OR_TIME.fullmatch(value) for value in below)
@@ -294,18 +299,18 @@ def _has_header(rows: Sequence[_Row], path: str, options: Options) -> bool:
         [replace(row, cells=["" if cell in nulls else cell for cell in row.cells]) for row in rows] if nulls else rows
     )
     cells = rows[0].cells
-    typed = {at: cell for at, cell in enumerate(cells) if is_typed(cell)}
+    typed = {column: cell for column, cell in enumerate(cells) if is_typed(cell)}
     given = {name.lower() for name in options.get("columns") or options.get("names", ())}
     # Where the only numbers are below empty cells, those may be NULLs. pandas leaves the first name empty.
-    missing = (at for at, cell in enumerate(cells) if cell in (_NO_VALUE if at else MISSING))
-    unnamed = any(any(map(is_typed, _below(rows, at))) for at in missing)
+    missing = (column for column, cell in enumerate(cells) if cell in (_NO_VALUE if column else MISSING))
+    unnamed = any(any(map(is_typed, _sample_column(rows, column))) for column in missing)
     if not typed and (not (given or unnamed) or given & set(map(str.lower, cells)) or _names_typed_column(rows)):
         return True
     if typed:
         if _names_periods(rows) or _has_word_above_values(rows):
             return True
         numbered = len(typed) > 1 and list(typed.values()) == list(map(str, range(len(typed))))
-        columns = [values for at in typed if (values := _below(rows, at))]
+        columns = [values for column in typed if (values := _sample_column(rows, column))]
         if numbered:  # pandas numbers the columns that have no names, and leaves the name of its index empty
             integers = any(value.lstrip("-").isdecimal() for values in columns for value in values)
             return not cells[0] or _names_typed_column(rows) or (bool(columns) and not integers)
@@ -318,7 +323,7 @@ def _has_header(rows: Sequence[_Row], path: str, options: Options) -> bool:
     raise Failure.INVALID_FILE.error(message, hint="set header => true or header => false")
 
 
-def _width(
+def _count_columns(
     rows: Sequence[_Row], all_rows: Iterable[tuple[int, list[str]]], options: Options, *, has_header: bool
 ) -> int:
     if "columns" in options:
@@ -329,5 +334,5 @@ def _width(
     if has_header and not rows[0].cells[-1] and not {"header", "names"} & options.keys():
         # Spreadsheets add empty columns.
         table = (fields[:width] for end, fields in all_rows if end > rows[0].start)
-        return max(at for fields in table for at, field in enumerate(fields, 1) if field.strip())
+        return max(column for fields in table for column, field in enumerate(fields, 1) if field.strip())
     return width

@@ -1,4 +1,4 @@
-"""Gives the rows of a CSV file one kind of line end, and blanks the lines that are no rows.
+"""Normalizes a CSV file's line endings, and blanks lines that are not data rows.
 
 Invariants: nothing between quotes changes, and every line keeps its number, so DuckDB's errors name the right one.
 """
@@ -65,7 +65,7 @@ class Dialect:
 
 
 class LineNormalizer:
-    """`header` is a line to blank wherever it is repeated. Clean text passes at the speed of a search."""
+    """Normalizes line endings and blanks unwanted lines, such as repeats of `header`. Clean text is only searched."""
 
     def __init__(
         self, dialect: Dialect, newline: bytes, *, header: bytes, keep_empty: bool, keep_totals: bool = True
@@ -73,12 +73,12 @@ class LineNormalizer:
         self._newline, self._quote = newline, dialect.quote.encode()
         self._delimiter = dialect.delimiter.encode()
         delimiter, quote, escape = (
-            _literal(one.encode()) for one in (dialect.delimiter, dialect.quote, dialect.escape)
+            _escape_bytes(mark.encode()) for mark in (dialect.delimiter, dialect.quote, dialect.escape)
         )
         blanks = " \t".replace(dialect.delimiter[0], "")
         unwanted = [] if keep_empty else [rf"(?:{quote}{quote})?(?:{delimiter}(?:{quote}{quote})?|[{blanks}])*"]
-        unwanted += [rf"(?:\xef\xbb\xbf)?{_literal(header)}"] if header else []
-        unwanted += [] if keep_totals else [_totals(dialect)]
+        unwanted += [rf"(?:\xef\xbb\xbf)?{_escape_bytes(header)}"] if header else []
+        unwanted += [] if keep_totals else [_build_totals_pattern(dialect)]
         line = "|".join(unwanted)
         quoted, field = "(?!)()", r"[^\r\n]*"
         if quote:
@@ -95,7 +95,7 @@ class LineNormalizer:
         self._tokens = re.compile(rf"({quoted})|(?:\r\n|\r|\n)(?:(?:{line})(?=[\r\n]))?".encode())
         self._unwanted_first = re.compile(rf"(?:{line})(?=[\r\n])".encode())
         self._unwanted = re2.compile(rf"\n(?:{line})[\r\n]".encode(), _BYTEWISE)
-        self._uniform = re2.compile(f"(?:{field}(?:{delimiter}{field})*{_literal(newline)})*".encode(), _BYTEWISE)
+        self._uniform = re2.compile(f"(?:{field}(?:{delimiter}{field})*{_escape_bytes(newline)})*".encode(), _BYTEWISE)
 
     def blocks(
         self,
@@ -118,20 +118,20 @@ class LineNormalizer:
             end = self._end_of_rows(data)
             if end:
                 start = self._end_of_first_row(data) if skipped else 0
-                yield self._normalized(data[start:end], on_skip)
+                yield self._normalize(data[start:end], on_skip)
                 skipped = b""
             rest = data[end:]
             if len(rest) > line_bytes_max:
                 if not lenient:
                     raise _too_long(path, rest, line_bytes_max)
-                skipped, rest = skipped or rest, self._shortened(rest)
+                skipped, rest = skipped or rest, self._shorten(rest)
         if skipped:
             if not self._end_of_rows(rest + b"\n"):  # a quote that never ends would hide all later rows
                 raise _too_long(path, skipped, line_bytes_max)
         elif rest := rest.removesuffix(b"\x1a"):  # the end of a file in DOS
-            yield self._normalized(rest.removesuffix(b"\r") + self._newline, on_skip)
+            yield self._normalize(rest.removesuffix(b"\r") + self._newline, on_skip)
 
-    def _shortened(self, row: bytes) -> bytes:
+    def _shorten(self, row: bytes) -> bytes:
         """Returns a few bytes after which the rest of an unfinished row is parsed as it is after `row`."""
         last = next(iter(deque(self._quoted.finditer(row), maxlen=1)), None)
         if last and (not last[1] or last.end() == len(row)):
@@ -139,8 +139,8 @@ class LineNormalizer:
         return b"x" + row[last.end() if last else 0 :][-8:]
 
     def _end_of_first_row(self, data: bytes) -> int:
-        at = next(token.start() for token in self._tokens.finditer(data) if not token[1])
-        return at + 1 + data.startswith(b"\r\n", at)
+        offset = next(token.start() for token in self._tokens.finditer(data) if not token[1])
+        return offset + 1 + data.startswith(b"\r\n", offset)
 
     def _end_of_rows(self, data: bytes) -> int:
         end = _line_start(data, len(data) - data.endswith(b"\r"))
@@ -152,11 +152,11 @@ class LineNormalizer:
             end = _line_start(data, unclosed.start())
         return end
 
-    def _normalized(self, rows: bytes, on_skip: Callable[[], None] | None) -> bytes:
-        kept = self._rewrite_lines(rows)
-        if on_skip and kept != rows and kept.count(self._delimiter) < rows.count(self._delimiter):
+    def _normalize(self, rows: bytes, on_skip: Callable[[], None] | None) -> bytes:
+        rewritten = self._rewrite_lines(rows)
+        if on_skip and rewritten != rows and rewritten.count(self._delimiter) < rows.count(self._delimiter):
             on_skip()
-        return kept
+        return rewritten
 
     def _rewrite_lines(self, rows: bytes) -> bytes:
         if first := self._unwanted_first.match(rows):
@@ -184,11 +184,11 @@ def refusing_totals(
             tail.append(block)
         yield block
     line = tail[-1].rstrip(b"\r\n").rpartition(b"\n")[2] if tail else b""
-    if not re2.fullmatch(_totals(dialect).encode(), line, _BYTEWISE):
+    if not re2.fullmatch(_build_totals_pattern(dialect).encode(), line, _BYTEWISE):
         return
     start = line[:40].decode(errors="replace")
     hint = "set keep_totals => false to skip all such rows, or keep_totals => true to keep them"
-    *sections, _ = re.split(rf"(?m)^{_totals(dialect)}\r?$".encode(), b"".join(tail))
+    *sections, _ = re.split(rf"(?m)^{_build_totals_pattern(dialect)}\r?$".encode(), b"".join(tail))
     for summed in (sections, sections[-1:]):  # a subtotal covers only the rows after the previous one
         *rows, totals = (fields for _, fields in dialect.rows(b"".join([*summed, line]).decode(errors="replace")))
         if _adds_up(rows, totals, whole=whole or len(summed) < len(sections)):
@@ -199,9 +199,9 @@ def refusing_totals(
 
 def _adds_up(rows: list[list[str]], totals: list[str], *, whole: bool) -> bool:
     """Tells whether some total is the sum of its column. It may exceed the sum unless `rows` are the whole table."""
-    for (at, cell), decimal in product(enumerate(totals), ".,"):
+    for (column, cell), decimal in product(enumerate(totals), ".,"):
         if total := abs(_parse_amount(cell, decimal)):
-            added = abs(sum(_parse_amount(row[at], decimal) for row in rows if at < len(row)))
+            added = abs(sum(_parse_amount(row[column], decimal) for row in rows if column < len(row)))
             if math.isclose(total, added, rel_tol=SUM_TOLERANCE) or (not whole and total > added):
                 return True
     return False
@@ -227,11 +227,11 @@ def refusing_header(blocks: Iterable[bytes], line: bytes, path: str) -> Iterator
         yield block
 
 
-def _totals(dialect: Dialect) -> str:
+def _build_totals_pattern(dialect: Dialect) -> str:
     """Returns the pattern of a row with a word such as Total, empty fields before it, and only numbers after it."""
-    delimiter, quote = _literal(dialect.delimiter.encode()), _literal(dialect.quote.encode() or b'"')
+    delimiter, quote = _escape_bytes(dialect.delimiter.encode()), _escape_bytes(dialect.quote.encode() or b'"')
     signs = "0123456789 .,%$()+-\u00a0\u202f\u20ac\u00a3"
-    bare, quoted = (_literal(one.encode()) for one in (signs.replace(dialect.delimiter[0], ""), signs))
+    bare, quoted = (_escape_bytes(text.encode()) for text in (signs.replace(dialect.delimiter[0], ""), signs))
     word = f"(?i:{_TOTAL}):?"
     return (
         f"(?:(?:{quote}{quote})?{delimiter})*(?:{word}|{quote}{word}{quote})"
@@ -255,5 +255,5 @@ def _line_start(data: bytes, before: int) -> int:
     return max(start, data.rfind(b"\r", start, before) + 1)
 
 
-def _literal(text: bytes) -> str:
+def _escape_bytes(text: bytes) -> str:
     return "".join(f"\\x{byte:02x}" for byte in text)

@@ -49,8 +49,8 @@ _normalizer = lru_cache(maxsize=16)(LineNormalizer)
 
 
 def bind_csv(source: Source) -> None:
-    """Raises sql.invalid_file, sql.invalid_read."""
-    groups = _groups(source)
+    """Creates the view for a set of CSV files. Raises sql.invalid_file or sql.invalid_read."""
+    groups = _group_files(source)
     names: dict[str, str] = {}
     for group in groups:
         if names and not source.options.get("union_by_name") and not names.keys() & group.columns.keys():
@@ -64,17 +64,19 @@ def bind_csv(source: Source) -> None:
         raise Failure.INVALID_READ.error(
             message, hint=f"valid columns for the types option: {', '.join(names.values())}"
         )
-    types = {name: common_type(one.columns[key] for one in groups if key in one.columns) for key, name in names.items()}
+    types = {
+        name: common_type(part.columns[key] for part in groups if key in part.columns) for key, name in names.items()
+    }
     source.publish([group.relation(number, len(groups), types) for number, group in enumerate(groups)])
 
 
-def _groups(source: Source) -> list[_Group]:
-    """Examines the sample, and every file unless the sample has one layout."""
+def _group_files(source: Source) -> list[_Group]:
+    """Groups files by layout. It examines a sample, and then all files unless the sample has a single layout."""
     groups: dict[Layout, _Group] = {}
     heads: dict[File, Head | None] = {}
     for files in (source.sample(when_pruned=PRUNED_SAMPLE_FILES), source.files):
         for file in (file for file in files if file not in heads):
-            head, chunks = _opened(source, file)
+            head, chunks = _open_file(source, file)
             heads[file] = head
             if head:
                 if head.layout not in groups:
@@ -84,17 +86,17 @@ def _groups(source: Source) -> list[_Group]:
                 groups[head.layout].sample(file, head, chunks)
         if len(groups) == 1:
             break
-    found = list(groups.values()) or [_Group(source, _EMPTY, b"\n", source.files[0])]
+    result = list(groups.values()) or [_Group(source, _EMPTY, b"\n", source.files[0])]
     usual = next((head for head in heads.values() if head and head.layout.header and head.prefix.endswith(b"\n")), None)
     for file in source.files:
         head = heads.get(file, usual)
-        (groups[head.layout] if head else found[0]).files[file] = head
-    return found
+        (groups[head.layout] if head else result[0]).files[file] = head
+    return result
 
 
-def _opened(source: Source, file: File, known: Head | None = None) -> tuple[Head | None, Iterator[bytes]]:
-    """Returns the head of a file, which is the known one if it begins alike, and the text below the header."""
-    chunks, data = _after_lines(source.text(file), source.options.get("skip", 0)), b""
+def _open_file(source: Source, file: File, known: Head | None = None) -> tuple[Head | None, Iterator[bytes]]:
+    """Returns a file's head and the text below its header. Reuses `known` if the file starts with its prefix."""
+    chunks, data = _skip_lines(source.text(file), source.options.get("skip", 0)), b""
     head, bytes_max = None, max(HEAD_BYTES_MAX, source.options.get("max_line_size", 0))
     for chunk in chunks:
         data += chunk
@@ -113,7 +115,7 @@ def _opened(source: Source, file: File, known: Head | None = None) -> tuple[Head
     return head, chain([data[len(head.prefix) if head else 0 :]], chunks)
 
 
-def _after_lines(chunks: Iterator[bytes], count: int) -> Iterator[bytes]:
+def _skip_lines(chunks: Iterator[bytes], count: int) -> Iterator[bytes]:
     held = b""
     while count and (chunk := next(chunks, None)) is not None:
         lines = (held + chunk).splitlines(keepends=True)
@@ -133,10 +135,10 @@ class _Group:
         self.files: dict[File, Head | None] = {}
         self._line_bytes_max: int = max(LINE_BYTES_MAX, options.get("max_line_size", 0))
         self._keeps_header = layout.width == 1 and bool(layout.header)
-        self.names = _names(source, layout)
+        self.names = _name_columns(source, layout)
         declared = {**options.get("columns", {}), **options.get("types", {})}
         self.declared = {name.lower(): source.type_named(kind) for name, kind in declared.items()}
-        numbers = [one for one in NUMBERS if one.decimal in {"", options.get("decimal_separator", one.decimal)}]
+        numbers = [form for form in NUMBERS if form.decimal in {"", options.get("decimal_separator", form.decimal)}]
         short, symmetric = ((), ()) if "dateformat" in options else (SHORT_DATES, SYMMETRIC_DATES)
         temporal = [*temporal_notations(options, "-/."), *DATES_WITH_NAMES]
         stated_first = sorted((*BOOLEANS, *numbers, *short, *symmetric, *temporal), key=_rank_notation)
@@ -163,7 +165,7 @@ class _Group:
         width, nulls = self._layout.width, set(self._options.get("nullstr", ()))
         least = 1 if self._options.get("null_padding") else width
         cut = self._options.get("strict_mode") is False
-        for block in self._blocks(file, head, chunks):
+        for block in self._read_blocks(file, head, chunks):
             parsed = self._layout.dialect.rows(block.decode(errors="replace"))
             rows = [
                 row for _, row in parsed if len(row) == width or (len(row) >= least and (cut or not any(row[width:])))
@@ -182,7 +184,7 @@ class _Group:
         if "decimal_separator" in self._options:
             return
         delimiter = self._layout.dialect.delimiter
-        shown = {mark for one in self.columns.values() if len(one.decimals) == 1 for mark in one.decimals}
+        shown = {mark for item in self.columns.values() if len(item.decimals) == 1 for mark in item.decimals}
         lists = {key for key, column in self.columns.items() if delimiter == "," and _could_be_lists(column)}
         has_commas = any(column.decimals == {","} for key, column in self.columns.items() if key not in lists)
         for position, (key, candidates) in enumerate(self.columns.items(), 1):
@@ -221,7 +223,7 @@ class _Group:
 
     def relation(self, number: int, scans: int, types: Mapping[str, str]) -> DuckDBPyRelation:
         source, dialect = self._source, self._layout.dialect
-        fields = {key: f"read#field{at}" for at, key in enumerate(self.columns)}
+        fields = {key: f"read#field{index}" for index, key in enumerate(self.columns)}
         options = {
             "auto_detect": False,
             "header": self._keeps_header,
@@ -237,16 +239,17 @@ class _Group:
             "parallel": not self._options.get("null_padding"),  # or DuckDB refuses line ends between quotes
             **source.given("ignore_errors", "null_padding", "nullstr", "strict_mode"),
         }
-        urls = [source.query.files.add(file, partial(self._content, file)) for file in self.files]
+        urls = [source.query.files.add(file, partial(self._read_content, file)) for file in self.files]
         scan = source.scan(number, "read_csv", urls, options)
         conversions = [
-            self._conversion(name, types[name], fields.get(name.lower()), at) for at, name in enumerate(types, 1)
+            self._build_conversion(name, types[name], fields.get(name.lower()), index)
+            for index, name in enumerate(types, 1)
         ]
         if self._options.get("ignore_errors"):
             scan = scan.filter(all_readable(conversions))
-        return source.projected(scan, {one.name: one for one in conversions})
+        return source.projected(scan, {conversion.name: conversion for conversion in conversions})
 
-    def _conversion(self, name: str, kind: str, field: str | None, position: int) -> Conversion:
+    def _build_conversion(self, name: str, kind: str, field: str | None, position: int) -> Conversion:
         declared, candidates = self.declared.get(name.lower()), self.columns.get(name.lower(), Candidates(()))
         text = col(field) if field else expression(None).cast(VARCHAR)
         if self._layout.spaced:
@@ -271,8 +274,8 @@ class _Group:
             declared=declared is not None,
         )
 
-    def _content(self, file: File) -> Iterator[bytes]:
-        head, chunks = _opened(self._source, file, self.files[file])
+    def _read_content(self, file: File) -> Iterator[bytes]:
+        head, chunks = _open_file(self._source, file, self.files[file])
         if head is None:
             return
         if head.layout != self._layout:
@@ -281,14 +284,14 @@ class _Group:
             yield self._newline * (self._options.get("skip", 0) + head.lines)
         elif self._keeps_header:
             yield b"header" + self._newline
-        blocks = self._blocks(file, head, chunks)
+        blocks = self._read_blocks(file, head, chunks)
         if head.header_line and not head.distinct and "keep_repeated_headers" not in self._options:
             blocks = refusing_header(blocks, head.header_line + self._newline, file.path)
         if "keep_totals" not in self._options:
             blocks = refusing_totals(blocks, self._layout.dialect, file.path, self._source.query.notify)
         yield from blocks
 
-    def _blocks(self, file: File, head: Head, chunks: Iterator[bytes]) -> Iterator[bytes]:
+    def _read_blocks(self, file: File, head: Head, chunks: Iterator[bytes]) -> Iterator[bytes]:
         keep = self._options.get("keep_repeated_headers", not head.distinct)
         normalizer = _normalizer(
             self._layout.dialect,
@@ -316,21 +319,21 @@ def _could_be_lists(column: Candidates) -> bool:
     return column.decimals == {","} and best is not None and not best.grouping
 
 
-def _names(source: Source, layout: Layout) -> list[str]:
+def _name_columns(source: Source, layout: Layout) -> list[str]:
     given = list(source.options.get("columns") or source.options.get("names", ()))
-    header = _normalized(source, layout.header) if source.options.get("normalize_names") else layout.header
+    header = _normalize_names(source, layout.header) if source.options.get("normalize_names") else layout.header
     names = [*given, *header[len(given) :]]
     names += [""] * (layout.width - len(names))
     digits = len(str(len(names) - 1))
-    return unique_names(name or f"column{at:0{digits}}" for at, name in enumerate(names))
+    return unique_names(name or f"column{index:0{digits}}" for index, name in enumerate(names))
 
 
-def _normalized(source: Source, names: Sequence[str]) -> list[str]:
+def _normalize_names(source: Source, names: Sequence[str]) -> list[str]:
     """Returns names that need no quotes, as DuckDB's option normalize_names does."""
-    found = source.query.connection.execute(
+    result = source.query.connection.execute(
         "SELECT keyword_name FROM duckdb_keywords() WHERE keyword_category IN ('reserved', 'unreserved')"
     )
-    keywords = {word for (word,) in found.fetchall()}
+    keywords = {word for (word,) in result.fetchall()}
     plain = (re.sub(r"[^\w\s]", "", unicodedata.normalize("NFKD", name), flags=re.ASCII) for name in names)
-    words = ("_".join(one.lower().split()) or (name and "_") for one, name in zip(plain, names, strict=True))
+    words = ("_".join(text.lower().split()) or (name and "_") for text, name in zip(plain, names, strict=True))
     return [f"_{word}" if word in keywords or word[:1].isdigit() else word for word in words]

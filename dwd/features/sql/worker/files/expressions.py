@@ -12,7 +12,7 @@ VALUE_CHARACTERS_MAX = 80
 
 
 def call(function: str, *arguments: object) -> Expression:
-    """Takes each argument that is no expression as a constant."""
+    """Builds a function call. Arguments that are not expressions become constants."""
     return FunctionExpression(function, *map(expression, arguments))
 
 

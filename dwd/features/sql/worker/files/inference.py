@@ -24,7 +24,7 @@ _NO_SUCH_DAY = re.compile(rb"-(?<=\d{4}-)(?:02-3|(?:0[469]|11)-31|(?<![02468][04
 
 
 class Candidates:
-    """The notations that all sampled values of a column have, the preferred one first."""
+    """Tracks the notations that fit all sampled values of a column, in order of preference."""
 
     def __init__(self, notations: Iterable[Notation]) -> None:
         self._offered = self._fitting = list(notations)
@@ -39,15 +39,15 @@ class Candidates:
         lines = joined.encode(errors="replace")
         if joined.count("\n") > len(values) or _ADDRESSES.fullmatch(lines) or _NO_SUCH_DAY.search(lines):
             self._fitting = []
-        self._fitting = [one for one in self._fitting if one.fits(values, lines, connection)]
-        missing = {one.evidence for one in self._fitting} - self._evidence
+        self._fitting = [notation for notation in self._fitting if notation.fits(values, lines, connection)]
+        missing = {notation.evidence for notation in self._fitting} - self._evidence
         self._evidence |= {pattern for pattern in missing if re.search(pattern, joined)}
 
     def _distinct(self, texts: Iterable[str]) -> set[str]:
         """Short numbers count as one if they differ only in the digits 1 to 9, which no pattern tells apart."""
         distinct = set(texts)
         joined = "|".join(distinct)
-        only_numbers = all(one.decimal or one.type.endswith("INT") for one in self._fitting)
+        only_numbers = all(notation.decimal or notation.type.endswith("INT") for notation in self._fitting)
         if only_numbers and not _NO_NUMBER.search(joined):
             forms = set(joined.translate(_ONES).split("|"))
             if joined.count("|") < len(distinct) and max(map(len, forms)) < EXACT_DIGITS:
@@ -56,40 +56,47 @@ class Candidates:
 
     @property
     def notations(self) -> list[Notation]:
-        return [one for one in self._fitting if self.empty or one.evidence in self._evidence]
+        return [notation for notation in self._fitting if self.empty or notation.evidence in self._evidence]
 
     @property
     def decimals(self) -> set[str]:
         """The decimal separators that the values may have. Plain integers tell nothing, and have none."""
-        found = self.notations
-        return {one.decimal for one in found} - {""} if not self.empty and found and found[0].decimal else set()
+        fitting = self.notations
+        return (
+            {notation.decimal for notation in fitting} - {""}
+            if not self.empty and fitting and fitting[0].decimal
+            else set()
+        )
 
     def settle_decimal(self, decimal: str) -> None:
-        self._fitting = [one for one in self._fitting if one.decimal in {"", decimal}]
+        self._fitting = [notation for notation in self._fitting if notation.decimal in {"", decimal}]
 
     def keep_as_text(self) -> None:
         self._fitting = []
 
     def doubt(self, why: str) -> None:
-        self._fitting = [replace(one, doubt=why) for one in self._fitting]
+        self._fitting = [replace(notation, doubt=why) for notation in self._fitting]
 
     def declared(self) -> Notation | None:
         """Returns the notation for a declared type. What the options say holds even if the sample does not show it."""
         best = None if self.empty else self.best()
-        if {one.decimal for one in self._offered} == {"", ","} and not (best and best.decimal):
-            return next(one for one in self._offered if one.decimal)
-        formats = tuple(form for one in self._offered if not one.pattern for form in one.formats)
+        if {notation.decimal for notation in self._offered} == {"", ","} and not (best and best.decimal):
+            return next(notation for notation in self._offered if notation.decimal)
+        formats = tuple(form for notation in self._offered if not notation.pattern for form in notation.formats)
         return Notation(type="TIMESTAMP", formats=formats) if formats and (not best or best.doubt) else best
 
     def best(self, kind: str | None = None) -> Notation | None:
-        """For a given type it needs no evidence, because other files may have shown it."""
-        first = next((one for one in (self._fitting if kind else self.notations) if kind in {None, one.type}), None)
+        """Returns the preferred notation. With `kind`, it needs no evidence here, because other files may supply it."""
+        first = next(
+            (notation for notation in (self._fitting if kind else self.notations) if kind in {None, notation.type}),
+            None,
+        )
         if first and first in SHORT_DATES:
             orders = sum(other.type == first.type and other in SHORT_DATES for other in self._fitting)
             return first if orders == 1 else replace(first, doubt="fits several orders of day, month and year")
         # Dates with dots begin with the day wherever they are usual.
         day_first = first and first.pattern and not first.doubt and "".join(first.formats).startswith(("%d/", "%d-"))
-        if first and day_first and any("".join(one.formats).startswith("%m") for one in self.notations):
+        if first and day_first and any("".join(notation.formats).startswith("%m") for notation in self.notations):
             return replace(first, doubt="could start with the day or the month")
         return first
 
@@ -103,7 +110,7 @@ class NumbersAsText:
         self._deferred: set[str] = set()
 
     def see(self, texts: set[str], deferred_max: int = 0) -> None:
-        """Leaves up to `deferred_max` values for `refuse` to examine. A column that gets a type spares that work."""
+        """Samples values, deferring up to `deferred_max` until `refuse`. A typed column never needs them examined."""
         self._missing |= texts & MISSING
         self._deferred |= texts - MISSING
         if len(self._deferred) > deferred_max:
@@ -111,11 +118,11 @@ class NumbersAsText:
             self._deferred.clear()
 
     def refuse(self, path: str, name: str, nulls: Iterable[str]) -> None:
-        """Raises sql.invalid_file if the column is of that kind."""
+        """Raises sql.invalid_file if this text column really contains numbers or dates."""
         self.see(set())
         best = None if self._others.empty else self._others.best()
         if best and self._missing:
-            listed = ", ".join(f"'{one}'" for one in (*nulls, *sorted(self._missing)))
+            listed = ", ".join(f"'{marker}'" for marker in (*nulls, *sorted(self._missing)))
             what = f"{min(self._missing)!r} among numbers or dates"
             hint = f"set nullstr => [{listed}] to read it as NULL"
         elif best is ANY_FRACTION:
@@ -141,5 +148,5 @@ class NumbersAsText:
 def common_type(columns: Iterable[Candidates]) -> str:
     """Returns the preferred type that fits a column in each group of files."""
     filled = [column for column in columns if not column.empty]
-    shown = (one.type for column in filled for one in column.notations)
+    shown = (notation.type for column in filled for notation in column.notations)
     return next((kind for kind in shown if all(column.best(kind) for column in filled)), "VARCHAR")

@@ -19,7 +19,7 @@ _FRACTION = re.compile(rb"(?<![\w.+-])(?=[-\d.]{16})-?\d++\.\d++(?![eE.])")
 
 def with_long_fractions_quoted(chunks: Iterable[bytes]) -> Iterator[bytes]:
     in_string = False
-    for block in _between_tokens(chunks):
+    for block in _split_between_tokens(chunks):
         parts, start = list[bytes](), 0
         if _SUSPECT.search(block) and _LONG.search(block):
             for number in _FRACTION.finditer(block):
@@ -32,7 +32,7 @@ def with_long_fractions_quoted(chunks: Iterable[bytes]) -> Iterator[bytes]:
         yield b"".join(parts)
 
 
-def _between_tokens(chunks: Iterable[bytes]) -> Iterator[bytes]:
+def _split_between_tokens(chunks: Iterable[bytes]) -> Iterator[bytes]:
     """Yields blocks that end neither in a number nor in an escape."""
     rest = b""
     for chunk in chunks:
