@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 import gc
-import sys
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 
 YOUNG_ONLY = (10_000, 1_000_000, 1_000_000)
 """Collecting young objects frees the first copy of each dataclass with slots, and later imports reuse its memory."""
 UNWANTED = "rich"
-"""structlog always imports it when it is installed, for colored tracebacks that the daemon never prints."""
+"""Has no effect. The name remains for programs written against 1.2."""
 
 
 @contextmanager
@@ -23,7 +22,4 @@ def importing() -> Iterator[None]:
         afterwards.callback(gc.set_threshold, *gc.get_threshold())
         gc.set_threshold(*YOUNG_ONLY)
         afterwards.callback(gc.freeze)
-        if UNWANTED not in sys.modules:
-            sys.modules[UNWANTED] = None  # type: ignore[assignment]
-            afterwards.callback(sys.modules.pop, UNWANTED)
         yield

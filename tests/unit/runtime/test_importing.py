@@ -12,7 +12,7 @@ import pytest
 from dwd.node.features import FEATURES
 from dwd.runtime.importing import importing
 
-HEAVY = ("rich", "pygments", "reportlab", "celpy", "lark", "opentelemetry.sdk.trace", "opentelemetry.exporter.otlp")
+HEAVY = ("reportlab", "celpy", "lark", "opentelemetry.sdk.trace", "opentelemetry.exporter.otlp")
 
 
 @pytest.mark.slow
