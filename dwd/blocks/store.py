@@ -24,6 +24,7 @@ from dwd.blocks.codec import encode
 from dwd.blocks.devices.fragments import Fragments, Purpose
 from dwd.blocks.devices.volumes.fragment import FragmentKey, checksum_block, encode_head, page_checksums
 from dwd.blocks.latency import Latencies, UnhedgedLatencies
+from dwd.blocks.leftovers import Leftovers
 from dwd.blocks.placement.core.choice import (
     TIER_DEFAULT,
     Choice,
@@ -43,7 +44,7 @@ from dwd.blocks.placement.topology import Topology
 from dwd.blocks.reader import BlockReader, locations
 from dwd.blocks.remote_tiers import AWAY, TierStore
 from dwd.blocks.reports import Reports
-from dwd.blocks.write_faults import Leftovers, WriteFault
+from dwd.blocks.write_faults import WriteFault
 from dwd.blocks.writer import NO_PLACEMENT, BlockWriter, Encoded, NoPlacement, WriteRules
 from dwd.runtime.budget import ByteBudget
 from dwd.runtime.files import Buffer

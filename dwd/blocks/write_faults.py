@@ -1,4 +1,4 @@
-"""Remembers the devices that recently failed a write, and what failed and hedged writes may have left on devices.
+"""Remembers the devices that recently failed a write.
 
 If a scheme needs every device, a write that meets a full or silent one restarts with a scheme of fewer fragments.
 The fault is remembered briefly, so that not every write pays for discovering it.
@@ -6,18 +6,14 @@ The fault is remembered briefly, so that not every write pays for discovering it
 
 from __future__ import annotations
 
-from collections import deque
 from collections.abc import Mapping
 from enum import Enum
 
 from dwd.base.clock import Clock
 from dwd.base.former_keywords import accept_former_keywords
+from dwd.base.former_paths import offer_moved_names
 from dwd.base.frozen import frozen
 from dwd.base.ids import DeviceId
-from dwd.blocks.devices.volumes.fragment import FragmentKey
-from dwd.runtime import changes
-
-LEFTOVERS_MAX = 10_000
 
 
 class WriteFault(Enum):
@@ -66,18 +62,4 @@ class WriteFaults:
         self._noted.pop(device, None)
 
 
-class Leftovers:
-    """Queues unreferenced fragments for background deletion. The orphan sweep finds any that are dropped."""
-
-    def __init__(self) -> None:
-        self._queue: deque[tuple[DeviceId, FragmentKey]] = deque(maxlen=LEFTOVERS_MAX)
-
-    def add(self, device: DeviceId, key: FragmentKey) -> None:
-        self._queue.append((device, key))
-        changes.notify()
-
-    def take(self, limit: int) -> list[tuple[DeviceId, FragmentKey]]:
-        return [self._queue.popleft() for _ in range(min(limit, len(self._queue)))]
-
-    def __len__(self) -> int:
-        return len(self._queue)
+offer_moved_names(__name__)

@@ -34,12 +34,13 @@ from dwd.blocks.devices.fragments import Fragments, PutFragment
 from dwd.blocks.devices.volumes.fragment import FragmentKey
 from dwd.blocks.in_flight import InFlight
 from dwd.blocks.latency import Latencies
+from dwd.blocks.leftovers import Leftovers
 from dwd.blocks.placement.core.layout import Layout
 from dwd.blocks.placement.core.losses import domains_by_device, outlives
 from dwd.blocks.placement.core.profiles import Profile
 from dwd.blocks.placement.core.substitutes import apart, one_more_loss, substitute
 from dwd.blocks.placement.topology import DeviceHealth, Topology, goal_domains
-from dwd.blocks.write_faults import Leftovers, WriteFault, WriteFaults
+from dwd.blocks.write_faults import WriteFault, WriteFaults
 from dwd.runtime.files import Buffer
 from dwd.runtime.observability import metrics
 from dwd.runtime.observability.metrics import Audience

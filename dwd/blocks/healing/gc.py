@@ -20,12 +20,12 @@ from dwd.base.ids import BlockId, DeviceId, GroupId, LogIndex, Stamp, stamp_of
 from dwd.base.limits import CALL_SECONDS
 from dwd.blocks.devices.fragments import BLOCKS_ASKED_MAX, Fragments
 from dwd.blocks.devices.volumes.fragment import FragmentKey
+from dwd.blocks.leftovers import Leftovers
 from dwd.blocks.pins.guard import PinGuard
 from dwd.blocks.placement.core.profiles import parse_scheme
 from dwd.blocks.placement.core.remote_tiers import is_remote_tier
 from dwd.blocks.placement.topology import DeviceHealth, Topology
 from dwd.blocks.remote_tiers import TierStore
-from dwd.blocks.write_faults import Leftovers
 from dwd.meta.catalogue import BlockCatalogue
 from dwd.meta.core.shard.queries import FROM_THE_START
 from dwd.meta.core.shard.rows import GcRow

@@ -7,27 +7,26 @@ If nothing waits for the results, as on a follower without reads, a batch starts
 shares one transaction among several commits, and leaves the CPU to the log writes that the leader waits for. Entries
 that the machine expects to be costly are not delayed, because the next read would wait for all of them.
 
-An open database costs file handles and a few hundred KiB of page cache, so the least recently used ones are closed.
-Closing runs on the machine's queue, and the next use reopens it.
-
 Invariant: entries are applied once each, in order. Results are reported in that order on the event loop.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections import OrderedDict, deque
+from collections import deque
 from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
-from typing import Protocol, TypeVar
+from typing import TypeVar
 
 import structlog
 
 from dwd.base.clock import Clock
 from dwd.base.errors import Busy, InvariantViolation, NoSpace
+from dwd.base.former_paths import offer_moved_names
 from dwd.base.ids import CONTROL_GROUP, GroupId, LogIndex
 from dwd.raft.core.types import Entry, SnapshotMeta
+from dwd.raft.host.open_machines import OpenMachines
 from dwd.raft.ports import CostlyEntries, StateMachine
 from dwd.raft.telemetry import APPLY_BATCH, APPLY_SECONDS, COMMITS
 from dwd.runtime import changes
@@ -234,27 +233,4 @@ class Applier:
         self._start_batch()
 
 
-class Evictable(Protocol):
-    def rest(self) -> None:
-        """Closes the files after the current work, without waiting."""
-        ...
-
-
-class OpenMachines:
-    def __init__(self, limit: int) -> None:
-        self._limit = limit
-        self._open: OrderedDict[int, Evictable] = OrderedDict()
-
-    def __len__(self) -> int:
-        return len(self._open)
-
-    def used(self, machine: Evictable) -> None:
-        """Marks a machine as recently used, and closes the least recently used ones above the limit."""
-        self._open[id(machine)] = machine
-        self._open.move_to_end(id(machine))
-        while len(self._open) > self._limit:
-            _, oldest = self._open.popitem(last=False)
-            oldest.rest()
-
-    def closed(self, machine: Evictable) -> None:
-        self._open.pop(id(machine), None)
+offer_moved_names(__name__)

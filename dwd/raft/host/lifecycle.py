@@ -28,10 +28,11 @@ from dwd.raft.core.types import (
     Role,
     SnapshotMeta,
 )
-from dwd.raft.host.applier import Applier, OpenMachines
+from dwd.raft.host.applier import Applier
 from dwd.raft.host.context import HostContext
 from dwd.raft.host.engine import Broken, Engine, stopped
 from dwd.raft.host.leadership import Leadership
+from dwd.raft.host.open_machines import OpenMachines
 from dwd.raft.host.recovery import configurations, reconcile
 from dwd.raft.host.replica import Replica
 from dwd.raft.host.witness_machine import WitnessMachine

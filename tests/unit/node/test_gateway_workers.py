@@ -24,8 +24,8 @@ from dwd.base.replication import Consistency, RpoGuard
 from dwd.base.slo.meter import Count, SloMeter
 from dwd.base.slo.objectives import of_tier
 from dwd.blocks.devices.volumes.fragment import FragmentKey
+from dwd.blocks.leftovers import Leftovers
 from dwd.blocks.reports import Report, Reports
-from dwd.blocks.write_faults import Leftovers
 from dwd.features.backup.restore.core.spec import KIND as RESTORE
 from dwd.meta.core.control.state import Part
 from dwd.meta.core.shard.queries import HeadObject

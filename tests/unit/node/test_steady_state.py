@@ -11,8 +11,8 @@ import pytest
 from dwd.base.ids import NodeId
 from dwd.blocks.devices.bad_fragments import BadFragments
 from dwd.blocks.devices.device_facts import DeviceState
+from dwd.blocks.leftovers import Leftovers
 from dwd.blocks.reports import Reports
-from dwd.blocks.write_faults import Leftovers
 from dwd.meta.core.control.commands import SetNodeLiveness
 from dwd.meta.core.control.rows import Liveness
 from dwd.meta.workers.upkeep import QUIET_SWEEP_SECONDS, UpkeepWorker

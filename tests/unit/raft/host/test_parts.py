@@ -21,8 +21,9 @@ from dwd.net.rpc.wire_versions import WIRE
 from dwd.raft.core.effects import Accepted, ReadReady
 from dwd.raft.core.messages import Append
 from dwd.raft.core.types import EMPTY_SNAPSHOT, Entry, EntryKind, HardState
-from dwd.raft.host.applier import GATHER_ENTRIES, Applier, OpenMachines
+from dwd.raft.host.applier import GATHER_ENTRIES, Applier
 from dwd.raft.host.leadership import Leadership
+from dwd.raft.host.open_machines import OpenMachines
 from dwd.raft.host.persister import WRITE_BYTES_MAX, Persister
 from dwd.raft.host.proposals import ROUND_BYTES, ROUND_COUNT, Proposals
 from dwd.raft.host.reads import Reads

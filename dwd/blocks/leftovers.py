@@ -1,0 +1,28 @@
+"""Remembers the fragments that failed and hedged writes may have left on devices."""
+
+from __future__ import annotations
+
+from collections import deque
+
+from dwd.base.ids import DeviceId
+from dwd.blocks.devices.volumes.fragment import FragmentKey
+from dwd.runtime import changes
+
+LEFTOVERS_MAX = 10_000
+
+
+class Leftovers:
+    """Queues unreferenced fragments for background deletion. The orphan sweep finds any that are dropped."""
+
+    def __init__(self) -> None:
+        self._queue: deque[tuple[DeviceId, FragmentKey]] = deque(maxlen=LEFTOVERS_MAX)
+
+    def add(self, device: DeviceId, key: FragmentKey) -> None:
+        self._queue.append((device, key))
+        changes.notify()
+
+    def take(self, limit: int) -> list[tuple[DeviceId, FragmentKey]]:
+        return [self._queue.popleft() for _ in range(min(limit, len(self._queue)))]
+
+    def __len__(self) -> int:
+        return len(self._queue)

@@ -1,0 +1,41 @@
+"""Limits how many state machines have their files open.
+
+An open database costs file handles and a few hundred KiB of page cache, so the least recently used ones are closed.
+Closing runs on the machine's queue, and the next use reopens it.
+"""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+from typing import Protocol
+
+from dwd.base.former_paths import offer_moved_names
+
+
+class Evictable(Protocol):
+    def rest(self) -> None:
+        """Closes the files after the current work, without waiting."""
+        ...
+
+
+class OpenMachines:
+    def __init__(self, limit: int) -> None:
+        self._limit = limit
+        self._open: OrderedDict[int, Evictable] = OrderedDict()
+
+    def __len__(self) -> int:
+        return len(self._open)
+
+    def used(self, machine: Evictable) -> None:
+        """Marks a machine as recently used, and closes the least recently used ones above the limit."""
+        self._open[id(machine)] = machine
+        self._open.move_to_end(id(machine))
+        while len(self._open) > self._limit:
+            _, oldest = self._open.popitem(last=False)
+            oldest.rest()
+
+    def closed(self, machine: Evictable) -> None:
+        self._open.pop(id(machine), None)
+
+
+offer_moved_names(__name__)
