@@ -31,7 +31,7 @@ async def change(
         raise Unavailable("meta.no_shards", "this node has not loaded the shard map yet")
     changed = await steps.control(command, deadline=deadline)
     if tell:  # only this is repeated after a split: a conditional command would meet its own change
-        await tell_shards(steps, name, UnsealBucket(bucket=name, bucket_epoch=changed.count), deadline=deadline)
+        await tell_shards(steps, name, UnsealBucket(bucket=name, bucket_epoch=changed.bucket_epoch), deadline=deadline)
 
 
 async def tell_shards(steps: FollowingSteps, bucket: str, command: ShardCommand, *, deadline: float) -> None:

@@ -74,7 +74,7 @@ async def delete_bucket(
     if not begun_under:
         await _refuse_early(steps, name, checks, deadline)
     begun = await steps.control(BeginDeleteBucket(name=name, epoch=begun_under), deadline=deadline)
-    epoch = begun.count
+    epoch = begun.bucket_epoch
     if (row := await _read_deleting_bucket(steps, name, epoch, deadline)) is None:
         return
     await _run_hooks(steps, row, checks, deadline)
@@ -175,7 +175,7 @@ async def _undo(steps: Steps, name: str, epoch: int, deadline: float) -> None:
     with suppress(Conflict, NotFound):
         cancelled = await steps.control(CancelDeleteBucket(name=name, epoch=epoch), deadline=deadline)
         for group in steps.holders(name):
-            await steps.shard(group, UnsealBucket(bucket=name, bucket_epoch=cancelled.count), deadline=deadline)
+            await steps.shard(group, UnsealBucket(bucket=name, bucket_epoch=cancelled.bucket_epoch), deadline=deadline)
 
 
 async def _abort_uploads(steps: Steps, group: GroupId, name: str, epoch: int, deadline: float) -> None:

@@ -325,14 +325,14 @@ async def _share(
         if error.code != KEY_ELSEWHERE:
             raise
         return None
-    await end_write(majority, receipt.count)
+    await end_write(majority, receipt.version_id)
     return replace(
         info,
         bucket=row.name,
         key=key,
         headers=headers,
         modified_unix_ms=stamp_ms(receipt.stamp),
-        version=version_name(receipt.count),
+        version=version_name(receipt.version_id),
     )
 
 

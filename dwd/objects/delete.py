@@ -55,8 +55,10 @@ async def delete(
         if error.code == "objects.no_such_key" and await _is_marked(context, row, key, deadline=deadline):
             raise Conflict("objects.precondition_failed", "the object is already deleted") from None
         raise
-    await end_write(majority, receipt.count)
-    return Deletion(existed=receipt.existed, version=version_name(receipt.count), marker=receipt.count != CURRENT)
+    await end_write(majority, receipt.version_id)
+    return Deletion(
+        existed=receipt.existed, version=version_name(receipt.version_id), marker=receipt.version_id != CURRENT
+    )
 
 
 async def _is_marked(context: Context, row: BucketRow, key: str, *, deadline: float) -> bool:
@@ -115,6 +117,6 @@ async def delete_seen(
             if error.code != "meta.object_changed":
                 raise
             continue
-        await end_write(majority, receipt.count)
-        return Deletion(existed=True, version=version_name(receipt.count), marker=receipt.count != CURRENT)
+        await end_write(majority, receipt.version_id)
+        return Deletion(existed=True, version=version_name(receipt.version_id), marker=receipt.version_id != CURRENT)
     raise Unavailable("objects.keeps_changing", "the object keeps being modified concurrently")

@@ -245,7 +245,7 @@ async def complete_upload(
         ),
         deadline=deadline,
     )
-    await end_write(majority, receipt.count)
+    await end_write(majority, receipt.version_id)
     return ObjectInfo(
         bucket=bucket,
         key=key,
@@ -256,7 +256,7 @@ async def complete_upload(
         checksum=assembled.checksum,
         part_count=len(assembled.chosen),
         encryption=upload.encryption,
-        version=version_name(receipt.count),
+        version=version_name(receipt.version_id),
     )
 
 

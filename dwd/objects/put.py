@@ -86,7 +86,7 @@ async def put(
     request_fields = (stored.size, stored.etag, encoded, precondition.if_match, precondition.if_none_match)
     once = once_for(caller, idempotency_key, row, key, "put", *request_fields)
     receipt = await first_receipt(upload.commit(lambda: propose(context, row, command, deadline=deadline, once=once)))
-    await end_write(majority, receipt.count)
+    await end_write(majority, receipt.version_id)
     return _build_object_info(protection, stored, headers, checksum, receipt)
 
 
@@ -112,7 +112,7 @@ def _build_object_info(
         checksum=checksum,
         part_count=0,
         encryption=protection.encryption(),
-        version=version_name(receipt.count),
+        version=version_name(receipt.version_id),
         replaced=receipt.existed,
     )
 

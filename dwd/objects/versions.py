@@ -254,7 +254,7 @@ async def _lock(context: Context, row: BucketRow, command: LockVersion, deadline
         else:
             after = replace(command.retention or before, hold=before.hold if command.hold is None else command.hold)
             changed("lock", _describe_lock(before), _describe_lock(after))
-            return receipt.count
+            return receipt.version_id
 
 
 def _describe_lock(lock: Lock) -> str:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dwd.base.frozen import frozen
-from dwd.base.ids import LogIndex, Stamp
+from dwd.base.ids import JobId, LogIndex, Stamp
 
 
 @frozen
@@ -15,7 +15,33 @@ class Receipt:
     existed: bool = False
     size: int = 0
     count: int = 0
+    """A number of rows or objects, unless the command documents another meaning."""
     more: bool = False
+
+    @property
+    def version_id(self) -> int:
+        """`count` as the ID of the object version or draft that the command wrote or deleted."""
+        return self.count
+
+    @property
+    def job_id(self) -> JobId:
+        """`count` as the ID of the job that the command created or found."""
+        return JobId(self.count)
+
+    @property
+    def bucket_epoch(self) -> int:
+        """`count` as the bucket's epoch after the command."""
+        return self.count
+
+    @property
+    def lease_epoch(self) -> int:
+        """`count` as the epoch of the job lease that the command granted."""
+        return self.count
+
+    @property
+    def promised_ballot(self) -> int:
+        """`count` as the highest Paxos ballot promised for the key."""
+        return self.count
 
 
 @frozen

@@ -195,10 +195,10 @@ class JobRunner:
             return  # another node or an operator acted first
         # What was read before the lease may be stale: a runner's last cursor, or an operator's request to cancel.
         leased = (await self._meta.read(GetJob(job=row.job), deadline=requested_at + self._options.propose)).job
-        if leased is None or leased.epoch != receipt.count:
+        if leased is None or leased.epoch != receipt.lease_epoch:
             return
         row = leased
-        job = LeasedJob(row, receipt.count, meta=self._meta, clock=self._clock, options=self._options)
+        job = LeasedJob(row, receipt.lease_epoch, meta=self._meta, clock=self._clock, options=self._options)
         self._running[row.job] = job
         _LEASES.add(kind=row.kind)
         _log.info(
@@ -206,7 +206,7 @@ class JobRunner:
             job=job_name(row.job),
             kind=row.kind,
             step=row.step_name,
-            epoch=receipt.count,
+            epoch=receipt.lease_epoch,
             attempt=row.attempts,
         )
         _ = self._tasks.spawn(self._run(job, taken_over=row.attempts > 1), name=job_name(row.job))

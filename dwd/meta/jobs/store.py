@@ -85,8 +85,8 @@ class JobStore:
         if isinstance(eager := self._kinds[kind], Queued) and not receipt.existed:
             with contextlib.suppress(DwError, TimeoutError):
                 async with asyncio.timeout(QUEUED_SECONDS):
-                    await eager.queued(JobId(receipt.count), arguments)
-        return JobId(receipt.count), receipt.existed
+                    await eager.queued(receipt.job_id, arguments)
+        return receipt.job_id, receipt.existed
 
     async def get(self, job: JobId, *, deadline: float) -> JobRow:
         """Reads the job linearizably. Raises NotFound."""

@@ -54,7 +54,7 @@ class Voter:
         await self._memory.require(self._admit(asking, request, command.bucket, command.era))
         receipt = await self._meta.keyed(command, deadline=self._quorums.soon())
         if command.decree is not None or not receipt.existed:
-            return VoterReply(granted=receipt.existed, vote=KeyVote(promised=receipt.count))
+            return VoterReply(granted=receipt.existed, vote=KeyVote(promised=receipt.promised_ballot))
         vote = await self._read(GetVote(bucket=command.bucket, key=command.key, era=command.era))
         return VoterReply(granted=vote.accepted < vote.promised == command.ballot, vote=vote)
 

@@ -57,12 +57,12 @@ class StrongWriter:
             receipt = await self._meta.keyed(drafting, once=once, origin=origin_for(self._meta, row), deadline=deadline)
         except DwError as error:
             if earlier := receipt_of(error):
-                existed = await self.resume(pact, row, key, earlier.count, condition, deadline=deadline)
+                existed = await self.resume(pact, row, key, earlier.version_id, condition, deadline=deadline)
                 raise answered_before(replace(earlier, existed=existed, count=CURRENT)) from None
             raise
-        if not is_draft(receipt.count):
+        if not is_draft(receipt.version_id):
             return receipt  # an upload that was completed long ago
-        motion = Motion(draft=draft_dot(receipt.count), condition=condition, seen=seen)
+        motion = Motion(draft=draft_dot(receipt.version_id), condition=condition, seen=seen)
         resumable = once is not None or isinstance(command, CompleteUpload)
         try:
             existed = await self._commit_draft(pact, row, key, motion, resumable=resumable, deadline=deadline)
